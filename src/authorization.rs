@@ -37,7 +37,8 @@ pub(crate) fn authorizer(
     let Some((path, content)) = &authorization.file else {
         return Ok(Arc::new(authorizers.build(&authorization.authorizers).map_err(invalid)?));
     };
-    let reloadable = Arc::new(ReloadableAuthorizer::new(authorizers, &authorization.authorizers).map_err(invalid)?);
+    let reloadable = ReloadableAuthorizer::new(authorizers, &authorization.authorizers, authorization.selectors);
+    let reloadable = Arc::new(reloadable.map_err(invalid)?);
     let metrics = ReloadMetrics::new(registry, "authorization_config_controller", server, content);
     let followed = Followed::new("authorization configuration", path.clone(), content.clone());
     tokio::spawn(follow(followed, reloadable.clone(), metrics, cancel.clone()));

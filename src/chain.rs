@@ -209,6 +209,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
         authentication: identity::authentication(config, pki, core.tokens, &metrics, following)?,
         impersonation: Impersonation::new(config.features.is_on("ConstrainedImpersonation"), registry),
         authorizer,
+        authorizes_selectors: config.features.is_on("AuthorizeWithSelectors"),
         concurrency: concurrency(config, flow_control, tables.all()),
         ready: config.requests.refused_until_ready.then(|| first_ready(&tasks)),
         cors: cors(config)?,

@@ -98,6 +98,9 @@ pub fn build(options: Options<'_>) -> Result<Aggregator, ClientError> {
     let backends = Arc::new(Backends::new(options.resolver, options.client, proxied));
     let tables = vec![options.table.clone(), options.core.clone(), options.custom.clone()];
     let mut discovery = Discovery::new(tables.clone(), backends.clone(), options.address.clone());
+    if !features.is_on("AggregatedDiscoveryRemoveBetaType") {
+        discovery = discovery.in_old_version_too();
+    }
     let mut tasks = vec![
         local::registration(registry.clone(), options.core, options.custom),
         backends::follow(registry.lister().clone(), backends.clone()),

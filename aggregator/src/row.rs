@@ -38,6 +38,7 @@ pub fn api_services() -> Resource {
             kind: SubresourceKind::Status,
             response_kind: GroupVersionKind::new(GROUP, "v1", "APIService"),
             verbs: Verbs::STATUS,
+            gate: None,
         }],
         schema: Schema::of(Shape::Ref(id)).into(),
         built_in: true,

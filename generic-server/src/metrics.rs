@@ -132,7 +132,7 @@ impl Metrics {
                 HistogramVec::new(
                     HistogramOpts::new(
                         "apiserver_request_sli_duration_seconds",
-                        "Time to the answer in seconds, without what a request has waited for its turn.",
+                        "Time to the answer in seconds, without what a request has waited for its turn and for webhooks.",
                     )
                     .buckets(BUCKETS[2..].to_vec()),
                     &labels,
@@ -334,7 +334,7 @@ const fn verb(verb: Verb) -> &'static str {
 /// What became of a request before and beside what it asks for.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Turn {
-    /// How long it had to wait for its turn.
+    /// How long it had to wait for its turn and for webhooks.
     pub(crate) waited: Duration,
     /// It got none, or its time was over before it was done.
     pub(crate) ended: bool,

@@ -89,8 +89,10 @@ pub struct Offer {
     pub transforms: bool,
     /// Whether nothing tells how a table of them would look.
     pub tableless: bool,
-    /// The kind of an aggregated form that only this endpoint has.
-    pub aggregated: Option<GvkRef<'static>>,
+    /// Whether it is text that is sent as it comes: a router knows that, but nothing is negotiated to it.
+    pub streamed: bool,
+    /// The kinds of an aggregated form that only this endpoint has, the current version first.
+    pub aggregated: &'static [GvkRef<'static>],
 }
 
 impl Offer {
@@ -102,20 +104,31 @@ impl Offer {
         routed: true,
         transforms: true,
         tableless: false,
-        aggregated: None,
+        streamed: false,
+        aggregated: &[],
     };
     /// Custom resources have no protobuf of their own, but their metadata and errors about them have: a clause that asks for
     /// the objects in protobuf is passed over.
     pub const CUSTOM: Offer = Offer { whole: &[Media::Json, Media::Yaml], routed: false, ..Offer::OBJECTS };
     /// What is posted and stored nowhere, and parts of objects: there are no tables of them.
     pub const TABLELESS: Offer = Offer { tableless: true, ..Offer::OBJECTS };
+    /// Text that is asked for as if it were an object.
+    pub const STREAM: Offer = Offer { streamed: true, ..Offer::TABLELESS };
     /// Documents that have no other form.
     pub const PLAIN: Offer = Offer { transforms: false, ..Offer::OBJECTS };
     /// Discovery of everything at once.
     pub const DISCOVERY: Offer = Offer {
         routed: false,
-        aggregated: Some(GvkRef::new("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList")),
+        aggregated: &[GvkRef::new("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList")],
         ..Offer::WITHOUT_CBOR
+    };
+    /// The same, in its old version, too.
+    pub const OLD_DISCOVERY: Offer = Offer {
+        aggregated: &[
+            Offer::DISCOVERY.aggregated[0],
+            GvkRef::new("apidiscovery.k8s.io", "v2beta1", "APIGroupDiscoveryList"),
+        ],
+        ..Offer::DISCOVERY
     };
     /// Documents of servers that have no CBOR in any case.
     pub const WITHOUT_CBOR: Offer = Offer { cbor: false, ..Offer::PLAIN };
@@ -130,6 +143,11 @@ impl Offer {
     /// The encodings, the first one is the default.
     pub fn media(&self) -> impl Iterator<Item = Media> {
         self.media.iter().copied().chain(self.cbor.then_some(Media::Cbor))
+    }
+
+    /// The names that a router knows.
+    pub(crate) fn routed_names(&self) -> impl Iterator<Item = &'static str> {
+        self.streamed.then_some(TEXT).into_iter().chain(self.media().map(Media::name))
     }
 
     /// The 406 of whoever accepts none of the encodings.
@@ -148,9 +166,12 @@ impl Offer {
     /// parameters, and of wildcards it knows but one. None at all accepts everything.
     pub fn has_media(&self, accept: &str) -> bool {
         let mut names = accept.split(',').map(|clause| clause.split(';').next().unwrap_or("").trim());
-        accept.is_empty() || names.any(|name| name == "*/*" || self.media().any(|m| m.name() == name))
+        accept.is_empty() || names.any(|name| name == "*/*" || self.routed_names().any(|known| known == name))
     }
 }
+
+/// What streams are.
+const TEXT: &str = "text/plain";
 
 /// Another form of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -173,7 +194,10 @@ pub enum Form {
         beta: bool,
     },
     /// The endpoint's aggregated form.
-    Aggregated,
+    Aggregated {
+        /// In its old version, v2beta1.
+        beta: bool,
+    },
 }
 
 /// What was agreed on.
@@ -206,7 +230,8 @@ pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>
         accept => {
             let clauses = clauses(accept);
             // Where there is an aggregated form, whoever names it anywhere gets it.
-            let aggregated = offer.aggregated.and_then(|_| agree(&clauses, offer, Clause::aggregated));
+            let aggregated =
+                (!offer.aggregated.is_empty()).then(|| agree(&clauses, offer, Clause::aggregated)).flatten();
             aggregated.or_else(|| agree(&clauses, offer, Clause::form))?
         }
     };
@@ -290,7 +315,8 @@ const FEW: usize = 12;
 /// Whether a client that takes the aggregated form of discovery wants to know what this server alone serves.
 pub(crate) fn asks_for_one_server(accept: &str) -> bool {
     let mut clauses = clauses(accept).into_iter();
-    let of_discovery = clauses.find(|clause| clause.kind().is_some() && clause.kind() == Offer::DISCOVERY.aggregated);
+    let of_discovery =
+        clauses.find(|clause| clause.kind().is_some_and(|kind| Offer::DISCOVERY.aggregated.contains(&kind)));
     of_discovery.is_some_and(|clause| clause.param("profile") == Some("nopeer"))
 }
 
@@ -367,7 +393,9 @@ impl<'a> Clause<'a> {
     }
 
     fn aggregated(&self, _: Media, offer: &Offer) -> Option<Form> {
-        (self.kind()? == offer.aggregated?).then_some(Form::Aggregated)
+        let kind = self.kind()?;
+        let at = offer.aggregated.iter().position(|offered| *offered == kind)?;
+        Some(Form::Aggregated { beta: at > 0 })
     }
 
     /// The form that the clause asks for; `None` if it cannot be had.

@@ -160,9 +160,17 @@ pub(crate) fn or_indented(negotiated: Option<Accepted>) -> Accepted {
 /// The Content-Type of what was agreed on.
 pub fn content_type(accepted: Accepted) -> &'static str {
     match (accepted.media, accepted.form) {
-        (Media::Json, Form::Aggregated) => "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
-        (Media::Protobuf, Form::Aggregated) => {
+        (Media::Json, Form::Aggregated { beta: false }) => {
+            "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+        }
+        (Media::Json, Form::Aggregated { beta: true }) => {
+            "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
+        }
+        (Media::Protobuf, Form::Aggregated { beta: false }) => {
             "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+        }
+        (Media::Protobuf, Form::Aggregated { beta: true }) => {
+            "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
         }
         (media, _) => media.name(),
     }
@@ -185,7 +193,7 @@ fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
     if routed {
         return offer.not_acceptable();
     }
-    let mut names: Vec<&str> = offer.media().map(Media::name).collect();
+    let mut names: Vec<&str> = offer.routed_names().collect();
     if may_stream {
         names.extend(offer.media().filter_map(Media::stream_name));
     }

@@ -21,9 +21,10 @@ pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
     rows
 }
 
-/// The rows of a server with these features: what they bring in defaults.
+/// The rows of a server with these features: with the subresources and the rules that they bring.
 fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> {
     for row in &mut rows {
+        row.subresources.retain(|sub| sub.gate.is_none_or(|gate| features.is_on(gate)));
         if let Some(strategy) = row.strategy.with_features(features) {
             row.strategy = strategy;
         }

@@ -146,6 +146,13 @@ impl Row {
         self.subresource(name, SubresourceKind::Other, None, verbs)
     }
 
+    /// With such a subresource with a feature gate alone.
+    pub(crate) fn gated_sub(mut self, name: &'static str, verbs: Verbs, gate: &'static str) -> Self {
+        self = self.sub(name, verbs);
+        self.0.subresources.iter_mut().filter(|sub| sub.name == name).for_each(|sub| sub.gate = Some(gate));
+        self
+    }
+
     /// With a subresource of a rule of its own, that is posted documents of another kind.
     pub(crate) fn post(self, name: &'static str, kind: GvkRef<'static>) -> Self {
         self.subresource(name, SubresourceKind::Other, Some(kind), Verbs::CREATE)
@@ -243,7 +250,8 @@ impl Row {
         verbs: Verbs,
     ) -> Self {
         let response_kind = response.unwrap_or_else(|| self.0.gvk()).to_owned();
-        self.0.subresources.push(Subresource { name: Str::new_static(name), kind, response_kind, verbs });
+        let name = Str::new_static(name);
+        self.0.subresources.push(Subresource { name, kind, response_kind, verbs, gate: None });
         self
     }
 }

@@ -107,7 +107,7 @@ pub fn build(options: Options<'_>) -> Result<KubeCore, BuildError> {
     let components = core::ComponentStatuses { store: backing.store.clone() };
     endpoints.insert(GroupResource::new("", "componentstatuses"), components.endpoint());
     endpoints.extend(authentication::endpoints(&tokens, admission));
-    endpoints.extend(authorization::endpoints(authorizer, admission));
+    endpoints.extend(authorization::endpoints(authorizer, admission, &backing.settings.features));
     let rows = resources_as(&backing.settings);
     let entries = entries(rows, &backing.settings, &registries, &endpoints);
     table.store(Arc::new(ResourceTable::new(entries)));

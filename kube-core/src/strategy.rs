@@ -18,8 +18,23 @@ use machinery::{
 
 use crate::validation::{Errors, Field};
 
-/// A feature, and what it fills in.
-type FeatureDefaults = (&'static str, fn(&mut Value));
+/// What a feature is to a kind, beyond the members that are its own ([`Gated`]).
+#[derive(Clone, Copy)]
+pub(crate) struct FeatureRules {
+    /// The gate.
+    pub(crate) gate: &'static str,
+    /// Fills in what is the feature's, where it is on.
+    pub(crate) default: fn(&mut Value),
+    /// Takes that from an object where the feature is off, given the old one if this is an update.
+    pub(crate) take: fn(&mut Value, Option<&Value>),
+}
+
+impl FeatureRules {
+    /// A feature that fills something in.
+    pub(crate) const fn defaults(gate: &'static str, default: fn(&mut Value)) -> Self {
+        FeatureRules { gate, default, take: |_, _| {} }
+    }
+}
 
 /// What a kind's strategy says.
 #[derive(Clone, Copy)]
@@ -30,8 +45,8 @@ pub(crate) struct Rules {
     pub(crate) keeps_status: bool,
     /// Fills in what depends on other members.
     pub(crate) defaults: fn(&mut Value),
-    /// Fills in more where a feature is on.
-    pub(crate) feature_defaults: Option<FeatureDefaults>,
+    /// What features fill in and take.
+    pub(crate) features: &'static [FeatureRules],
     /// The kind as it is where a feature is off.
     pub(crate) older: Option<(&'static str, &'static Rules)>,
     /// Why a document is none of the kind.
@@ -59,7 +74,7 @@ pub(crate) struct Rules {
     /// than the status.
     pub(crate) resets: &'static [(&'static str, &'static [&'static [&'static str]])],
     /// Warnings for the author of an object, given the old one if it is an update.
-    pub(crate) warn: fn(&Value, Option<&Value>) -> Vec<String>,
+    pub(crate) warn: fn(&Features, &Value, Option<&Value>) -> Vec<String>,
     /// Warnings for the author of a status.
     pub(crate) warn_status: fn(&Value) -> Vec<String>,
     /// Warnings for the author of an object as it came, whether or not it is accepted.
@@ -94,7 +109,7 @@ impl Rules {
         traits: KindTraits::PLAIN,
         keeps_status: false,
         defaults: |_| {},
-        feature_defaults: None,
+        features: &[],
         older: None,
         refuse: |_| None,
         create: |_, _| {},
@@ -107,7 +122,7 @@ impl Rules {
         validate_status: |_, _, _, _| {},
         subresources: &[],
         resets: &[],
-        warn: |_, _| Vec::new(),
+        warn: |_, _, _| Vec::new(),
         warn_status: |_| Vec::new(),
         warn_early: |_| Vec::new(),
         grace: |_, _| None,
@@ -182,9 +197,9 @@ impl Rules {
         self
     }
 
-    /// With defaults that a feature brings.
-    pub(crate) const fn feature_defaults(mut self, gate: &'static str, rule: fn(&mut Value)) -> Self {
-        self.feature_defaults = Some((gate, rule));
+    /// With what features fill in and take.
+    pub(crate) const fn features(mut self, rules: &'static [FeatureRules]) -> Self {
+        self.features = rules;
         self
     }
 
@@ -256,7 +271,7 @@ impl Rules {
     }
 
     /// With warnings for authors.
-    pub(crate) const fn warn(mut self, rule: fn(&Value, Option<&Value>) -> Vec<String>) -> Self {
+    pub(crate) const fn warn(mut self, rule: fn(&Features, &Value, Option<&Value>) -> Vec<String>) -> Self {
         self.warn = rule;
         self
     }
@@ -304,14 +319,18 @@ impl KindStrategy {
 
     /// Drops members of features that are off, unless the object had any of the feature's before.
     fn drop_disabled(&self, cx: &WriteContext<'_>, new: &mut Value, old: Option<&Value>) {
+        let of_status = cx.subresource == "status";
         let gated = self.gated.get_or_init(|| {
             let id = self.schema.resolve().as_object().and_then(|object| object.definition);
             id.map(builtin::gated).unwrap_or_default()
         });
         for gated in gated.iter().filter(|gated| !cx.features.is_on(gated.gate)) {
-            if gated.is_in(new) && !old.is_some_and(|old| gated.is_in(old)) {
-                gated.drop_from(new);
+            if gated.is_in(new) && !old.is_some_and(|old| gated.is_used_in(old)) {
+                gated.drop_from(new, of_status);
             }
+        }
+        for feature in self.rules.features.iter().filter(|feature| !cx.features.is_on(feature.gate)) {
+            (feature.take)(new, old);
         }
     }
 }
@@ -322,10 +341,10 @@ impl Strategy for KindStrategy {
     }
 
     fn with_features(&self, features: &Features) -> Option<Arc<dyn Strategy>> {
-        let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
-        if self.rules.feature_defaults.is_none() && older.is_none() {
+        if *features == self.features {
             return None;
         }
+        let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
         let rules = older.unwrap_or(self.rules);
         let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.second_look);
         Some(Arc::new(KindStrategy { features: features.clone(), ..kind }))
@@ -333,8 +352,8 @@ impl Strategy for KindStrategy {
 
     fn default(&self, object: &mut Value) {
         (self.rules.defaults)(object);
-        if let Some((_, rule)) = self.rules.feature_defaults.filter(|(gate, _)| self.features.is_on(gate)) {
-            rule(object);
+        for feature in self.rules.features.iter().filter(|feature| self.features.is_on(feature.gate)) {
+            (feature.default)(object);
         }
     }
 
@@ -390,11 +409,11 @@ impl Strategy for KindStrategy {
     }
 
     fn warnings_on_create(&self, object: &Value) -> Vec<String> {
-        (self.rules.warn)(object, None)
+        (self.rules.warn)(&self.features, object, None)
     }
 
     fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
-        (self.rules.warn)(new, Some(old))
+        (self.rules.warn)(&self.features, new, Some(old))
     }
 
     fn warnings_on_status_update(&self, new: &Value) -> Vec<String> {

@@ -48,6 +48,14 @@ fn pod(spec: &str, container: &str) -> String {
     format!(r#"{{"metadata":{{"name":"p"}},"spec":{{"containers":[{{"name":"c","image":"i"{container}}}]{spec}}}}}"#)
 }
 
+/// A job with more in its spec.
+fn job(spec: &str) -> String {
+    format!(
+        r#"{{"metadata":{{"name":"j"}},"spec":{{"template":{{"spec":{{"containers":[{{"name":"c","image":"i"}}],"restartPolicy":
+        "Never"}}}}{spec}}}}}"#
+    )
+}
+
 #[test]
 fn what_a_feature_allows_is_refused_without_it() {
     let check = |gate: &str, row: &Resource, object: &str, expect: &str| {
@@ -93,6 +101,36 @@ fn what_a_feature_allows_is_refused_without_it() {
         autoscaler,
         "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
     );
+    let service = r#"{"metadata":{"name":"s"},"spec":{"ports":[{"port":80}],"trafficDistribution":"PreferSameNode"}}"#;
+    check(
+        "PreferSameTrafficDistribution",
+        &row("v1", "services"),
+        service,
+        "spec.trafficDistribution: Unsupported value: \"PreferSameNode\": supported values: \"PreferClose\"",
+    );
+    check(
+        "PodLifecycleSleepActionAllowZero",
+        &pods,
+        &pod("", r#","lifecycle":{"preStop":{"sleep":{"seconds":0}}}"#),
+        "spec.containers[0].lifecycle.preStop.sleep: Invalid value: 0: must be greater than 0 and less than \
+         terminationGracePeriodSeconds (30). Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep.",
+    );
+    check(
+        "RelaxedDNSSearchValidation",
+        &pods,
+        &pod(r#","dnsConfig":{"searches":["_a.b"]}"#, ""),
+        "spec.dnsConfig.searches[0]: Invalid value: \"_a.b\": a lowercase RFC 1123 subdomain must consist of lower case \
+         alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', \
+         regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')",
+    );
+    check(
+        "RelaxedEnvironmentVariableValidation",
+        &pods,
+        &pod("", r#","env":[{"name":"1a b","value":"x"}]"#),
+        "spec.containers[0].env[0].name: Invalid value: \"1a b\": a valid environment variable name must consist of \
+         alphabetic characters, digits, '_', '-', or '.', and must not start with a digit (e.g. 'my.env-name',  or \
+         'MY_ENV.NAME',  or 'MyEnvName1', regex used for validation is '[-._a-zA-Z][-._a-zA-Z0-9]*')",
+    );
     let older_label = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic \
                        character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for \
                        validation is '[a-z]([-a-z0-9]*[a-z0-9])?')";
@@ -105,8 +143,53 @@ fn what_a_feature_allows_is_refused_without_it() {
 }
 
 #[test]
-fn what_a_feature_forbids_is_allowed_without_it() {
+fn what_is_left_of_a_feature_is_what_was_there_before_it() {
+    let after = |gate: &str, row: &Resource, object: &str, path: &[&str]| {
+        let (object, errors) = create(&features(gate, false), row, object);
+        assert_eq!(errors, [""; 0], "{gate}");
+        let first = |value: &Value| value.as_array().map_or_else(|| value.clone(), |items| items[0].clone());
+        let found = path.iter().try_fold(object, |value, step| value.get(step).map(first)).expect("it is there");
+        String::from_utf8(json::encode(&found)).expect("text")
+    };
     let pods = row("v1", "pods");
+    let mount = pod(r#","hostUsers":false"#, r#","securityContext":{"procMount":"Unmasked"}"#);
+    assert_eq!(
+        after("ProcMountType", &pods, &mount, &["spec", "containers", "securityContext", "procMount"]),
+        "\"Default\""
+    );
+    // A volume of no kind that is left is an empty folder to a template, and mounts of what is gone go with it.
+    let volumes = r#","volumes":[{"name":"v","image":{"reference":"r"}},{"name":"e","emptyDir":{}}]"#;
+    let mounted = pod(volumes, r#","volumeMounts":[{"name":"v","mountPath":"/v"},{"name":"e","mountPath":"/e"}]"#);
+    assert_eq!(after("ImageVolume", &pods, &mounted, &["spec", "volumes", "name"]), "\"e\"");
+    assert_eq!(after("ImageVolume", &pods, &mounted, &["spec", "containers", "volumeMounts", "name"]), "\"e\"");
+    let claims = pod(
+        r#","resourceClaims":[{"name":"r","resourceClaimName":"x"}]"#,
+        r#","resources":{"claims":[{"name":"r"}],"limits":{"cpu":"1"}}"#,
+    );
+    let path = ["spec", "containers", "resources"];
+    let left = r#"{"limits":{"cpu":"1"},"requests":{"cpu":"1"}}"#;
+    assert_eq!(after("DynamicResourceAllocation", &pods, &claims, &path), left);
+    let hints = r#"{"metadata":{"name":"e"},"addressType":"IPv4","endpoints":[{"addresses":["1.2.3.4"],"hints":{"forNodes":[{"name":"n"}]}}]}"#;
+    let slices = row("discovery.k8s.io/v1", "endpointslices");
+    assert_eq!(after("PreferSameTrafficDistribution", &slices, hints, &["endpoints", "hints"]), "{}");
+}
+
+#[test]
+fn what_a_feature_forbids_is_allowed_without_it() {
+    let gate = "InPlacePodVerticalScaling";
+    let pods = row("v1", "pods");
+    let text = pod(
+        r#","initContainers":[{"name":"i","image":"i","resizePolicy":[{"resourceName":"cpu","restartPolicy":"RestartContainer"}]}]"#,
+        "",
+    );
+    assert_eq!(
+        create(&features(gate, true), &pods, &text).1,
+        [
+            "spec.initContainers[0].resizePolicy[0].restartPolicy: Invalid value: \"RestartContainer\": must not be set to \
+          'RestartContainer' for non-sidecar initContainers"
+        ]
+    );
+    assert_eq!(create(&features(gate, false), &pods, &text).1, [""; 0]);
     let text = pod("", "")
         .replace(r#""name":"p""#, r#""name":"p","annotations":{"controller.kubernetes.io/pod-deletion-cost":"x"}"#);
     let gate = "PodDeletionCost";
@@ -206,7 +289,61 @@ fn members_of_a_feature_are_dropped_without_it() {
             "dataSourceRef":{"apiGroup":"snapshot.storage.k8s.io","kind":"VolumeSnapshot","name":"s","namespace":"o"}}}"#,
         &["spec", "dataSourceRef"],
     );
+    check(
+        "DynamicResourceAllocation",
+        &pods,
+        &pod(
+            r#","resourceClaims":[{"name":"r","resourceClaimName":"x"}]"#,
+            r#","resources":{"claims":[{"name":"r"}]}"#,
+        ),
+        &["spec", "resourceClaims"],
+    );
+    let image = r#","volumes":[{"name":"v","image":{"reference":"r"}}]"#;
+    let mount = r#","volumeMounts":[{"name":"v","mountPath":"/m"}]"#;
+    check("ImageVolume", &pods, &pod(image, mount), &["spec", "volumes"]);
+    check("ImageVolume", &pods, &pod(image, mount), &["spec", "containers", "volumeMounts"]);
+    let resize = r#","resizePolicy":[{"resourceName":"cpu","restartPolicy":"NotRequired"}]"#;
+    check("InPlacePodVerticalScaling", &pods, &pod("", resize), &["spec", "containers", "resizePolicy"]);
+    let sleep = pod("", r#","lifecycle":{"preStop":{"sleep":{"seconds":5}}}"#);
+    check("PodLifecycleSleepAction", &pods, &sleep, &["spec", "containers", "lifecycle"]);
+    let recursive = r#","securityContext":{"seLinuxChangePolicy":"Recursive"}"#;
+    check("SELinuxChangePolicy", &pods, &pod(recursive, ""), &["spec", "securityContext", "seLinuxChangePolicy"]);
+    let strict = r#","securityContext":{"supplementalGroupsPolicy":"Strict"}"#;
+    check(
+        "SupplementalGroupsPolicy",
+        &pods,
+        &pod(strict, ""),
+        &["spec", "securityContext", "supplementalGroupsPolicy"],
+    );
+    check("UserNamespacesSupport", &pods, &pod(r#","hostUsers":false"#, ""), &["spec", "hostUsers"]);
+    let jobs = row("batch/v1", "jobs");
+    check("JobManagedBy", &jobs, &job(r#","managedBy":"example.com/x""#), &["spec", "managedBy"]);
+    check(
+        "JobPodReplacementPolicy",
+        &jobs,
+        &job(r#","podReplacementPolicy":"Failed""#),
+        &["spec", "podReplacementPolicy"],
+    );
+    let claims = row("v1", "persistentvolumeclaims");
+    let claim = r#"{"metadata":{"name":"c"},"spec":{"accessModes":["ReadWriteOnce"],"resources":{"requests":{"storage":"1Gi"}},
+        "volumeAttributesClassName":"v"}}"#;
+    check("VolumeAttributesClass", &claims, claim, &["spec", "volumeAttributesClassName"]);
+    let drivers = row("storage.k8s.io/v1", "csidrivers");
+    let driver = r#"{"metadata":{"name":"d"},"spec":{"nodeAllocatableUpdatePeriodSeconds":30}}"#;
+    check("MutableCSINodeAllocatableCount", &drivers, driver, &["spec", "nodeAllocatableUpdatePeriodSeconds"]);
+    check(
+        "PreferSameTrafficDistribution",
+        &row("discovery.k8s.io/v1", "endpointslices"),
+        r#"{"metadata":{"name":"e"},"addressType":"IPv4","endpoints":[{"addresses":["1.2.3.4"],"hints":{"forNodes":[{"name":"n"}]}}]}"#,
+        &["endpoints", "hints", "forNodes"],
+    );
     // What the feature brings by default is not there without it.
+    check(
+        "SELinuxMountReadWriteOncePod",
+        &drivers,
+        r#"{"metadata":{"name":"d"},"spec":{}}"#,
+        &["spec", "seLinuxMount"],
+    );
     check(
         "MaxUnavailableStatefulSet",
         &row("apps/v1", "statefulsets"),

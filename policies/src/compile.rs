@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cel::{Decl, Program, Type};
+use cel::{Decl, Program, SelectorSupport, Type};
 
 use crate::declarations::{JSON_PATCH, Names, OBJECT, environment};
 
@@ -36,9 +36,10 @@ impl ExpectedType {
         }
     }
 
-    fn names(self, params: bool) -> Names {
+    fn names(self, params: bool, selectors: SelectorSupport) -> Names {
         Names {
             params,
+            selectors,
             authorizer: self != ExpectedType::Message,
             patches: matches!(self, ExpectedType::Apply | ExpectedType::JsonPatch),
         }
@@ -60,6 +61,7 @@ pub enum CompileError {
 #[derive(Clone, Debug)]
 pub struct Compiler {
     params: bool,
+    selectors: SelectorSupport,
     /// The variables so far; `None` where there is no such thing.
     variables: Option<Arc<Decl>>,
 }
@@ -67,7 +69,14 @@ pub struct Compiler {
 impl Compiler {
     /// For a policy. `params`: it has parameters; `composes`: it has variables.
     pub fn new(params: bool, composes: bool) -> Self {
-        Compiler { params, variables: composes.then(no_variables) }
+        Compiler { params, selectors: SelectorSupport::default(), variables: composes.then(no_variables) }
+    }
+
+    /// For expressions that can ask the authorizer about selectors, or not.
+    #[must_use]
+    pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
+        self.selectors = selectors;
+        self
     }
 
     /// Compiles a variable. Wrong or not, it can be named from now on.
@@ -87,7 +96,7 @@ impl Compiler {
     /// # Errors
     /// What is wrong with it.
     pub fn compile(&mut self, text: &str, wanted: ExpectedType) -> Result<Program, CompileError> {
-        let env = environment(wanted.names(self.params), self.variables.as_ref());
+        let env = environment(wanted.names(self.params, self.selectors), self.variables.as_ref());
         let program =
             env.compile(text).map_err(|issues| CompileError::Invalid(format!("compilation failed: {issues}")))?;
         let types = wanted.types();

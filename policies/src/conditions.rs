@@ -1,6 +1,6 @@
 //! Match conditions: which writes a policy or webhook is about, beyond its rules.
 
-use cel::Value as CelValue;
+use cel::{SelectorSupport, Value as CelValue};
 use machinery::Value;
 
 use crate::{
@@ -25,8 +25,8 @@ pub(crate) enum Verdict {
 
 impl Conditions {
     /// Those of a policy's spec or of a webhook.
-    pub(crate) fn of(holder: &Value, params: bool) -> Self {
-        let mut compiler = Compiler::new(params, false);
+    pub(crate) fn of(holder: &Value, params: bool, selectors: SelectorSupport) -> Self {
+        let mut compiler = Compiler::new(params, false).with_selectors(selectors);
         let condition = |condition: &Value| {
             let text = condition.str_at(&["expression"]).unwrap_or_default();
             Expression::new(text, ExpectedType::Condition, &mut compiler)
@@ -75,7 +75,7 @@ mod tests {
     fn check(conditions: &[&str], fail: bool, expect: Verdict) {
         let items: Vec<Value> =
             conditions.iter().map(|text| machinery::object! { "name" => "c", "expression" => *text }).collect();
-        let conditions = Conditions::of(&machinery::object! { "matchConditions" => items }, false);
+        let conditions = Conditions::of(&machinery::object! { "matchConditions" => items }, false, SelectorSupport::On);
         let request = Request::none();
         let object = json::decode(br#"{"a":1}"#).expect("JSON");
         let activation = Activation::new(Scene { object: &object, ..Scene::of(&request) }, &[]);

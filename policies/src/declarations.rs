@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cel::{Decl, Env, Structs, Type};
+use cel::{Decl, Env, SelectorSupport, Structs, Type};
 
 /// The places of the variables, which are the same in all environments.
 pub(crate) mod place {
@@ -26,6 +26,8 @@ pub(crate) struct Names {
     pub(crate) params: bool,
     /// `authorizer`
     pub(crate) authorizer: bool,
+    /// Whether that can be asked about selectors.
+    pub(crate) selectors: SelectorSupport,
     /// `Object{}`, `JSONPatch{}` and what helps to write them.
     pub(crate) patches: bool,
 }
@@ -34,6 +36,7 @@ pub(crate) struct Names {
 pub(crate) fn environment(names: Names, variables: Option<&Arc<Decl>>) -> Env {
     let named = |name, is: bool| if is { name } else { UNNAMED };
     let env = Env::new()
+        .with_selectors(names.selectors)
         .variable_of("object", Type::Dyn)
         .variable_of("oldObject", Type::Dyn)
         .variable_with("namespaceObject", &NAMESPACE)

@@ -104,12 +104,13 @@ impl Policies {
     /// What is wrong with a manifest.
     pub fn plugin(&self, name: &str, manifests: &Manifests) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
         let lister = |plural: &str| self.listers[plural].clone();
+        let selectors = source::selector_support(&self.listers[KINDS[0]]);
         Ok(Some(match name {
             "ValidatingAdmissionPolicy" => Arc::new(validating::Validating {
                 source: PolicySource::new(
                     lister("validatingadmissionpolicies"),
                     lister("validatingadmissionpolicybindings"),
-                    manifests.of("ValidatingAdmissionPolicy", Hook::all_of)?,
+                    manifests.of("ValidatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors))?,
                 ),
                 engine: self.engine.clone(),
                 metrics: self.validating.clone(),
@@ -118,7 +119,7 @@ impl Policies {
                 source: PolicySource::new(
                     lister("mutatingadmissionpolicies"),
                     lister("mutatingadmissionpolicybindings"),
-                    manifests.of("MutatingAdmissionPolicy", Hook::all_of)?,
+                    manifests.of("MutatingAdmissionPolicy", move |loaded| Hook::all_of(loaded, selectors))?,
                 ),
                 engine: self.engine.clone(),
                 metrics: self.mutating.clone(),

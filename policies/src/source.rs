@@ -6,6 +6,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwapOption;
+use cel::SelectorSupport;
 use generic_server::{offload, registry::Lister, resource::Resource};
 use machinery::{
     Str, Value,
@@ -43,17 +44,17 @@ pub(crate) struct Policy<W> {
 }
 
 impl<W: Work> Policy<W> {
-    /// Compiles a policy.
-    pub(crate) fn of(policy: &Value) -> Self {
+    /// Compiles a policy, whose expressions can ask about selectors or not.
+    pub(crate) fn of(policy: &Value, selectors: SelectorSupport) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
         let param_kind = ParamKind::of(spec);
-        let mut compiler = Compiler::new(param_kind.is_some(), true);
+        let mut compiler = Compiler::new(param_kind.is_some(), true).with_selectors(selectors);
         let variables = Variable::all_of(spec, &mut compiler);
         Policy {
             name: Meta::of(policy).name().into(),
             fail: spec.str_at(&["failurePolicy"]) != Some("Ignore"),
             matches: Matches::of(spec.get("matchConstraints").unwrap_or(&Value::Null)),
-            conditions: Conditions::of(spec, param_kind.is_some()),
+            conditions: Conditions::of(spec, param_kind.is_some(), selectors),
             param_kind,
             variables,
             work: W::of(spec, &mut compiler),
@@ -100,14 +101,19 @@ impl<W> Clone for Hook<W> {
 
 impl<W: Work> Hook<W> {
     /// The policies of files, with their bindings.
-    pub(crate) fn all_of(loaded: Loaded) -> Vec<Self> {
+    pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport) -> Vec<Self> {
         let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of));
         let hooks = loaded.objects.iter().map(|policy| {
-            let policy = Arc::new(Policy::of(policy));
+            let policy = Arc::new(Policy::of(policy, selectors));
             Hook { bindings: bindings.remove(&policy.name).unwrap_or_default(), policy }
         });
         hooks.collect()
     }
+}
+
+/// Whether expressions of the objects that a lister reads can ask about selectors.
+pub(crate) fn selector_support(lister: &Lister) -> SelectorSupport {
+    SelectorSupport::of(lister.settings().features.is_on("AuthorizeWithSelectors"))
 }
 
 fn by_policy(bindings: impl Iterator<Item = Binding>) -> HashMap<Str, Vec<Binding>> {
@@ -206,6 +212,7 @@ impl<W: Work> PolicySource<W> {
     ) -> State<W> {
         let found = bindings.range(self.bindings.prefix(), None).filter_map(|entry| entry.object());
         let found = found.filter_map(|object| json::decode(object.bytes()).ok());
+        let selectors = selector_support(&self.policies);
         let mut compiled = HashMap::new();
         let mut hooks = Vec::new();
         for (name, bindings) in by_policy(found.map(|binding| Binding::of(&binding))) {
@@ -218,7 +225,7 @@ impl<W: Work> PolicySource<W> {
             let known = known.filter(|known| known.0 == uid && known.1 == generation);
             let policy = match known {
                 Some(known) => known.2.clone(),
-                None => Arc::new(offload::once(object.bytes().len(), || Policy::of(&value))),
+                None => Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors))),
             };
             compiled.insert(name, Compiled(uid.into(), generation, policy.clone()));
             hooks.push(Hook { policy, bindings });

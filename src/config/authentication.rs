@@ -114,7 +114,7 @@ impl Authentication {
             client_ca: findings.file(flags, "client-ca-file"),
             token_file: findings.file(flags, "token-auth-file"),
             request_header: request_header(flags, findings),
-            service_accounts: service_accounts(flags, findings),
+            service_accounts: service_accounts(flags, features, findings),
         }
     }
 }
@@ -205,7 +205,7 @@ fn issuers(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
 }
 
 /// An external signer has all keys, so that none can be given beside it.
-fn signing_endpoint(flags: &Parsed, findings: &mut Findings) -> String {
+fn signing_endpoint(flags: &Parsed, features: &GateState, findings: &mut Findings) -> String {
     let endpoint = flags.text("service-account-signing-endpoint");
     if endpoint.is_empty() {
         return endpoint;
@@ -216,6 +216,10 @@ fn signing_endpoint(flags: &Parsed, findings: &mut Findings) -> String {
             "can't set `--service-account-signing-key-file` and/or `--service-account-key-file` with \
              `--service-account-signing-endpoint` (They are mutually exclusive)",
         );
+    }
+    const GATE: &str = "ExternalServiceAccountTokenSigner";
+    if !features.is_on(GATE) {
+        findings.error(format!("setting `--service-account-signing-endpoint` requires enabling {GATE} feature gate"));
     }
     let is_word =
         |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
@@ -239,7 +243,7 @@ fn check_jwks_uri(uri: &str, findings: &mut Findings) {
     }
 }
 
-fn service_accounts(flags: &Parsed, findings: &mut Findings) -> ServiceAccounts {
+fn service_accounts(flags: &Parsed, features: &GateState, findings: &mut Findings) -> ServiceAccounts {
     let issuers = issuers(flags, findings);
     let max_expiration = flags.duration("service-account-max-token-expiration");
     let is_negative = max_expiration.0 < 0;
@@ -250,7 +254,7 @@ fn service_accounts(flags: &Parsed, findings: &mut Findings) -> ServiceAccounts 
     let audiences = flags.list("api-audiences");
     let keys: Vec<PathBuf> = flags.list("service-account-key-file").into_iter().map(PathBuf::from).collect();
     keys.iter().for_each(|key| findings.check_file("service-account-key-file", key));
-    let signing_endpoint = signing_endpoint(flags, findings);
+    let signing_endpoint = signing_endpoint(flags, features, findings);
     check_jwks_uri(&flags.text("service-account-jwks-uri"), findings);
     ServiceAccounts {
         audiences: if audiences.is_empty() { issuers.clone() } else { audiences },

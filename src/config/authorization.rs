@@ -5,10 +5,11 @@ use std::{path::PathBuf, time::Duration};
 use auth::{
     Verdict,
     authz::{
-        Conditions, ReviewVersion, WebhookSettings,
-        config::{self, AuthorizerConfig, AuthorizerType},
+        Conditions, ReviewVersion, SelectorSupport, WebhookSettings,
+        config::{self, AuthorizationRules, AuthorizerConfig, AuthorizerType},
     },
 };
+use generic_server::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -22,6 +23,8 @@ pub struct Authorization {
     pub file: Option<(PathBuf, Vec<u8>)>,
     /// `--authorization-policy-file`: what ABAC decides by.
     pub policies: Option<PathBuf>,
+    /// Whether authorizers are told of selectors.
+    pub selectors: SelectorSupport,
 }
 
 /// What cannot be combined with a file.
@@ -37,11 +40,15 @@ const FLAGS: [&str; 5] = [
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Authorization {
-    pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
+    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
         let policies = findings.file(flags, "authorization-policy-file");
+        let selectors = SelectorSupport::of(features.is_on("AuthorizeWithSelectors"));
         let authorization = match findings.file(flags, "authorization-config") {
-            Some(path) => Self::from_file(path, flags, findings),
-            None => Self { authorizers: from_modes(flags, policies.is_some(), findings), file: None, policies: None },
+            Some(path) => Self::from_file(path, flags, selectors, findings),
+            None => {
+                let authorizers = from_modes(flags, policies.is_some(), findings);
+                Self { authorizers, file: None, policies: None, selectors }
+            }
         };
         if authorization.has(AuthorizerType::Abac) && authorization.file.is_some() && policies.is_none() {
             findings.error("authorization-mode ABAC's authorization policy file not passed");
@@ -54,7 +61,7 @@ impl Authorization {
         self.authorizers.iter().any(|authorizer| authorizer.of_type == of_type)
     }
 
-    fn from_file(path: PathBuf, flags: &Parsed, findings: &mut Findings) -> Self {
+    fn from_file(path: PathBuf, flags: &Parsed, selectors: SelectorSupport, findings: &mut Findings) -> Self {
         if FLAGS.iter().any(|flag| flags.is_given(flag)) {
             findings.error(
                 "--authorization-config can not be specified when --authorization-mode or --authorization-webhook-* flags are \
@@ -62,11 +69,12 @@ impl Authorization {
             );
         }
         let content = std::fs::read(&path).unwrap_or_default(); // that it cannot be opened is told already
-        let authorizers = config::read(&content, &[]).unwrap_or_else(|why| {
+        let rules = AuthorizationRules { selectors, ..AuthorizationRules::default() };
+        let authorizers = config::read(&content, &rules).unwrap_or_else(|why| {
             findings.error(format!("--authorization-config: {}: {why}", path.display()));
             Vec::new()
         });
-        Self { authorizers, file: Some((path, content)), policies: None }
+        Self { authorizers, file: Some((path, content)), policies: None, selectors }
     }
 }
 

@@ -16,15 +16,10 @@ pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings)
     let is_true = |value: String| matches!(value.as_bytes()[0], b'1' | b't' | b'T');
     let wanted: BTreeMap<String, bool> =
         flags.map("feature-gates").into_iter().map(|(name, value)| (name, is_true(value))).collect();
-    let gates = GateState::new(versions, &wanted).unwrap_or_else(|why| {
+    GateState::new(versions, &wanted).unwrap_or_else(|why| {
         why.iter().for_each(|why| findings.error(why.to_string()));
         GateState::default()
-    });
-    let unfollowed = gates.unfollowed();
-    if !unfollowed.is_empty() {
-        findings.warn(format!("these features stay as this server has them: {}", unfollowed.join(", ")));
-    }
-    gates
+    })
 }
 
 /// `--runtime-config`: which API versions are served, of those that the emulated version has.

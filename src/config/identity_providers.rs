@@ -47,10 +47,15 @@ impl IdentityProviders {
         let given = FLAGS.iter().any(|flag| flags.is_given(flag));
         let file = flags.text("authentication-config");
         let mut providers = if !file.is_empty() {
+            const GATE: &str = "StructuredAuthenticationConfiguration";
+            let is_on = features.is_on(GATE);
+            if !is_on {
+                findings.error(format!("set --feature-gates={GATE}=true to use authentication-config file"));
+            }
             if given {
                 findings.error("authentication-config file and oidc-* flags are mutually exclusive");
             }
-            of_file(file.into(), findings)
+            if is_on { of_file(file.into(), findings) } else { Self::default() }
         } else if given && (flags.text("oidc-issuer-url").is_empty() || flags.text("oidc-client-id").is_empty()) {
             findings
                 .error("oidc-issuer-url and oidc-client-id must be specified together when any oidc-* flags are set");
@@ -66,8 +71,7 @@ impl IdentityProviders {
                  authentication configuration file",
             );
         }
-        let egress = features.is_on("StructuredAuthenticationConfigurationEgressSelector");
-        match validate(&providers.config, &IssuerRules { own_issuers: Vec::new(), egress }) {
+        match validate(&providers.config, &Self::rules(Vec::new(), features)) {
             Ok(compiled) => providers.compiled = compiled,
             Err(errors) => {
                 let why = format!("invalid authentication configuration: {}", all_of(&errors));
@@ -78,6 +82,15 @@ impl IdentityProviders {
             }
         }
         providers
+    }
+
+    /// What configurations are judged by.
+    pub(crate) fn rules(own_issuers: Vec<Str>, features: &GateState) -> IssuerRules {
+        IssuerRules {
+            own_issuers,
+            egress: features.is_on("StructuredAuthenticationConfigurationEgressSelector"),
+            anonymous: features.is_on("AnonymousAuthConfigurableEndpoints"),
+        }
     }
 
     /// Where requests may be anonymous, if the file says something about that.
@@ -165,17 +178,17 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
 mod tests {
     use std::ffi::OsString;
 
-    use generic_server::features::Versions;
+    use generic_server::features::{BINARY, Versions};
 
     use super::*;
 
     fn configure(arguments: &[&str]) -> (IdentityProviders, Vec<String>) {
-        configure_with(arguments, &[])
+        configure_with(arguments, BINARY, &[])
     }
 
-    fn configure_with(arguments: &[&str], gates: &[(&str, bool)]) -> (IdentityProviders, Vec<String>) {
+    fn configure_with(arguments: &[&str], minor: u32, gates: &[(&str, bool)]) -> (IdentityProviders, Vec<String>) {
         let gates = gates.iter().map(|(gate, on)| ((*gate).to_owned(), *on)).collect();
-        let features = GateState::new(Versions::default(), &gates).expect("gates that may be set");
+        let features = GateState::new(Versions::emulating(minor), &gates).expect("gates that may be set");
         let parsed = crate::flags::parse(arguments.iter().map(OsString::from)).expect("parses");
         let mut findings = Findings::default();
         let providers = IdentityProviders::from_flags(&parsed, &features, &mut findings);
@@ -249,7 +262,7 @@ mod tests {
             );
             std::fs::write(&path, text).expect("written");
             let gate = ("StructuredAuthenticationConfigurationEgressSelector", on);
-            let found = configure_with(&[&flag], &[gate]).1.concat();
+            let found = configure_with(&[&flag], BINARY, &[gate]).1.concat();
             let why = found.split_once("invalid authentication configuration: ").map_or("", |(_, why)| why);
             assert_eq!(why, expect, "{network} {on} {found}");
         };
@@ -262,6 +275,27 @@ mod tests {
         check("cluster", false, &said("cluster", off));
         check("etcd", true, &said("etcd", other));
         check("etcd", false, &format!("[{}, {}]", said("etcd", off), said("etcd", other)));
+    }
+
+    #[test]
+    fn files_came_with_features() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("authn.yaml");
+        let head = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n";
+        std::fs::write(&path, format!("{head}anonymous: {{enabled: true}}\n")).expect("written");
+        let flag = format!("--authentication-config={}", path.display());
+        let check = |gate: &str, expect: &str| {
+            assert_eq!(configure_with(&[&flag], 33, &[(gate, true)]).1, [""; 0], "{gate}");
+            assert_eq!(configure_with(&[&flag], 33, &[(gate, false)]).1, [expect], "{gate}");
+        };
+        check(
+            "StructuredAuthenticationConfiguration",
+            "set --feature-gates=StructuredAuthenticationConfiguration=true to use authentication-config file",
+        );
+        let why = "invalid authentication configuration: anonymous: Forbidden: anonymous is not supported when \
+                   AnonymousAuthConfigurableEndpoints feature gate is disabled";
+        let why = format!("failed to load authentication configuration from file {path:?}: {why}");
+        check("AnonymousAuthConfigurableEndpoints", &why);
     }
 
     #[test]

@@ -202,9 +202,9 @@ impl Config {
         }
         let requests = Requests::from_flags(flags, &mut findings);
         let serving = Serving::from_flags(flags, &requests, &mut findings);
-        let authorization = Authorization::from_flags(flags, &mut findings);
         let versions = compatibility::versions(flags, &mut findings);
         let features = features::gates(flags, versions, &mut findings);
+        let authorization = Authorization::from_flags(flags, &features, &mut findings);
         let authentication = Authentication::from_flags(flags, &authorization, &features, &mut findings);
         let logging = Logging::from_flags(flags, &features, &mut findings);
         let peers = Peers::from_flags(flags, &features, &mut findings);
@@ -218,9 +218,8 @@ impl Config {
             storage: Storage::from_flags(flags, &mut findings),
             admission: Admission::from_flags(flags, &features, &mut findings),
             apis: features::apis(flags, versions, &features, &mut findings),
-            features,
             versions,
-            services: Services::from_flags(flags, &mut findings),
+            services: Services::from_flags(flags, &features, &mut findings),
             kubelet: Kubelet::from_flags(flags, &mut findings),
             proxying: Proxying::from_flags(flags, &mut findings),
             peers,
@@ -235,7 +234,8 @@ impl Config {
             shown_metrics: metrics::shown(flags, &mut findings),
             version: Some(flags.text("version")).filter(|v| !v.is_empty()).unwrap_or_else(|| VERSION.to_owned()),
             egress: egress::selections(flags, &mut findings),
-            tracing: Tracing::from_flags(flags, &mut findings),
+            tracing: Tracing::from_flags(flags, &features, &mut findings),
+            features,
             logging,
             profiling: flags.bool("profiling"),
             debug_socket: Some(PathBuf::from(flags.text("debug-socket-path")))

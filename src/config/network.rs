@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
-use generic_server::serve::CertificateFiles;
+use generic_server::{features::GateState, serve::CertificateFiles};
 use kube_core::service_network::Reconciler;
 
 use super::{Cidr, Findings};
@@ -10,6 +10,9 @@ use crate::flags::Parsed;
 
 /// The smallest network that still has addresses for services (upstream: the same).
 const SMALLEST_FREE_BITS: u8 = 2;
+
+/// The largest network whose addresses a bitmap tells of (upstream: the same).
+const LARGEST_FREE_BITS: u8 = 20;
 
 /// Addresses and ports of services.
 #[derive(Clone, Debug)]
@@ -30,7 +33,7 @@ impl Services {
         self.cluster_ip_ranges.first()?.nth(1)
     }
 
-    pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
+    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
         let text = flags.text("service-cluster-ip-range");
         let text = if text.is_empty() { "10.0.0.0/24" } else { &text };
         let mut ranges: Vec<Cidr> = Vec::new();
@@ -56,6 +59,9 @@ impl Services {
                 findings.error(format!("--service-cluster-ip-range: {range} is too small"));
             }
         }
+        if !["MultiCIDRServiceAllocator", "DisableAllocatorDualWrite"].iter().all(|gate| features.is_on(gate)) {
+            fit_for_bitmaps(&ranges, findings);
+        }
         let ports = flags.ports("service-node-port-range");
         if ports.first == 0 {
             findings.error("--service-node-port-range must not contain port 0");
@@ -64,6 +70,19 @@ impl Services {
         let kubernetes_node_port = kubernetes_node_port(flags, node_ports, findings);
         let reconciler = reconciler(flags, findings);
         Self { cluster_ip_ranges: ranges, node_ports, kubernetes_node_port, reconciler }
+    }
+}
+
+/// Without a feature that came later addresses are in a bitmap, which must not become too large.
+fn fit_for_bitmaps(ranges: &[Cidr], findings: &mut Findings) {
+    for (range, place) in ranges.iter().zip(["", "[1]"]) {
+        let bits: u8 = if range.network.is_ipv4() { 32 } else { 128 };
+        if bits - range.prefix > LARGEST_FREE_BITS {
+            findings.error(format!(
+                "specified --service-cluster-ip-range{place} is too large; for {bits}-bit addresses, the mask must be >= {}",
+                bits - LARGEST_FREE_BITS
+            ));
+        }
     }
 }
 

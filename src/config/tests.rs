@@ -284,8 +284,8 @@ fn what_does_not_hold_together_is_refused_with_the_reason() {
         "cannot set feature gate SidecarContainers to false, feature is locked to true",
     );
     check(
-        &["--emulated-version=1.34", "--feature-gates=AggregatedDiscoveryRemoveBetaType=false"],
-        "cannot set feature gate AggregatedDiscoveryRemoveBetaType to false: this server does not do without it yet",
+        &["--emulated-version=1.35", "--feature-gates=AggregatedDiscoveryRemoveBetaType=false"],
+        "cannot set feature gate AggregatedDiscoveryRemoveBetaType to false, feature is locked to true",
     );
     check(&["--runtime-config=api/all=false"], "invalid runtime-config with only api/all=false");
     check(
@@ -326,7 +326,11 @@ fn a_server_that_emulates_a_version_has_its_features_and_apis() {
     let config = configure(&["--emulated-version=kube=1.34"]).expect("is valid");
     assert_eq!(config.versions, Versions { emulated: 34, compatible: 33 });
     assert!(!config.features.is_on("ConstrainedImpersonation"), "it is newer");
-    assert!(config.warnings.iter().any(|warning| warning.starts_with("these features stay")), "{:?}", config.warnings);
+    assert!(!config.features.is_on("ImageVolume"), "it was off");
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    let config = configure(&["--emulated-version=1.34", "--feature-gates=ImageVolume=true,JobManagedBy=false"]);
+    let features = config.expect("neither is locked").features;
+    assert!(features.is_on("ImageVolume") && !features.is_on("JobManagedBy"));
     let config = configure(&["--min-compatibility-version=1.36"]).expect("is valid");
     assert_eq!(config.versions, Versions { emulated: 36, compatible: 36 });
     let check = |arguments: &[&str], expect: &str| {

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use generic_server::features::GateState;
 use machinery::{
     config::{APISERVER_CONFIG_SIBLINGS, ConfigKind, pointer, root},
     meta::{
@@ -48,9 +49,10 @@ pub struct Tracing {
 }
 
 impl Tracing {
-    pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Option<Self> {
+    /// Without the feature nobody looks at the file.
+    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Self> {
         let path = flags.text("tracing-config-file");
-        if path.is_empty() {
+        if path.is_empty() || !features.is_on("APIServerTracing") {
             return None;
         }
         if !Path::new(&path).exists() {

@@ -89,8 +89,7 @@ fn issuers(
         metrics: OidcMetrics::new(metrics.registry(), server),
         egress: egress.clone(),
     };
-    let egress = config.features.is_on("StructuredAuthenticationConfigurationEgressSelector");
-    let rules = IssuerRules { own_issuers: options.own_issuers.clone(), egress };
+    let rules = IdentityProviders::rules(options.own_issuers.clone(), &config.features);
     let issuers = Issuers::new(options, providers.config.jwt.clone(), providers.compiled.clone());
     let issuers = issuers?;
     if let Some((path, content)) = &providers.file {

@@ -31,17 +31,19 @@ def main():
         if gvks != "message":
             types[name] = json.loads(text).get("fields", {})
             kinds += [(gvk, name) for gvk in gvks.split(",") if gvk and not gvk.endswith("List")]
-    gates = collections.defaultdict(list)  # type: (gate, member)
+    gates = collections.defaultdict(list)  # type: (gate, member, whether of objects alone)
     for line in open(os.path.join(HERE, "gates.txt")):
         if not line.startswith("#"):
             gate, name, *members = line.split()
+            alone, name = name.startswith("="), name.lstrip("=")
             for member in members:
-                assert re.split(r"[-.!\[]", member)[0] in types[name], line
-                gates[name].append((gate, member))
+                assert re.split(r"[-.!=~+\[]", member)[0] in types[name], line
+                gates[name].append((gate, member, alone))
 
     def paths(name, above, seen):
-        for gate, member in gates.get(name, ()):
-            yield gate, ".".join([*above, member])
+        for gate, member, alone in gates.get(name, ()):
+            if not (alone and above):
+                yield gate, ".".join([*above, member])
         for step, inner in parts(types.get(name, {})):
             if inner not in seen:
                 yield from paths(inner, [*above, step], seen | {inner})

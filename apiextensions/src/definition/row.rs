@@ -37,6 +37,7 @@ pub fn row() -> Resource {
             kind: SubresourceKind::Status,
             response_kind: GroupVersionKind::new(group.clone(), version.clone(), kind.clone()),
             verbs: Verbs::STATUS,
+            gate: None,
         }],
         schema: Schema::of(Shape::Ref(id)).into(),
         built_in: true,

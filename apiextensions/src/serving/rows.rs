@@ -108,6 +108,7 @@ fn subresources(version: Version<'_>, (group, name, kind): (&Str, &Str, &Str)) -
             kind: SubresourceKind::Status,
             response_kind: GroupVersionKind::new(group.clone(), name.clone(), kind.clone()),
             verbs: Verbs::STATUS,
+            gate: None,
         });
     }
     if let Some(scale) = version.scale() {
@@ -121,6 +122,7 @@ fn subresources(version: Version<'_>, (group, name, kind): (&Str, &Str, &Str)) -
             },
             response_kind: GroupVersionKind::new("autoscaling", "v1", "Scale"),
             verbs: Verbs::STATUS,
+            gate: None,
         });
     }
     subresources

@@ -66,6 +66,12 @@ impl Latencies {
         self.0[layer as usize].fetch_max(nanoseconds(took), Relaxed);
     }
 
+    /// What was waited for others.
+    pub(crate) fn waited(&self) -> Duration {
+        let layers = [Layer::MutatingWebhook, Layer::ValidatingWebhook, Layer::QueueWait];
+        layers.iter().map(|layer| Duration::from_nanos(self.0[*layer as usize].load(Relaxed))).sum()
+    }
+
     /// The annotations, once all is over.
     pub(crate) fn annotations(&self, total: Duration) -> Vec<(&'static str, Str)> {
         let text = |nanoseconds: u64| {

@@ -28,12 +28,16 @@ const INLINE: usize = 64 << 10;
 /// User agents are cut to so many bytes, and marked.
 const MAX_USER_AGENT: usize = 1024;
 
-/// Gathers the events of one request. One that is off (no policy, no backend) costs nothing; clones share one request.
+/// Gathers the events of one request, and where its time went. Without a policy or a backend that is all; clones share one
+/// request.
 #[derive(Clone, Default)]
-pub struct Recorder(Option<Arc<Record>>);
+pub struct Recorder {
+    record: Option<Arc<Record>>,
+    latencies: Option<Arc<Latencies>>,
+}
 
 /// Records nothing: of what the server does for itself.
-pub static OFF: &Recorder = &Recorder(None);
+pub static OFF: &Recorder = &Recorder { record: None, latencies: None };
 
 struct Record {
     auditor: Arc<Auditor>,
@@ -42,7 +46,6 @@ struct Record {
     event: Mutex<Event>,
     /// Annotations that only the last stage shows.
     late: Mutex<Vec<(&'static str, Str)>>,
-    latencies: Latencies,
     /// Whether the layers of this request are measured; those of a watch are not.
     is_measured: OnceLock<bool>,
 }
@@ -72,22 +75,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Recorder {
     /// Of a request that came in at `started`; off without an auditor.
     pub fn new(auditor: Option<&Arc<Auditor>>, id: &Str, started: Instant) -> Self {
-        Recorder(auditor.map(|auditor| {
+        let record = auditor.map(|auditor| {
             Arc::new(Record {
                 auditor: auditor.clone(),
                 started,
                 verdict: OnceLock::new(),
                 event: Mutex::new(Event { id: id.clone(), ..Event::default() }),
                 late: Mutex::default(),
-                latencies: Latencies::default(),
                 is_measured: OnceLock::new(),
             })
-        }))
+        });
+        Recorder { record, latencies: Some(Arc::default()) }
     }
 
     /// The record, if the request is audited or nobody has decided about that yet.
     fn record(&self) -> Option<&Record> {
-        let record = self.0.as_deref()?;
+        let record = self.record.as_deref()?;
         record.verdict.get().is_none_or(|verdict| verdict.level > Level::None).then_some(record)
     }
 
@@ -98,12 +101,12 @@ impl Recorder {
 
     /// The level at which the request is recorded; `None` before that is decided.
     pub fn level(&self) -> Level {
-        self.0.as_ref().and_then(|record| record.verdict.get()).map_or(Level::None, |verdict| verdict.level)
+        self.record.as_ref().and_then(|record| record.verdict.get()).map_or(Level::None, |verdict| verdict.level)
     }
 
     /// Decides by the policy how much is recorded, and notes what is known already.
     pub fn begin(&self, attributes: &Attributes<'_>, request: impl FnOnce() -> Request) {
-        let Some(record) = self.0.as_deref() else { return };
+        let Some(record) = self.record.as_deref() else { return };
         let verdict = *record.verdict.get_or_init(|| record.auditor.evaluate(attributes));
         if verdict.level == Level::None {
             return;
@@ -208,7 +211,7 @@ impl Recorder {
 
     /// Whether managed fields are left out of objects.
     pub fn omits_managed_fields(&self) -> bool {
-        let verdict = self.0.as_ref().and_then(|record| record.verdict.get());
+        let verdict = self.record.as_ref().and_then(|record| record.verdict.get());
         verdict.is_some_and(|verdict| verdict.omit_managed_fields)
     }
 
@@ -223,8 +226,8 @@ impl Recorder {
 
     /// Adds to what a layer took.
     pub fn took(&self, layer: Layer, time: Duration) {
-        if let Some(record) = self.record() {
-            record.latencies.add(layer, time);
+        if let Some(latencies) = &self.latencies {
+            latencies.add(layer, time);
         }
     }
 
@@ -250,9 +253,14 @@ impl Recorder {
 
     /// Notes what a layer took of which several run at once: the longest counts.
     pub fn took_at_once(&self, layer: Layer, time: Duration) {
-        if let Some(record) = self.record() {
-            record.latencies.longest(layer, time);
+        if let Some(latencies) = &self.latencies {
+            latencies.longest(layer, time);
         }
+    }
+
+    /// What the request has waited for others: for webhooks, and for its turn.
+    pub fn waited(&self) -> Duration {
+        self.latencies.as_deref().map_or(Duration::ZERO, Latencies::waited)
     }
 
     /// Hands the event of a stage to the backends.
@@ -269,7 +277,7 @@ impl Recorder {
             _ => Some(SystemTime::now().into()),
         };
         if stage == Stage::ResponseComplete {
-            record.conclude(&mut event);
+            record.conclude(&mut event, self.latencies.as_deref());
         }
         if event.size_of_bodies() <= INLINE {
             return record.auditor.hand_out(&event);
@@ -292,13 +300,16 @@ impl Recorder {
 
 impl Record {
     /// Adds what only the last event says.
-    fn conclude(&self, event: &mut Event) {
+    fn conclude(&self, event: &mut Event, latencies: Option<&Latencies>) {
         for (key, value) in lock(&self.late).drain(..) {
             event.annotate(key.into(), value);
         }
         let total = self.started.elapsed();
-        if total > THRESHOLD && self.is_measured.get() == Some(&true) {
-            for (key, value) in self.latencies.annotations(total) {
+        if let Some(latencies) = latencies
+            && total > THRESHOLD
+            && self.is_measured.get() == Some(&true)
+        {
+            for (key, value) in latencies.annotations(total) {
                 event.annotate(key.into(), value);
             }
         }

@@ -314,3 +314,15 @@ async fn where_the_time_went_is_noted_of_what_takes_more_than_half_a_second() {
     assert_eq!(annotations(Duration::ZERO, true).await, Json::Null, "it took no time");
     assert_eq!(annotations(Duration::from_secs(2), false).await, Json::Null, "a watch lasts as long as it lasts");
 }
+
+#[test]
+fn what_a_request_waits_for_others_is_known_though_nothing_is_recorded() {
+    let recorder = Recorder::new(None, &"id".into(), Instant::now());
+    recorder.took(Layer::Storage, Duration::from_millis(500));
+    recorder.took(Layer::QueueWait, Duration::from_millis(1));
+    for took in [20, 10] {
+        recorder.took(Layer::MutatingWebhook, Duration::from_millis(took));
+        recorder.took_at_once(Layer::ValidatingWebhook, Duration::from_millis(took * 10));
+    }
+    assert_eq!((recorder.waited(), recorder.is_on()), (Duration::from_millis(1 + 20 + 10 + 200), false));
+}

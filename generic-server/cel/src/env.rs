@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use machinery::Str;
 
-use crate::library::{self, Function};
+use crate::library::{
+    self, Function,
+    authorizer::{self, SelectorSupport},
+};
 use crate::types::Type;
 use crate::types::decl::Decl;
 
@@ -14,6 +17,7 @@ pub struct Env {
     variables: Vec<Variable>,
     structs: Option<Arc<dyn Structs>>,
     functions: Vec<(&'static str, &'static Function)>,
+    selectors: SelectorSupport,
 }
 
 #[derive(Clone, Debug)]
@@ -67,6 +71,13 @@ impl Env {
         self
     }
 
+    /// With the functions about selectors, or without them.
+    #[must_use]
+    pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
+        self.selectors = selectors;
+        self
+    }
+
     pub(crate) fn variable(&self, name: &str) -> Option<(usize, &Type)> {
         let place = self.variables.iter().rposition(|v| v.name == name)?;
         Some((place, &self.variables[place].of))
@@ -92,6 +103,9 @@ impl Env {
 
     /// A function that all expressions have, or these.
     pub(crate) fn function(&self, name: &str) -> Option<&'static Function> {
+        if self.selectors == SelectorSupport::Off && authorizer::needs_selectors(name) {
+            return None;
+        }
         library::function(name).or_else(|| self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f))
     }
 }

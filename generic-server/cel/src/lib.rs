@@ -32,8 +32,8 @@ pub use env::{Env, Structs};
 pub use eval::Variables;
 pub use json::{NotJson, json_of};
 pub use library::authorizer::{
-    Authorize, AuthorizerError, AuthorizerVerdict, Question, authorizer, authorizer_type, resource_check,
-    resource_check_type,
+    Authorize, AuthorizerError, AuthorizerVerdict, Question, SelectorSupport, authorizer, authorizer_type,
+    resource_check, resource_check_type,
 };
 pub use program::Program;
 pub use syntax::{Issue, Issues};

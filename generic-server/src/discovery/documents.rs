@@ -188,6 +188,13 @@ impl Documents {
     }
 }
 
+/// An APIGroupDiscoveryList in its old version, v2beta1.
+pub fn in_old_version(listing: &Listing) -> Listing {
+    listing.beginning_with(
+        r#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2beta1","metadata":{},"items":["#,
+    )
+}
+
 /// What stands around the items of an APIGroupDiscoveryList.
 const AGGREGATED: (&str, &str) =
     (r#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{},"items":["#, "]}\n");

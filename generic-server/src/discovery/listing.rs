@@ -111,6 +111,12 @@ impl Listing {
         std::iter::once(self.head.clone()).chain(blocks).chain(std::iter::once(self.tail.clone())).collect()
     }
 
+    /// The same list as a document that begins otherwise. The ETag stays: it is that of what is listed.
+    pub(super) fn beginning_with(&self, head: &'static str) -> Listing {
+        let head = Piece::plain(head.as_bytes());
+        Listing { head, blocks: self.blocks.clone(), tail: self.tail.clone(), etag: self.etag.clone() }
+    }
+
     /// The ETag: a hash of what is listed, quoted.
     pub fn etag(&self) -> &Str {
         &self.etag

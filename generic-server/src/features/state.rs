@@ -7,11 +7,11 @@ use prometheus::{IntGaugeVec, Opts, Registry};
 use super::{
     Features,
     dependencies::DEPENDENCIES,
-    gates::{self, Effect, GATES, Gate, Spec, Stage},
+    gates::{self, GATES, Gate, Spec, Stage},
     versions::{BINARY, Minor, Versions},
 };
 
-/// A gate that cannot be set so. Shown, it is what upstream says, and of what this server does not follow what it says itself.
+/// A gate that cannot be set so. Shown, it is what upstream says.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
     /// There is none of this name.
@@ -33,17 +33,6 @@ pub enum GateError {
     /// It is as it is.
     #[error("cannot set feature gate {gate} to {value}, feature is locked to {}", !.value)]
     Locked {
-        /// The gate.
-        gate: &'static str,
-        /// How it should be.
-        value: bool,
-    },
-    /// This server does not follow it.
-    #[error(
-        "cannot set feature gate {gate} to {value}: this server does not {} yet",
-        if *.value { "have it" } else { "do without it" }
-    )]
-    NotFollowed {
         /// The gate.
         gate: &'static str,
         /// How it should be.
@@ -92,15 +81,7 @@ impl GateState {
 
     /// Whether a feature is on. One that nobody knows is off.
     pub fn is_on(&self, name: &str) -> bool {
-        let Some(gate) = gates::find(name) else { return false };
-        match gate.effect {
-            // Emulation and groups change nothing in what this server does not follow.
-            Effect::Fixed(_) => {
-                let here = gate.at(BINARY).is_some_and(|spec| spec.default);
-                self.set.get(gate.name).copied().unwrap_or(here)
-            }
-            Effect::Followed | Effect::Unseen => self.wanted(gate),
-        }
+        gates::find(name).is_some_and(|gate| self.is_wanted(gate))
     }
 
     /// All that are on, for those who know nothing of how they were set.
@@ -124,14 +105,8 @@ impl GateState {
         registry.register(Box::new(enabled)).expect("the name is registered once");
     }
 
-    /// Features that stay as they are here, though the emulated version, or a group of gates that was set, has them otherwise.
-    pub fn unfollowed(&self) -> Vec<&'static str> {
-        let fixed = GATES.iter().filter(|gate| matches!(gate.effect, Effect::Fixed(_)));
-        fixed.filter(|gate| self.is_on(gate.name) != self.wanted(gate)).map(|gate| gate.name).collect()
-    }
-
     /// Whether a feature is asked to be on: it was set, or a group that it is of was, or it is on by default.
-    fn wanted(&self, gate: &Gate) -> bool {
+    fn is_wanted(&self, gate: &Gate) -> bool {
         let spec = gate.at(self.versions.emulated);
         let group = match spec.map(|spec| spec.stage) {
             _ if is_group(gate) => None,
@@ -144,9 +119,8 @@ impl GateState {
     }
 
     fn unmet_dependencies(&self) -> Vec<GateError> {
-        let wanted = |name: &str| gates::find(name).is_some_and(|gate| self.wanted(gate));
-        let unmet = DEPENDENCIES.iter().filter(|(gate, _)| wanted(gate)).map(|(gate, needed)| {
-            let off: Vec<&'static str> = needed.iter().copied().filter(|name| !wanted(name)).collect();
+        let unmet = DEPENDENCIES.iter().filter(|(gate, _)| self.is_on(gate)).map(|(gate, needed)| {
+            let off: Vec<&'static str> = needed.iter().copied().filter(|name| !self.is_on(name)).collect();
             (*gate, off)
         });
         unmet.filter(|(_, off)| !off.is_empty()).map(|(gate, off)| GateError::Unmet { gate, off }).collect()
@@ -160,18 +134,10 @@ fn is_group(gate: &Gate) -> bool {
 
 /// Why a gate cannot be set so.
 fn refusal(gate: &Gate, value: bool, versions: Versions) -> Option<GateError> {
-    let Gate { name: gate_name, effect, .. } = *gate;
-    let Some(spec) = gate.at(versions.emulated) else {
-        return Some(GateError::Newer { gate: gate_name, value, versions });
-    };
-    if spec.locked && value != spec.default {
-        return Some(GateError::Locked { gate: gate_name, value });
-    }
-    match effect {
-        Effect::Fixed(way) if value != way && value != spec.default => {
-            Some(GateError::NotFollowed { gate: gate_name, value })
-        }
-        _ => None,
+    match gate.at(versions.emulated) {
+        None => Some(GateError::Newer { gate: gate.name, value, versions }),
+        Some(spec) if spec.locked && value != spec.default => Some(GateError::Locked { gate: gate.name, value }),
+        Some(_) => None,
     }
 }
 

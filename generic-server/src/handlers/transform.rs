@@ -3,7 +3,7 @@
 mod list_body;
 mod posted;
 
-pub use posted::posted;
+pub use posted::{posted, streamed};
 
 use std::sync::Arc;
 
@@ -234,7 +234,7 @@ impl View {
 
     /// An answer whose object is recorded as this JSON, whatever it is encoded as.
     fn recorded(&self, mut response: Response, json: &Bytes) -> Response {
-        if self.audit.wants_response() && matches!(self.accepted.form, Form::Whole | Form::Aggregated) {
+        if self.audit.wants_response() && matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. }) {
             response.extensions_mut().insert(Shown::json(vec![json.clone()]));
         }
         response
@@ -245,7 +245,7 @@ impl View {
         Ok(match self.accepted.form {
             Form::Table { .. } => self.encode_table(&decode(bytes)?, columns),
             Form::Metadata { .. } | Form::MetadataList { .. } => self.encode_metadata(bytes)?,
-            Form::Whole | Form::Aggregated => encode(&decode(bytes)?, self.accepted).into(),
+            Form::Whole | Form::Aggregated { .. } => encode(&decode(bytes)?, self.accepted).into(),
         })
     }
 
@@ -296,7 +296,7 @@ impl View {
     /// A value in the row's version, in the form asked for.
     pub fn encode_value(&self, value: &Value, columns: bool) -> Result<Bytes, Status> {
         match self.accepted.form {
-            Form::Whole | Form::Aggregated => Ok(encode(value, self.accepted).into()),
+            Form::Whole | Form::Aggregated { .. } => Ok(encode(value, self.accepted).into()),
             _ => self.encode_one(&json::encode(value).into(), columns),
         }
     }
@@ -304,7 +304,7 @@ impl View {
     /// A document that is in no cache.
     pub(super) fn document(&self, code: StatusCode, value: &Value) -> Result<Response, Status> {
         let bytes = match self.accepted.form {
-            Form::Whole | Form::Aggregated => encode(value, self.accepted).into(),
+            Form::Whole | Form::Aggregated { .. } => encode(value, self.accepted).into(),
             Form::MetadataList { .. } => return Err(self.not_a_list("PartialObjectMetadataList")),
             Form::Metadata { .. } => self.encode_metadata(&json::encode(value).into())?,
             Form::Table { .. } => self.encode_table(value, true),

@@ -30,7 +30,7 @@ fn accept_headers_are_read_as_upstream_reads_them() {
     check(
         "application/json;as=APIGroupDiscoveryList;v=v2;g=apidiscovery.k8s.io",
         &Offer::DISCOVERY,
-        Some((Media::Json, Form::Aggregated)),
+        Some((Media::Json, Form::Aggregated { beta: false })),
     );
 }
 
@@ -97,8 +97,17 @@ fn what_is_not_understood_is_left_out() {
     check("application/json;sv=v1", &Offer::PLAIN, None);
     check("application/json;sv=", &Offer::PLAIN, json);
     let whole = "application/json;as=APIGroupDiscoveryList;v=v2;g=apidiscovery.k8s.io";
-    check(&format!("application/json,{whole}"), &Offer::DISCOVERY, Some((Media::Json, Form::Aggregated)));
+    check(
+        &format!("application/json,{whole}"),
+        &Offer::DISCOVERY,
+        Some((Media::Json, Form::Aggregated { beta: false })),
+    );
     check("application/json;as=APIGroupDiscoveryList;v=v1;g=apidiscovery.k8s.io", &Offer::DISCOVERY, None);
+    let beta = "application/json;as=APIGroupDiscoveryList;v=v2beta1;g=apidiscovery.k8s.io";
+    check(beta, &Offer::DISCOVERY, None);
+    check(beta, &Offer::OLD_DISCOVERY, Some((Media::Json, Form::Aggregated { beta: true })));
+    check(&format!("{beta},{whole}"), &Offer::OLD_DISCOVERY, Some((Media::Json, Form::Aggregated { beta: true })));
+    check(&format!("{beta},{whole}"), &Offer::DISCOVERY, Some((Media::Json, Form::Aggregated { beta: false })));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use machinery::{
 };
 
 use super::discovery_metrics::{Event, count};
-use crate::discovery::{Document, Documents, Group, Listing, merge};
+use crate::discovery::{Document, Documents, Group, Listing, in_old_version, merge};
 use crate::{
     body::Body,
     endpoint::{Endpoint, VersionEndpoints},
@@ -58,6 +58,8 @@ pub struct Discovery {
     /// Where clients find this server.
     address: Str,
     made: ArcSwapOption<Made>,
+    /// What `/api` and `/apis` are offered in.
+    offer: Offer,
     /// Discovery with what peers serve, which clients see who do not say that they want to know of this server alone.
     whole: Option<Arc<Discovery>>,
 }
@@ -107,14 +109,36 @@ fn by_name(groups: Vec<Group>) -> BTreeMap<Str, Vec<Group>> {
 impl Discovery {
     /// Of these servers' tables, and of what others serve.
     pub fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>, remotes: Arc<dyn RemoteGroups>, address: Str) -> Arc<Self> {
-        Arc::new(Discovery { tables, remotes, address, made: ArcSwapOption::empty(), whole: None })
+        Arc::new(Discovery {
+            tables,
+            remotes,
+            address,
+            made: ArcSwapOption::empty(),
+            offer: Offer::DISCOVERY,
+            whole: None,
+        })
     }
 
     /// The same; clients that do not ask for this server alone (`profile=nopeer`) see all groups in another one.
     pub fn within(self: Arc<Self>, whole: Arc<Discovery>) -> Arc<Self> {
-        let Discovery { tables, remotes, address, .. } = &*self;
-        let (tables, remotes, address) = (tables.clone(), remotes.clone(), address.clone());
-        Arc::new(Discovery { tables, remotes, address, made: ArcSwapOption::empty(), whole: Some(whole) })
+        Arc::new(Discovery { whole: Some(whole), ..self.anew() })
+    }
+
+    /// The same, whose aggregated form may also be had in its old version (without the gate AggregatedDiscoveryRemoveBetaType).
+    pub fn in_old_version_too(self: Arc<Self>) -> Arc<Self> {
+        Arc::new(Discovery { offer: Offer::OLD_DISCOVERY, ..self.anew() })
+    }
+
+    /// The same, before anything was asked.
+    fn anew(&self) -> Discovery {
+        Discovery {
+            tables: self.tables.clone(),
+            remotes: self.remotes.clone(),
+            address: self.address.clone(),
+            made: ArcSwapOption::empty(),
+            offer: self.offer,
+            whole: self.whole.clone(),
+        }
     }
 
     /// The documents for the rows as they are now, and whether they had to be made. Only groups that may have changed are
@@ -170,26 +194,26 @@ impl Discovery {
         }
         match place {
             Place::Core => {
-                let accepted = response::accepted(request, &Offer { routed: true, ..Offer::DISCOVERY })?;
-                if accepted.form == Form::Aggregated {
-                    return Ok(aggregated(request, documents.aggregated_core(), accepted));
+                let accepted = response::accepted(request, &Offer { routed: true, ..self.offer })?;
+                if let Form::Aggregated { beta } = accepted.form {
+                    return Ok(aggregated(request, documents.aggregated_core(), accepted, beta));
                 }
                 let versions = documents.core_versions(&self.address);
                 Ok(response::document(StatusCode::OK, &versions, accepted))
             }
             Place::Groups { aggregates } => {
-                let offer = if *aggregates { Offer::DISCOVERY } else { Offer { routed: false, ..Offer::WITHOUT_CBOR } };
+                let offer = if *aggregates { self.offer } else { Offer { routed: false, ..Offer::WITHOUT_CBOR } };
                 let accepted = response::accepted(request, &offer)?;
-                if accepted.form == Form::Aggregated {
+                if let Form::Aggregated { beta } = accepted.form {
                     let accept = request.header("accept").unwrap_or_default();
                     if accept.contains("nopeer") && asks_for_one_server(accept) {
                         count(Event::Alone);
-                    } else if let Some(whole) = &self.whole {
+                    } else if let Some(whole) = self.whole.as_ref().filter(|_| !beta) {
                         let (all, is_new) = whole.documents();
                         count(if is_new { Event::Miss } else { Event::Hit });
-                        return Ok(aggregated(request, all.documents.aggregated_groups(), accepted));
+                        return Ok(aggregated(request, all.documents.aggregated_groups(), accepted, beta));
                     }
-                    return Ok(aggregated(request, documents.aggregated_groups(), accepted));
+                    return Ok(aggregated(request, documents.aggregated_groups(), accepted, beta));
                 }
                 Ok(listing(documents.group_list(), accepted))
             }
@@ -263,13 +287,15 @@ fn listing(listing: &Listing, accepted: Accepted) -> Response {
     response::document(StatusCode::OK, &listing.value(), accepted)
 }
 
-/// The aggregated form, which clients cache by its ETag.
-fn aggregated(request: &Request, document: &Listing, accepted: Accepted) -> Response {
+/// The aggregated form, in its old version or not, which clients cache by its ETag.
+fn aggregated(request: &Request, document: &Listing, accepted: Accepted, beta: bool) -> Response {
     let known = request.header("if-none-match").is_some_and(|tag| tag == document.etag().as_str());
     let mut response = if known {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response
+    } else if beta {
+        listing(&in_old_version(document), accepted)
     } else {
         listing(document, accepted)
     };

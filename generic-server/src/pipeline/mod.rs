@@ -62,6 +62,8 @@ pub struct Pipeline {
     pub impersonation: Impersonation,
     /// May they?
     pub authorizer: Arc<dyn Authorizer>,
+    /// Whether authorizers are told what a collection is selected by (the gate AuthorizeWithSelectors).
+    pub authorizes_selectors: bool,
     /// How many run at once, and whose turn is next.
     pub concurrency: Concurrency,
     /// Cancelled when the server is ready for the first time, if requests are refused until then.
@@ -106,7 +108,10 @@ impl Pipeline {
         };
         let path = String::from_utf8_lossy(&path);
         let query = Query::parse(parts.uri.query().unwrap_or(""));
-        let info = machinery::request::resolve(parts.method.as_str(), &path, &query);
+        let mut info = machinery::request::resolve(parts.method.as_str(), &path, &query);
+        if !self.authorizes_selectors {
+            info.forget_selectors();
+        }
         let audit_id = audit_id(&parts.headers);
         let rest = rest.filter(|_| !waits_to_send(&parts.headers));
         let mut request = Request::from(RequestParts {
@@ -181,7 +186,8 @@ impl Pipeline {
         }
         if let Some(made) = made {
             let patience = self.patience();
-            response = seen.answered((audit, made), wanted.is_some(), panicked, patience).record(response).await;
+            response =
+                seen.answered((audit.clone(), made), wanted.is_some(), panicked, patience).record(response).await;
         }
         response = label.watch_over(response);
         if compress {
@@ -201,7 +207,7 @@ impl Pipeline {
         if let (Some(cors), Some(origin)) = (&self.cors, origin) {
             cors.mark(&origin, headers);
         }
-        label.finish(&response, received.elapsed(), &seen.turn());
+        label.finish(&response, received.elapsed(), &Turn { waited: audit.waited(), ..seen.turn() });
         tracing::debug!(status = response.status().as_u16(), elapsed = ?received.elapsed(), "answered");
         let response = seen.trace.answered(response);
         match seen.admitted.into_inner().and_then(concurrency::Admitted::lasting) {
@@ -267,7 +273,6 @@ impl Pipeline {
         }
         let (found, refused) = self.concurrency.admit(&request, received, &self.metrics).await;
         let waited = laps.next();
-        seen.waited.get_or_init(|| waited);
         if let Some(found) = found {
             seen.admitted.get_or_init(|| found);
         }
@@ -305,8 +310,6 @@ struct Seen {
     is_stranger: OnceLock<bool>,
     /// The request has no deadline.
     lasts: OnceLock<bool>,
-    /// How long it had to wait for its turn.
-    waited: OnceLock<Duration>,
     /// It got no turn, or its time was over before it was done.
     ended: OnceLock<()>,
     /// What the authorizers have said of the request, and why.
@@ -322,9 +325,9 @@ struct Seen {
 impl Seen {
     fn turn(&self) -> Turn {
         Turn {
-            waited: self.waited.get().copied().unwrap_or_default(),
             ended: self.ended.get().is_some(),
             served: self.decision.get().is_some_and(Decision::is_allowed),
+            ..Turn::default()
         }
     }
 

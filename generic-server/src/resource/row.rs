@@ -168,6 +168,8 @@ pub struct Subresource {
     pub response_kind: GroupVersionKind,
     /// What it serves.
     pub verbs: Verbs,
+    /// The feature that it is only there with.
+    pub gate: Option<&'static str>,
 }
 
 /// Who serves a subresource.

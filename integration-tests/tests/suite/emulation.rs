@@ -5,7 +5,8 @@ use std::{
     os::unix::net::UnixStream,
 };
 
-use integration_tests::{Etcd, Server};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use integration_tests::{Etcd, Reply, Server, raw, send};
 use serde_json::{Value, json};
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -49,6 +50,165 @@ fn an_emulated_version_says_so_and_serves_what_it_had() {
         resources.into_iter().find(|r| r["name"] == "deviceclasses").expect("served")["storageVersionHash"].clone()
     };
     assert_eq!(hash("v1beta1"), hash("v1beta2"));
+}
+
+/// Features that a server of 1.33 could do without, and that every later one has.
+const WITHOUT: &str = "AggregatedDiscoveryRemoveBetaType=false,AuthorizeNodeWithSelectors=false,\
+    AuthorizeWithSelectors=false,PodCertificateRequest=false,InPlacePodVerticalScaling=false,JobManagedBy=false,\
+    KubeletFineGrainedAuthz=false,MutableCSINodeAllocatableCount=false,RecoverVolumeExpansionFailure=false,\
+    MultiCIDRServiceAllocator=false,DisableAllocatorDualWrite=false";
+
+/// A request with more headers, each with its end.
+fn with_headers(server: &Server, path: &str, headers: &str) -> Reply {
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n{headers}\r\n"
+    );
+    raw(server.port(), request.as_bytes()).expect("an answer")
+}
+
+#[test]
+fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
+    let etcd = Etcd::start();
+    let server = start(&[
+        "--emulated-version=1.33",
+        &format!("--feature-gates={WITHOUT}"),
+        &format!("--etcd-servers={}", etcd.url()),
+        "--service-cluster-ip-range=10.0.0.0/16",
+    ]);
+    let post = |path: &str, body: Value| server.request("POST", path, Some(&body));
+    let merge = |path: &str, body: Value| {
+        send(server.port(), "PATCH", path, "application/merge-patch+json", body.to_string().as_bytes())
+            .expect("an answer")
+    };
+    let refused = |reply: Reply, code: u16, message: &str| {
+        assert_eq!((reply.status, reply.json()["message"].as_str()), (code, Some(message)), "{}", reply.text());
+    };
+
+    let old = "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
+    let discovered = with_headers(&server, "/apis", &format!("Accept: {old}\r\n"));
+    let kind = discovered.headers.iter().find(|(name, _)| name == "content-type").map(|(_, value)| value.as_str());
+    assert_eq!((discovered.status, kind), (200, Some(old)));
+    assert_eq!(discovered.json()["apiVersion"], "apidiscovery.k8s.io/v2beta1");
+
+    // Whoever asks for a part is taken for who asks for all.
+    let review = post(
+        "/apis/authorization.k8s.io/v1/subjectaccessreviews",
+        json!({"spec": {"user": "bob", "resourceAttributes":
+            {"verb": "list", "resource": "pods", "fieldSelector": {"rawSelector": "spec.nodeName=x"}}}}),
+    );
+    assert_eq!(review.json()["spec"]["resourceAttributes"], json!({"verb": "list", "resource": "pods"}));
+    let policy = json!({"metadata": {"name": "p"}, "spec": {
+        "matchConstraints": {"resourceRules":
+            [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["pods"]}]},
+        "validations": [{"expression": "authorizer.group('').resource('pods').fieldSelector('a=b').check('get').allowed()"}],
+    }});
+    let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
+    let why = post(policies, policy).text();
+    assert!(why.contains("1:52: undeclared reference to 'fieldSelector' (in container '')"), "{why}");
+
+    let resources = server.request("GET", "/api/v1", None).json()["resources"].to_string();
+    assert!(resources.contains("\"pods/status\"") && !resources.contains("pods/resize"), "{resources}");
+    server.kubectl(&["create", "serviceaccount", "default"]);
+    let pods = "/api/v1/namespaces/default/pods";
+    assert_eq!(
+        post(pods, json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}})).status,
+        201
+    );
+    refused(merge(&format!("{pods}/p/resize"), json!({})), 404, "the server could not find the requested resource");
+
+    let role = "/apis/rbac.authorization.k8s.io/v1/clusterroles/system:kubelet-api-admin";
+    server.in_the_end("roles", || server.request("GET", role, None).status == 200);
+    assert_eq!(server.request("GET", role, None).json()["rules"].as_array().map(Vec::len), Some(3));
+
+    let jobs = "/apis/batch/v1/namespaces/default/jobs";
+    let job = json!({"metadata": {"name": "j"}, "spec": {"suspend": true, "managedBy": "example.com/x", "template": {"spec":
+        {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}}}});
+    assert_eq!(post(jobs, job).json()["spec"]["managedBy"], Value::Null);
+    let status = merge(&format!("{jobs}/j/status"), json!({"status": {"ready": 5, "active": 1}}));
+    assert_eq!(status.status, 200, "nobody but the controller writes it: {}", status.text());
+
+    let nodes = "/apis/storage.k8s.io/v1/csinodes";
+    let driver = |count: u32| json!([{"name": "d", "nodeID": "x", "allocatable": {"count": count}}]);
+    assert_eq!(post(nodes, json!({"metadata": {"name": "n"}, "spec": {"drivers": driver(5)}})).status, 201);
+    refused(
+        merge(&format!("{nodes}/n"), json!({"spec": {"drivers": driver(6)}})),
+        422,
+        "CSINode.storage.k8s.io \"n\" is invalid: spec.drivers: Invalid value: {\"Name\":\"d\",\"NodeID\":\"x\",\
+         \"TopologyKeys\":null,\"Allocatable\":{\"Count\":6}}: field is immutable",
+    );
+
+    let classes = "/apis/storage.k8s.io/v1/storageclasses";
+    post(classes, json!({"metadata": {"name": "s"}, "provisioner": "x", "allowVolumeExpansion": true}));
+    let claims = "/api/v1/namespaces/default/persistentvolumeclaims";
+    let size = |size: &str| json!({"resources": {"requests": {"storage": size}}});
+    let mut claim = json!({"metadata": {"name": "c"}, "spec": size("10Gi")});
+    for (member, value) in
+        [("accessModes", json!(["ReadWriteOnce"])), ("storageClassName", json!("s")), ("volumeName", json!("v"))]
+    {
+        claim["spec"][member] = value;
+    }
+    assert_eq!(post(claims, claim).status, 201);
+    let claim = format!("{claims}/c");
+    let status = json!({"phase": "Bound", "capacity": {"storage": "10Gi"}, "allocatedResources": {"storage": "12Gi"}});
+    let bound = merge(&format!("{claim}/status"), json!({"status": status}));
+    assert_eq!(bound.json()["status"], json!({"phase": "Bound", "capacity": {"storage": "10Gi"}}));
+    assert_eq!(merge(&claim, json!({"spec": size("20Gi")})).status, 200);
+    let less = "PersistentVolumeClaim \"c\" is invalid: spec.resources.requests.storage: Forbidden: field can not be less \
+                than previous value";
+    refused(merge(&claim, json!({"spec": size("15Gi")})), 422, less);
+
+    // Addresses are in a bitmap, of which nobody sees anything but who looks into the store.
+    let services = "/api/v1/namespaces/default/services";
+    let service =
+        |name: &str, ip: &str| json!({"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], "clusterIP": ip}});
+    assert_eq!(post(services, service("s", "10.0.9.1")).status, 201);
+    let refusal = |name: &str, ip: &str, why: &str| {
+        let why = format!(
+            "Service \"{name}\" is invalid: spec.clusterIPs: Invalid value: [\"{ip}\"]: failed to allocate IP {ip}: {why}"
+        );
+        refused(post(services, service(name, ip)), 422, &why);
+    };
+    refusal("t", "10.0.9.1", "provided IP is already allocated");
+    let outside = "the provided IP (10.99.0.1) is not in the valid range. The range of valid IPs is 10.0.0.0/16";
+    refusal("t", "10.99.0.1", outside);
+    let shown = post(&format!("{services}?dryRun=All"), service("t", ""));
+    assert_eq!(shown.json()["spec"]["clusterIP"], "10.0.0.0");
+    for plural in ["servicecidrs", "ipaddresses"] {
+        let list = server.request("GET", &format!("/apis/networking.k8s.io/v1/{plural}"), None).json();
+        assert_eq!(list["items"], json!([]), "{plural}");
+    }
+    let map: Value = serde_json::from_slice(&etcd.get("/registry/ranges/serviceips").expect("a map")).expect("JSON");
+    let bits = STANDARD.decode(map["data"].as_str().expect("bits")).expect("base64");
+    // 10.0.9.1 is the 2304th address behind the first, which is the API's.
+    assert_eq!((map["range"].as_str(), bits.len(), bits[0], bits[288]), (Some("10.0.0.0/16"), 289, 1, 1));
+    assert_eq!(server.request("DELETE", &format!("{services}/s"), None).status, 200);
+    assert_eq!(post(services, service("t", "10.0.9.1")).status, 201);
+}
+
+#[test]
+fn addresses_are_written_down_twice_while_older_servers_look_for_them() {
+    let etcd = Etcd::start();
+    let server = start(&[
+        "--emulated-version=1.33",
+        &format!("--etcd-servers={}", etcd.url()),
+        "--service-cluster-ip-range=10.0.0.0/16",
+    ]);
+    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}], "clusterIP": "10.0.9.1"}});
+    server.in_the_end("ranges", || {
+        server.request("GET", "/apis/networking.k8s.io/v1/ipaddresses/10.0.0.1", None).status == 200
+    });
+    let made = server.request("POST", "/api/v1/namespaces/default/services", Some(&service));
+    assert_eq!(made.status, 201, "{}", made.text());
+    let object = server.request("GET", "/apis/networking.k8s.io/v1/ipaddresses/10.0.9.1", None);
+    assert_eq!(object.json()["spec"]["parentRef"]["name"], "s");
+    let bits = || {
+        let map: Value =
+            serde_json::from_slice(&etcd.get("/registry/ranges/serviceips").expect("a map")).expect("JSON");
+        STANDARD.decode(map["data"].as_str().expect("bits")).expect("base64")
+    };
+    assert_eq!((bits().len(), bits()[0], bits()[288]), (289, 1, 1));
+    assert_eq!(server.request("DELETE", "/api/v1/namespaces/default/services/s", None).status, 200);
+    assert_eq!(bits(), [1]);
 }
 
 #[test]

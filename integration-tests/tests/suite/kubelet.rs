@@ -95,6 +95,43 @@ fn logs_and_paths_of_a_node_come_from_its_kubelet() {
     assert_eq!(location, Some("/api/v1/nodes/node-1/proxy/"));
 }
 
+/// The forms of objects are negotiated for a log, too, though it is none.
+#[test]
+fn a_log_has_no_other_form() {
+    let server = server(kubelet());
+    let ask = |path: &str, accept: &str| {
+        let request = format!(
+            "GET /api/v1/namespaces/default/pods/{path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\n\
+             Connection: close\r\nAccept: {accept}\r\n\r\n"
+        );
+        let reply = raw(server.port(), request.as_bytes()).expect("an answer");
+        let message = reply.json()["message"].as_str().map_or_else(|| reply.text(), str::to_owned);
+        (reply.status, message)
+    };
+    let log = (200, "GET /containerLogs/default/p/c HTTP/1.1".to_owned());
+    for accept in ["*/*", "application/json", "application/yaml", "text/plain, */*"] {
+        assert_eq!(ask("p/log", accept), log, "{accept}");
+    }
+    let refused = |path: &str, accept: &str, code: u16, message: &str| {
+        assert_eq!(ask(path, accept), (code, message.to_owned()), "{accept}");
+    };
+    let known = "application/json, application/yaml, application/vnd.kubernetes.protobuf";
+    let only = format!("only the following media types are accepted: {known}");
+    let form = |kind: &str| format!("application/json;as={kind};v=v1;g=meta.k8s.io");
+    for accept in [&form("Table"), "text/plain"] {
+        refused("p/log", accept, 406, &only);
+    }
+    let representations = format!("406: Not Acceptable\n\nAvailable representations: text/plain, {known}");
+    refused("p/log", "image/png", 406, &representations);
+    let list =
+        "you requested PartialObjectMetadataList, but the requested object is not a list (*rest.LocationStreamer)";
+    refused("p/log", &form("PartialObjectMetadataList"), 406, list);
+    refused("p/log", &form("PartialObjectMetadata"), 500, "object does not implement the Object interfaces");
+    refused("none/log", &form("PartialObjectMetadata"), 404, "pods \"none\" not found");
+    let table = form("Table");
+    assert_eq!(ask("p/log", &format!("{table}, application/json")), log);
+}
+
 #[test]
 fn streams_reach_the_kubelet_and_come_back() {
     let server = server(kubelet());

@@ -1,6 +1,9 @@
 //! Admission webhooks: what they change and refuse, and what becomes of a write when they fail.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Answer, Reply, Server, Webhook};
@@ -103,6 +106,42 @@ fn webhooks_change_what_is_written_one_after_the_other_and_see_what_it_is() {
     let counted = "apiserver_admission_webhook_request_total{code=\"200\",name=\"first.example.com\",\
                    operation=\"CREATE\",rejected=\"false\",type=\"admit\"} 2";
     assert!(metrics.contains(counted), "{metrics}");
+}
+
+/// The time of a webhook is its own: the server's objectives are without it.
+#[test]
+fn what_webhooks_take_is_no_time_of_the_server() {
+    const TAKES: Duration = Duration::from_secs(1);
+    let server = Server::start();
+    let slow = |kind: &str| {
+        let hook_of = Webhook::start(&["127.0.0.1"], |review| {
+            std::thread::sleep(TAKES);
+            response(&review, json!({"allowed": true}))
+        });
+        configure(&server, kind, kind, &[hook(&hook_of, &format!("{kind}.example.com"), json!({}))]);
+        hook_of
+    };
+    let hooks = [slow("mutating"), slow("validating")];
+    server.in_the_end("both webhooks", || {
+        let before: Vec<usize> = hooks.iter().map(Webhook::calls).collect();
+        assert_eq!(server.request("POST", MAPS, Some(&json!({"metadata": {"generateName": "c"}}))).status, 201);
+        hooks.iter().zip(before).all(|(hook, before)| hook.calls() > before)
+    });
+    let metrics = server.request("GET", "/metrics", None).text();
+    let sum = |family: &str| {
+        let is_of_maps = |line: &&str| {
+            line.starts_with(&format!("{family}_sum{{"))
+                && line.contains("resource=\"configmaps\"")
+                && line.contains("scope=\"resource\"")
+                && line.contains("verb=\"POST\"")
+        };
+        let line = metrics.lines().find(is_of_maps).unwrap_or_else(|| panic!("{family}: {metrics}"));
+        line.rsplit(' ').next().and_then(|value| value.parse::<f64>().ok()).expect("a number")
+    };
+    let (all, own) = (sum("apiserver_request_duration_seconds"), sum("apiserver_request_sli_duration_seconds"));
+    let calls = hooks.iter().map(Webhook::calls).sum::<usize>();
+    let took = TAKES.as_secs_f64() * f64::from(u32::try_from(calls).expect("a few"));
+    assert!(all >= took && own <= all - took, "{all} {own} {took}");
 }
 
 #[test]

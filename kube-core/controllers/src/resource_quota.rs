@@ -183,7 +183,7 @@ impl Controller {
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(mut quota) = objects::read(&self.shared, QUOTAS, key).await? else { return Ok(Outcome::Done) };
         let spec = quota.get("spec").cloned().unwrap_or(Value::Null);
-        let used = self.count(key, Recount::new(&spec)).await?;
+        let used = self.count(key, Recount::new(&spec, self.shared.features())).await?;
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));

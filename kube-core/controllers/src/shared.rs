@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use generic_server::registry::{Lister, Listers};
+use generic_server::{
+    features::Features,
+    registry::{Lister, Listers},
+};
 use machinery::Str;
 
 use crate::{
@@ -44,6 +47,11 @@ impl Shared {
     /// Who writes events for this controller.
     pub(crate) fn events(&self, component: &'static str) -> Events {
         Events::new(self.client(), component)
+    }
+
+    /// The features that are on.
+    pub(crate) fn features(&self) -> &Features {
+        &self.definitions.settings().features
     }
 
     /// What reads a built-in kind that is always served.

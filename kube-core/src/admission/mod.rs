@@ -204,7 +204,9 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
         "ResourceQuota" => {
             Arc::new(quota::ResourceQuota::new(writer("", "resourcequotas"), &settings.limited_resources))
         }
-        "StorageObjectInUseProtection" => Arc::new(storage_protection::StorageProtection),
+        "StorageObjectInUseProtection" => Arc::new(storage_protection::StorageProtection {
+            classes: settings.features.is_on("VolumeAttributesClass"),
+        }),
         _ => return None,
     })
 }

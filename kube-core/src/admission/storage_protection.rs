@@ -10,7 +10,10 @@ use machinery::{
 use super::creates;
 
 /// The plugin.
-pub(super) struct StorageProtection;
+pub(super) struct StorageProtection {
+    /// Classes of attributes are looked after, too (the gate VolumeAttributesClass).
+    pub(super) classes: bool,
+}
 
 #[async_trait]
 impl Admission for StorageProtection {
@@ -23,7 +26,8 @@ impl Admission for StorageProtection {
             "kubernetes.io/pvc-protection"
         } else if creates(a, "persistentvolumes") {
             "kubernetes.io/pv-protection"
-        } else if a.operation == Operation::Create
+        } else if self.classes
+            && a.operation == Operation::Create
             && a.row.group == "storage.k8s.io"
             && a.row.plural == "volumeattributesclasses"
         {

@@ -1,10 +1,15 @@
 //! Validates the expressions of policies and webhooks.
 
-use cel::Program;
+use cel::{Program, SelectorSupport};
 use machinery::meta::field_error::FieldError;
 use policies::{CompileError, Compiler, ExpectedType};
 
 use crate::validation::{Errors, Field};
+
+/// What compiles the expressions of a policy or webhook. `params`: they can name parameters; `composes`: and variables.
+pub(super) fn compiler(params: bool, composes: bool, errors: &Errors) -> Compiler {
+    Compiler::new(params, composes).with_selectors(SelectorSupport::of(errors.has("AuthorizeWithSelectors")))
+}
 
 /// An expression must be there, and compile.
 pub(super) fn expression(field: &Field<'_>, wanted: ExpectedType, compiler: &mut Compiler, errors: &mut Errors) {

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use machinery::meta::{FieldError, names};
-use policies::{Compiler, ExpectedType};
+use policies::ExpectedType;
 
-use super::expressions::expression_as;
+use super::expressions::{compiler, expression_as};
 use crate::validation::{Errors, Field};
 
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
@@ -122,7 +122,7 @@ pub(super) fn match_resources(matches: &Field<'_>, errors: &mut Errors) {
 
 /// Conditions in CEL, each with a name of its own. `params`: they can name parameters.
 pub(super) fn match_conditions(conditions: &Field<'_>, params: bool, errors: &mut Errors) {
-    let mut compiler = Compiler::new(params, false);
+    let mut compiler = compiler(params, false, errors);
     if conditions.len() > MAX_CONDITIONS {
         errors.push(FieldError::too_many(conditions, conditions.len(), MAX_CONDITIONS));
     }

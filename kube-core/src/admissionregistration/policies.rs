@@ -7,7 +7,7 @@ use machinery::meta::{names, validation::validate_conditions};
 use policies::{Compiler, ExpectedType};
 
 use super::{
-    expressions::{expression, expression_as, variable},
+    expressions::{compiler, expression, expression_as, variable},
     matching::{FAILURE_POLICIES, match_conditions, match_resources},
 };
 use crate::validation::{Errors, Field};
@@ -83,7 +83,7 @@ fn policy_spec(spec: &Field<'_>, any_conditions: bool, mutates: bool, errors: &m
     }
     let variables = spec.at("variables");
     // What mutates may name variables even where there are none.
-    let mut compiler = Compiler::new(kind.is_set(), mutates || !variables.is_empty());
+    let mut compiler = compiler(kind.is_set(), mutates || !variables.is_empty(), errors);
     variables.each(|item| variable(&item, &mut compiler, errors));
     compiler
 }

@@ -18,7 +18,7 @@ pub(super) const MUTATING_POLICIES: Rules = Rules::COUNTED
         static_names::check(cx, policy, errors);
     })
     .validate_update(policies::mutating_update)
-    .warn(|new, _| static_names::warn(new));
+    .warn(|_, new, _| static_names::warn(new));
 
 /// The rules of policies that judge objects; a controller writes their status.
 pub(super) const VALIDATING_POLICIES: Rules = Rules::COUNTED
@@ -33,7 +33,7 @@ pub(super) const VALIDATING_POLICIES: Rules = Rules::COUNTED
     })
     .validate_update(policies::validating_update)
     .validate_status(policies::validating_status)
-    .warn(|new, _| static_names::warn(new))
+    .warn(|_, new, _| static_names::warn(new))
     .warn_status(static_names::warn);
 
 /// The rules of bindings of policies that change objects.
@@ -46,7 +46,7 @@ pub(super) const MUTATING_BINDINGS: Rules = Rules::COUNTED
         static_names::check(cx, binding, errors);
     })
     .validate_update(|cx, new, _, errors| policies::mutating_binding(cx, new, errors))
-    .warn(|new, _| static_names::warn(new));
+    .warn(|_, new, _| static_names::warn(new));
 
 /// The rules of bindings of policies that judge objects.
 pub(super) const VALIDATING_BINDINGS: Rules = MUTATING_BINDINGS
@@ -67,7 +67,7 @@ pub(super) const VALIDATING_WEBHOOKS: Rules = Rules::PLAIN
         static_names::check(cx, configuration, errors);
     })
     .validate_update(webhooks::configuration_update)
-    .warn(|new, _| static_names::warn(new));
+    .warn(|_, new, _| static_names::warn(new));
 
 /// The rules of configurations of mutating webhooks.
 pub(super) const MUTATING_WEBHOOKS: Rules = Rules {

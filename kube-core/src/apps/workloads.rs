@@ -2,15 +2,16 @@
 
 use std::num::IntErrorKind;
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{Value, meta::names};
 
 use super::validation;
-use crate::core::pods::template::warnings;
+use crate::core::pods::{image_volumes, template::warnings};
 use crate::{
     core::{claims, pods},
     defaults::{each, is_empty, part, pointer, text, within},
-    strategy::Rules,
+    strategy::{FeatureRules, Rules},
     validation::not_an_int64,
 };
 
@@ -20,6 +21,7 @@ const WORKLOAD: Rules = Rules::WORKLOAD;
 pub(super) const DEPLOYMENTS: Rules = WORKLOAD
     .counts(&["spec", "metadata.annotations"])
     .defaults(deployment)
+    .features(&[image_volumes::OF_CONTROLLERS])
     .refuse(|deployment| {
         let why = not_an_int64(deployment.str_at(&ROLLBACK_TO)?)?;
         let (name, text) = (ROLLBACK_TO[2], deployment.str_at(&ROLLBACK_TO)?);
@@ -39,6 +41,7 @@ pub(super) const REPLICA_SETS: Rules = WORKLOAD
             within(spec, "template", pods::template_defaults);
         });
     })
+    .features(&[image_volumes::OF_CONTROLLERS])
     .validate(validation::replica_set)
     .validate_update(validation::replica_set_update)
     .validate_status(validation::replica_set_status)
@@ -48,6 +51,7 @@ pub(super) const REPLICA_SETS: Rules = WORKLOAD
 pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .hidden_annotations(&[TEMPLATE_GENERATION[2]])
     .defaults(daemon_set)
+    .features(&[image_volumes::OF_CONTROLLERS])
     .refuse(|set| not_an_int64(set.str_at(&TEMPLATE_GENERATION)?))
     .create(create_daemon_set)
     .update(update_daemon_set)
@@ -60,25 +64,28 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
 pub(super) const STATEFUL_SETS: Rules = WORKLOAD
     .names(names::name_is_dns_label)
     .defaults(stateful_set)
-    .feature_defaults("MaxUnavailableStatefulSet", |set| {
-        within(set, "spec", |spec| {
-            let strategy = part(spec, "updateStrategy");
-            if strategy.str_at(&["type"]) == Some("RollingUpdate") {
-                within(strategy, "rollingUpdate", |rolling| pointer(rolling, "maxUnavailable", 1));
-            }
-        });
-    })
+    .features(&[image_volumes::OF_CONTROLLERS, MAX_UNAVAILABLE])
     .validate(validation::stateful_set)
     .validate_update(validation::stateful_set_update)
     .validate_status(validation::stateful_set_status)
     .warn(stateful_set_warnings);
 
+/// How many pods of a set may be gone at once.
+const MAX_UNAVAILABLE: FeatureRules = FeatureRules::defaults("MaxUnavailableStatefulSet", |set| {
+    within(set, "spec", |spec| {
+        let strategy = part(spec, "updateStrategy");
+        if strategy.str_at(&["type"]) == Some("RollingUpdate") {
+            within(strategy, "rollingUpdate", |rolling| pointer(rolling, "maxUnavailable", 1));
+        }
+    });
+});
+
 /// The rules of controller revisions.
 pub(super) const CONTROLLER_REVISIONS: Rules =
     Rules::PLAIN.validate(validation::controller_revision).validate_update(validation::controller_revision_update);
 
-fn stateful_set_warnings(set: &Value, old: Option<&Value>) -> Vec<String> {
-    let mut warnings = pods::warnings::controller(set, old);
+fn stateful_set_warnings(features: &Features, set: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut warnings = pods::warnings::controller(features, set, old);
     if set.at(&["spec", "revisionHistoryLimit"]).and_then(Value::as_i64).is_some_and(|limit| limit < 0) {
         let text =
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended";

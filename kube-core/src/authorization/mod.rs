@@ -8,7 +8,7 @@ mod validation;
 use std::sync::Arc;
 
 use auth::Authorizer;
-use generic_server::{admission::Admission, resource::Resource, table::Endpoints};
+use generic_server::{admission::Admission, features::Features, resource::Resource, table::Endpoints};
 use machinery::meta::GroupResource;
 
 use reviews::{AccessReview, Subject};
@@ -35,7 +35,12 @@ pub(crate) fn resources() -> Vec<Resource> {
 }
 
 /// Who serves the reviews.
-pub(crate) fn endpoints(authorizer: &Arc<dyn Authorizer>, admission: &Arc<dyn Admission>) -> Endpoints {
+pub(crate) fn endpoints(
+    authorizer: &Arc<dyn Authorizer>,
+    admission: &Arc<dyn Admission>,
+    features: &Features,
+) -> Endpoints {
+    let selectors = features.is_on("AuthorizeWithSelectors");
     let subject = |plural: &str| match plural {
         "subjectaccessreviews" => Some(Subject::Anybody),
         "localsubjectaccessreviews" => Some(Subject::InNamespace),
@@ -47,7 +52,8 @@ pub(crate) fn endpoints(authorizer: &Arc<dyn Authorizer>, admission: &Arc<dyn Ad
         let key = GroupResource::new(row.group.clone(), row.plural.clone());
         let (authorizer, admission) = (authorizer.clone(), admission.clone());
         if let Some(subject) = subject(&row.plural) {
-            endpoints.insert(key, Arc::new(Reviews { row, admission, judge: AccessReview { subject, authorizer } }));
+            let judge = AccessReview { subject, authorizer, selectors };
+            endpoints.insert(key, Arc::new(Reviews { row, admission, judge }));
         } else {
             endpoints.insert(key, Arc::new(Reviews { row, admission, judge: RulesReview { authorizer } }));
         }

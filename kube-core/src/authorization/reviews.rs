@@ -35,6 +35,8 @@ pub(crate) enum Subject {
 pub(crate) struct AccessReview {
     pub(crate) subject: Subject,
     pub(crate) authorizer: Arc<dyn Authorizer>,
+    /// Whether it may say what a collection is selected by.
+    pub(crate) selectors: bool,
 }
 
 #[async_trait]
@@ -44,6 +46,11 @@ impl Judge for AccessReview {
     }
 
     async fn judge(&self, review: &mut Review<'_>) -> Result<(), Status> {
+        if !self.selectors {
+            for member in ["fieldSelector", "labelSelector"] {
+                review.object.remove_at(&["spec", "resourceAttributes", member]);
+            }
+        }
         let mut errors = Errors::default();
         validate(&review.object, self.subject, review.namespace, &mut errors);
         if errors.len() > 0 {

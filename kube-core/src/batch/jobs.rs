@@ -1,5 +1,6 @@
 //! Jobs and cron jobs.
 
+use generic_server::features::Features;
 use generic_server::resource::{KindTraits, WriteContext};
 use machinery::{Str, Value};
 
@@ -8,7 +9,7 @@ use crate::{
     core::pods,
     core::pods::template::{named_after, warnings},
     defaults::{each, is_empty, pointer, text, within},
-    strategy::Rules,
+    strategy::{FeatureRules, Rules},
 };
 
 /// The rules of jobs.
@@ -17,6 +18,7 @@ pub(super) const JOBS: Rules = Rules {
     ..Rules::WORKLOAD
 }
 .defaults(job)
+.features(&[pods::image_volumes::OF_CONTROLLERS, MANAGED_BY, REPLACEMENT])
 .create(create_job)
 .validate(validation::job)
 .revalidate(validation::job_again)
@@ -27,16 +29,45 @@ pub(super) const JOBS: Rules = Rules {
 /// The rules of cron jobs.
 pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
     .defaults(cron_job)
+    .features(&[pods::image_volumes::OF_CRON_JOBS])
     .validate(validation::cron_job)
     .validate_update(validation::cron_job_update)
-    .warn(|job, old| {
+    .warn(|features, job, old| {
         let mut warnings = named_after(job, old);
         if job.str_at(&["spec", "schedule"]).is_some_and(|schedule| schedule.contains("TZ")) {
             warnings.push(ZONE_IN_SCHEDULE.to_owned());
         }
-        warnings.extend(pods::warnings::within(job, old, &["spec", "jobTemplate", "spec", "template"]));
+        warnings.extend(pods::warnings::within(features, job, old, &["spec", "jobTemplate", "spec", "template"]));
         warnings
     });
+
+/// Who runs a job: what has no feature for it makes none that somebody else runs.
+const MANAGED_BY: FeatureRules = FeatureRules {
+    gate: "JobManagedBy",
+    default: |_| {},
+    take: |new, old| {
+        if old.is_none() {
+            new.remove_at(&["spec", "managedBy"]);
+        }
+    },
+};
+
+/// When pods that fail are replaced.
+const REPLACEMENT: FeatureRules = FeatureRules {
+    gate: "JobPodReplacementPolicy",
+    default: |job| {
+        within(job, "spec", |spec| {
+            let has_policy = spec.get("podFailurePolicy").is_some_and(|v| !v.is_null());
+            pointer(spec, "podReplacementPolicy", if has_policy { "Failed" } else { "TerminatingOrFailed" });
+        });
+    },
+    take: |new, old| {
+        const PATH: [&str; 2] = ["spec", "podReplacementPolicy"];
+        if old.is_none_or(|old| old.at(&PATH).is_none_or(Value::is_null)) {
+            new.remove_at(&PATH);
+        }
+    },
+};
 
 const ORPHANED: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to \
                         remove them or set propagationPolicy=Orphan to suppress this warning";
@@ -47,14 +78,14 @@ const ZONE_IN_SCHEDULE: &str = "cannot use TZ or CRON_TZ in spec.spec.schedule, 
 const MANY_INDEXES: &str = "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes \
     might not be able to track completedIndexes when a big number of indexes fail";
 
-fn job_warnings(job: &Value, old: Option<&Value>) -> Vec<String> {
+fn job_warnings(features: &Features, job: &Value, old: Option<&Value>) -> Vec<String> {
     let mut all = Vec::new();
     let count = |member: &str| job.at(&["spec", member]).and_then(Value::as_i64).unwrap_or(0);
     let indexed = job.str_at(&["spec", "completionMode"]) == Some("Indexed");
     if old.is_none() && indexed && count("completions") > 100_000 && count("parallelism") > 10_000 {
         all.push(MANY_INDEXES.to_owned());
     }
-    all.extend(warnings(job, old));
+    all.extend(warnings(features, job, old));
     all
 }
 
@@ -73,8 +104,6 @@ fn job(job: &mut Value) {
         pointer(spec, "completionMode", "NonIndexed");
         pointer(spec, "suspend", false);
         pointer(spec, "manualSelector", false);
-        let has_policy = spec.get("podFailurePolicy").is_some_and(|v| !v.is_null());
-        pointer(spec, "podReplacementPolicy", if has_policy { "Failed" } else { "TerminatingOrFailed" });
         within(spec, "podFailurePolicy", |policy| {
             each(policy, "rules", |rule| each(rule, "onPodConditions", |c| text(c, "status", "True")));
         });

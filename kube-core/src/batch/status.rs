@@ -80,12 +80,20 @@ pub(super) fn job(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, erro
     let update = Update { spec: &spec, status: &status, old: &old, now, before };
     status.none_negative(&["active", "succeeded", "failed", "ready", "terminating"], errors);
     uncounted_pods(&status, errors);
-    completion(&update, errors);
-    finish(&update, errors);
-    index_sets(&update, errors);
-    running_pods(&update, errors);
-    success(&update, errors);
-    transitions(&update, errors);
+    // Since somebody else may run a job, its status is checked in full.
+    let is_strict = errors.has("JobManagedBy");
+    if is_strict {
+        completion(&update, errors);
+        finish(&update, errors);
+        index_sets(&update, errors);
+        running_pods(&update, errors);
+    }
+    let succeeds_anyhow = is_strict || errors.has("JobPodReplacementPolicy") || before.succeeding;
+    success(&update, succeeds_anyhow, errors);
+    if is_strict {
+        transitions(&update, errors);
+    }
+    success_transitions(&update, errors);
 }
 
 fn uncounted_pods(status: &Field<'_>, errors: &mut Errors) {
@@ -200,13 +208,21 @@ fn running_pods(update: &Update<'_>, errors: &mut Errors) {
     }
 }
 
-fn success(update: &Update<'_>, errors: &mut Errors) {
+/// `anyhow`: also of jobs that nobody has said of when they are a success.
+fn success(update: &Update<'_>, anyhow: bool, errors: &mut Errors) {
     let now = update.now;
+    let is_indexed = update.spec.at("completionMode").text() == "Indexed";
+    if !anyhow && !is_indexed && now.succeeding {
+        update.conditions("cannot set SuccessCriteriaMet to NonIndexed Job", errors);
+    }
     if now.succeeding && now.failed {
         update.conditions("cannot set SuccessCriteriaMet=True and Failed=true conditions", errors);
     }
     if now.succeeding && now.failing {
         update.conditions("cannot set SuccessCriteriaMet=True and FailureTarget=true conditions", errors);
+    }
+    if !anyhow && !update.spec.at("successPolicy").is_set() && now.succeeding {
+        update.conditions("cannot set SuccessCriteriaMet=True for Job without SuccessPolicy", errors);
     }
     if update.spec.at("successPolicy").is_set() && !now.succeeding && now.complete {
         let detail = "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True";
@@ -246,6 +262,10 @@ fn transitions(update: &Update<'_>, errors: &mut Errors) {
     if old.at("startTime").is_set() && update.changes("startTime") && !resumes && !spec.at("suspend").is_true() {
         started.invalid("field is immutable for unsuspended job once set", errors);
     }
+}
+
+fn success_transitions(update: &Update<'_>, errors: &mut Errors) {
+    let Update { now, before, .. } = *update;
     if before.succeeding && !now.succeeding {
         update.conditions("cannot disable the SuccessCriteriaMet=True condition", errors);
     }

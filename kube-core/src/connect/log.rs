@@ -5,6 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use generic_server::{
     endpoint::Endpoint,
+    handlers::transform,
+    negotiate::Offer,
     options::parse_int,
     request::Request,
     response::{self, Response},
@@ -36,6 +38,7 @@ const REFUSAL_LIMIT: usize = 50_000;
 #[async_trait]
 impl Endpoint for Logs {
     async fn serve(&self, mut request: Request) -> Result<Response, Status> {
+        let accepted = response::accepted(&request, &Offer::STREAM)?;
         let options = Options::read(&request.query)?;
         let (namespace, name) = (request.info.namespace.clone(), request.info.name.clone());
         let errors = options.validate(self.splits);
@@ -46,11 +49,13 @@ impl Endpoint for Logs {
         let container = container::chosen(&pod, request.query.get("container").unwrap_or_default())?;
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
         if node.is_empty() {
+            transform::streamed(accepted)?;
             let mut nothing = response::text(StatusCode::NO_CONTENT, "");
             nothing.headers_mut().clear();
             return Ok(nothing);
         }
         let kubelet = self.outlets.kubelets.find(node, &self.outlets.pods.group_resource()).await?;
+        transform::streamed(accepted)?;
         let path = with_query(&format!("/containerLogs/{namespace}/{name}/{container}"), options.query(self.splits));
         let url = format!("https://{}{path}", kubelet.authority());
         let client = match request.query.flag("insecureSkipTLSVerifyBackend") {

@@ -1,12 +1,13 @@
 //! Validates v1 PersistentVolumeClaims.
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
     meta::{FieldError, Quantity, names},
 };
 
-use super::pods::validation::{claim_spec, difference, internal};
+use super::pods::validation::{attributes_class, claim_spec, difference, internal};
 use crate::validation::{Errors, Field, is_native, resource_amount};
 
 pub(super) const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
@@ -22,7 +23,11 @@ const RESIZE: &[&str] = &[
 
 /// What is wrong with a new claim.
 pub(super) fn create(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Errors) {
-    claim_spec(&claim.at("spec"), errors);
+    let spec = claim.at("spec");
+    claim_spec(&spec, errors);
+    if !errors.has("VolumeAttributesClass") {
+        attributes_class(&spec, errors); // one that it had before: others are not there any more
+    }
 }
 
 /// What is wrong with an update: of the spec only the size of a bound claim and its class of attributes may change.
@@ -57,7 +62,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
         copy(&mut now, &before, &STORAGE);
     }
     let attributes = ["spec", "volumeAttributesClassName"];
-    if is_bound && now.at(&attributes).is_some_and(|name| !name.is_null()) {
+    if is_bound {
         copy(&mut now, &before, &attributes);
     }
     let spec = |value: &Value| value.get("spec").cloned().unwrap_or_default();
@@ -71,12 +76,48 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     let amount =
         |value: &Value, path: &[&str]| value.at(path).and_then(|v| Quantity::from_value(v).ok()).unwrap_or_default();
     let (size, old_size) = (amount(new.value(), &STORAGE), amount(old.value(), &STORAGE));
-    if size < old_size && size <= amount(old.value(), &["status", "capacity", "storage"]) {
+    if size < old_size && !recovers(old, errors) {
+        errors.push(FieldError::forbidden(STORAGE.join("."), "field can not be less than previous value"));
+    } else if size < old_size && size <= amount(old.value(), &["status", "capacity", "storage"]) {
         errors.push(FieldError::forbidden(STORAGE.join("."), "field can not be less than status.capacity"));
     }
     let mode = |value: &Value| value.at(&["spec", "volumeMode"]).cloned().unwrap_or_default();
     if mode(new.value()) != mode(old.value()) {
         errors.push(FieldError::invalid("volumeMode", mode(new.value()), "field is immutable"));
+    }
+    attributes_change(new, old, errors);
+}
+
+/// Whether a claim may ask for less than it did, as long as it was not given that: with a feature, or where that was at work.
+fn recovers(old: &Field<'_>, errors: &Errors) -> bool {
+    let status = old.at("status");
+    errors.has("RecoverVolumeExpansionFailure")
+        || ["allocatedResources", "allocatedResourceStatuses"].iter().any(|member| status.at(member).is_set())
+}
+
+/// The class of a volume's attributes may be another one; none only as long as none is in effect.
+fn attributes_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let (spec, old_spec, status) = (new.at("spec"), old.at("spec"), old.at("status"));
+    let (class, before) = (spec.at("volumeAttributesClassName"), old_spec.at("volumeAttributesClassName"));
+    if class.same(&before) {
+        return;
+    }
+    let is_on = errors.has("VolumeAttributesClass");
+    if !is_on {
+        class.forbidden("update is forbidden when the VolumeAttributesClass feature gate is disabled", errors);
+    }
+    if (is_on || before.is_set()) && status.at("currentVolumeAttributesClassName").is_set() {
+        if !class.is_set() {
+            class.forbidden(
+                "update to nil is forbidden when status.currentVolumeAttributesClassName is not nil",
+                errors,
+            );
+        } else if class.is_empty() {
+            class.forbidden(
+                "update to empty string is forbidden when status.currentVolumeAttributesClassName is not nil",
+                errors,
+            );
+        }
     }
 }
 
@@ -91,9 +132,16 @@ fn copy(to: &mut Value, from: &Value, path: &[&str]) {
 }
 
 /// What is wrong with an update of the status.
-pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
+pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     amounts(&status.at("capacity"), errors);
+    if recovers(old, errors) {
+        allocated(&status, errors);
+    }
+}
+
+/// What a claim was given, and what becomes of the attempt to give it that.
+fn allocated(status: &Field<'_>, errors: &mut Errors) {
     let attempts = status.at("allocatedResourceStatuses");
     attempts.each_key(|name, attempt| {
         resource_name(&attempts, name, errors);
@@ -137,7 +185,7 @@ fn resource_name(list: &Field<'_>, name: &str, errors: &mut Errors) {
 }
 
 /// Warnings for the author of a claim.
-pub(super) fn warnings(claim: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, claim: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(claim);
     out.extend(fraction(claim.at(&STORAGE), "spec.resources.requests[storage]"));
     out

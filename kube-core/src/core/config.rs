@@ -1,6 +1,7 @@
 //! ConfigMaps, secrets and service accounts.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -57,7 +58,7 @@ fn update(cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
 }
 
 /// The annotation that restricts the secrets of an account's pods has had its day.
-fn warn_of_mountable_secrets(account: &Value, old: Option<&Value>) -> Vec<String> {
+fn warn_of_mountable_secrets(_features: &Features, account: &Value, old: Option<&Value>) -> Vec<String> {
     const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
     let has = |account: &Value| account.at(&["metadata", "annotations", ENFORCE]).is_some();
     if !has(account) || old.is_some_and(has) {
@@ -197,7 +198,7 @@ fn secret_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors
 }
 
 /// A key pair that is no such pair is kept, with a word to its author.
-fn secret_warnings(secret: &Value, _old: Option<&Value>) -> Vec<String> {
+fn secret_warnings(_features: &Features, secret: &Value, _old: Option<&Value>) -> Vec<String> {
     if secret.str_at(&["type"]) != Some("kubernetes.io/tls") {
         return Vec::new();
     }

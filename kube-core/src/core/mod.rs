@@ -92,7 +92,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .sub("log", Verbs::of(&[Verb::Get]))
             .stream("portforward", "PodPortForwardOptions")
             .proxy("PodProxyOptions")
-            .sub("resize", Verbs::STATUS)
+            .gated_sub("resize", Verbs::STATUS, "InPlacePodVerticalScaling")
             .fields(Unsupported, pod_fields()),
         V1.namespaced("podtemplates", "PodTemplate", "LIXB2x4IFpk=")
             .table(printers::POD_TEMPLATES)

@@ -1,12 +1,13 @@
 //! Warnings about v1 ResourceQuotas.
 
+use generic_server::features::Features;
 use machinery::{Value, meta::Quantity};
 
 /// Amounts of which there is a request and a limit.
 const RESOURCES: [&str; 4] = ["cpu", "memory", "storage", "ephemeral-storage"];
 
 /// A new quota that lets pods ask for more than they may use. Updates are not looked at.
-pub(super) fn warnings(quota: &Value, old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, quota: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_some() {
         return Vec::new();
     }
@@ -42,7 +43,7 @@ mod tests {
             "ResourceQuota cpu (2) should be less than limits.cpu (1)",
             "ResourceQuota requests.memory (3Gi) should be less than limits.memory (2Gi)",
         ];
-        assert_eq!(warnings(&quota, None), want);
-        assert!(warnings(&quota, Some(&quota)).is_empty());
+        assert_eq!(warnings(&Features::default(), &quota, None), want);
+        assert!(warnings(&Features::default(), &quota, Some(&quota)).is_empty());
     }
 }

@@ -1,5 +1,6 @@
 //! Validates v1 PersistentVolumes.
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -280,8 +281,11 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
         let why = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid("nodeAffinity", shown, why));
     }
-    let class = spec.at("volumeAttributesClassName");
-    if old_spec.at("volumeAttributesClassName").is_set() && !class.is_set() {
+    let (class, old_class) = (spec.at("volumeAttributesClassName"), old_spec.at("volumeAttributesClassName"));
+    if !class.same(&old_class) && !errors.has("VolumeAttributesClass") {
+        class.forbidden("update is forbidden when the VolumeAttributesClass feature gate is disabled", errors);
+    }
+    if old_class.is_set() && !class.is_set() {
         class.forbidden("update from non-nil value to nil is forbidden", errors);
     }
 }
@@ -290,7 +294,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
 const OLD_SOURCES: [&str; 6] = ["cephfs", "photonPersistentDisk", "scaleIO", "storageos", "glusterfs", "rbd"];
 
 /// Warnings for the author of a volume.
-pub(super) fn warnings(volume: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, volume: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(volume);
     if volume.str_at(&["spec", "persistentVolumeReclaimPolicy"]) == Some("Recycle") {
         out.push(
@@ -345,7 +349,7 @@ mod tests {
 
     #[test]
     fn sources_that_are_on_their_way_out_bring_warnings() {
-        let said = |source: &str| warnings(&volume(source), None);
+        let said = |source: &str| warnings(&Features::default(), &volume(source), None);
         assert_eq!(said(r#""rbd":{}"#), ["spec.rbd: deprecated in v1.28, non-functional in v1.31+"]);
         assert_eq!(said(r#""storageos":{}"#), ["spec.storageOS: deprecated in v1.22, non-functional in v1.25+"]);
         assert!(said(r#""flocker":{}"#).is_empty() && said(r#""csi":{}"#).is_empty());

@@ -1,5 +1,6 @@
 //! Validates discovery.k8s.io/v1 EndpointSlices.
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -126,7 +127,7 @@ fn ports(ports: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Warnings for the author of a slice.
-pub(super) fn warnings(slice: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, slice: &Value, _old: Option<&Value>) -> Vec<String> {
     if slice.str_at(&["addressType"]) == Some("FQDN") {
         return vec!["spec.addressType: FQDN endpoints are deprecated".to_owned()];
     }

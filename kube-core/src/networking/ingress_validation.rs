@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -55,7 +56,7 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
 }
 
 /// Warnings for the author of an ingress.
-pub(super) fn warnings(ingress: &Value, old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, ingress: &Value, old: Option<&Value>) -> Vec<String> {
     let is_there = |object: &Value| object.at(&["metadata", "annotations", CLASS]).is_some();
     if old.is_none() && is_there(ingress) {
         return vec![format!("annotation \"{CLASS}\" is deprecated, please use 'spec.ingressClassName' instead")];

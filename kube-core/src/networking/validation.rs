@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -138,7 +139,7 @@ fn ip_block(block: &Field<'_>, old_networks: &HashSet<&str>, errors: &mut Errors
 }
 
 /// Warnings for the author of a policy.
-pub(super) fn policy_warnings(policy: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn policy_warnings(_features: &Features, policy: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         let rules = policy.at(&["spec", direction]).and_then(Value::as_array).unwrap_or_default();

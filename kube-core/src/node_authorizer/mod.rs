@@ -35,6 +35,10 @@ pub struct NodeAuthorizer {
     requests_certificates: bool,
     /// Nodes read the service accounts of their pods.
     reads_accounts: bool,
+    /// Nodes read nodes and pods of their own alone (the gate AuthorizeNodeWithSelectors).
+    keeps_to_own: bool,
+    /// Nodes have slices of resources (the gate DynamicResourceAllocation).
+    has_slices: bool,
 }
 
 impl NodeAuthorizer {
@@ -47,6 +51,8 @@ impl NodeAuthorizer {
             reads_accounts: ["KubeletServiceAccountTokenForCredentialProviders", "PodCertificateRequest"]
                 .iter()
                 .any(|gate| features.is_on(gate)),
+            keeps_to_own: features.is_on("AuthorizeNodeWithSelectors"),
+            has_slices: features.is_on("DynamicResourceAllocation"),
         }
     }
 
@@ -79,8 +85,8 @@ impl NodeAuthorizer {
                 ("coordination.k8s.io", "leases") => return lease(node, info),
                 ("storage.k8s.io", "csinodes") => return csi_node(node, info),
                 ("resource.k8s.io", "resourceslices") => return self.slice(node, info),
-                ("", "nodes") => return own_node(node, info),
-                ("", "pods") => return self.pod(node, info),
+                ("", "nodes") if self.keeps_to_own => return own_node(node, info),
+                ("", "pods") if self.keeps_to_own => return self.pod(node, info),
                 ("certificates.k8s.io", "podcertificaterequests") => return self.certificate_request(node, info),
                 _ => {}
             }
@@ -105,7 +111,8 @@ impl NodeAuthorizer {
 
     fn named(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
         allow(!info.name.is_empty(), "No Object name found")?;
-        let is_related = self.sources.relate(node, kind, &info.namespace, &info.name);
+        let is_kept = kind != Kind::Slice || self.has_slices;
+        let is_related = is_kept && self.sources.relate(node, kind, &info.namespace, &info.name);
         let why = || Str::from(format!("no relationship found between node '{node}' and this object"));
         is_related.then_some(()).ok_or_else(why)
     }
@@ -116,7 +123,7 @@ impl NodeAuthorizer {
             "create" => Ok(()), // whose it is, NodeRestriction sees in the object
             "get" | "update" | "patch" | "delete" => self.named(node, Kind::Slice, info),
             "watch" | "list" | "deletecollection" => allow(
-                info.pins("spec.nodeName", node),
+                !self.keeps_to_own || info.pins("spec.nodeName", node),
                 "can only list/watch/deletecollection resourceslices with nodeName field selector",
             ),
             _ => Err(Str::new_static(
@@ -127,7 +134,7 @@ impl NodeAuthorizer {
     }
 
     fn certificate_request(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
-        allow(self.requests_certificates, "")?;
+        allow(self.requests_certificates && self.keeps_to_own, "")?;
         let status = "nodes may not access the status subresource of PodCertificateRequests";
         allow(info.subresource.is_empty(), status)?;
         match info.verb_name() {
@@ -307,6 +314,18 @@ mod tests {
         check(&nodes, &format!("list {group} a -"), Err(selector));
         let status = "nodes may not access the status subresource of PodCertificateRequests";
         check(&nodes, &format!("get {group}/status a b"), Err(status));
+    }
+
+    #[tokio::test]
+    async fn nodes_read_all_pods_and_nodes_where_they_do_not_keep_to_their_own() {
+        let nodes = NodeAuthorizer { keeps_to_own: false, requests_certificates: true, ..nodes() };
+        check(&nodes, "list - nodes - -", Ok(()));
+        check(&nodes, "get - nodes - n2", Ok(()));
+        check(&nodes, "delete - nodes - n1", Err(""));
+        check(&nodes, "list - pods - -", Ok(()));
+        check(&nodes, "patch - pods a b", Err(""));
+        check(&nodes, "deletecollection resource.k8s.io resourceslices - -", Ok(()));
+        check(&nodes, "create certificates.k8s.io podcertificaterequests a -", Err(""));
     }
 
     #[test]

@@ -45,7 +45,7 @@ pub(super) const SLICES: Rules = Rules::COUNTED
     .defaults(slice)
     .validate(validation::slice)
     .validate_update(validation::slice_update)
-    .warn(|slice, _| validation::slice_warnings(slice));
+    .warn(|_, slice, _| validation::slice_warnings(slice));
 
 /// The rules of taints that an administrator gives devices. A taint whose effect changes is there from then on.
 pub(super) const TAINT_RULES: Rules = Rules::WORKLOAD

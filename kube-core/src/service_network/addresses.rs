@@ -1,9 +1,10 @@
 //! Who has which address: an `IPAddress` object for each, named by the address. Making one is a compare-and-swap, so that of
-//! several servers only one can give an address out.
+//! several servers only one can give an address out. Servers before that kept a bitmap, and beside them it is kept as well.
 
 use std::{hash::BuildHasher as _, net::IpAddr, sync::Arc};
 
 use generic_server::{
+    features::Features,
     options::DeleteOptions,
     registry::{Lister, Registry, read_error},
 };
@@ -17,7 +18,7 @@ use machinery::{
 };
 use storage::cache::{ReadAt, Snapshot};
 
-use super::range::Usable;
+use super::{maps::AddressMap, range::Usable};
 
 /// Who gives addresses out, as the objects' label says.
 pub(super) const MANAGED_BY: &str = "ipallocator.k8s.io";
@@ -42,9 +43,40 @@ pub(crate) enum AddressError {
     /// It is not in the range (of a dry run).
     #[error("the provided IP ({0}) is not in the valid range. The range of valid IPs is {1}")]
     Outside(IpAddr, String),
+    /// It is not known yet which are taken.
+    #[error("cannot allocate resources of type serviceipallocations at this time")]
+    Early,
     /// It could not be written down.
     #[error("{}", .0.message)]
     Failed(Box<Status>),
+}
+
+impl From<Status> for AddressError {
+    fn from(status: Status) -> Self {
+        AddressError::Failed(Box::new(status))
+    }
+}
+
+/// Where it is written which addresses are taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kept {
+    /// An object for each.
+    InObjects,
+    /// Objects, and bitmaps for servers that know nothing of the objects.
+    InBoth,
+    /// Bitmaps.
+    InMaps,
+}
+
+impl Kept {
+    /// As the gates say.
+    pub(super) fn by(features: &Features) -> Self {
+        match (features.is_on("MultiCIDRServiceAllocator"), features.is_on("DisableAllocatorDualWrite")) {
+            (false, _) => Kept::InMaps,
+            (true, false) => Kept::InBoth,
+            (true, true) => Kept::InObjects,
+        }
+    }
 }
 
 /// The service that an address belongs to.
@@ -75,11 +107,29 @@ impl Owner {
 pub(crate) struct Addresses {
     objects: Arc<Registry>,
     ranges: Arc<Lister>,
+    kept: Kept,
+    maps: Vec<AddressMap>,
 }
 
 impl Addresses {
-    pub(super) fn new(objects: Arc<Registry>, ranges: Arc<Lister>) -> Self {
-        Addresses { objects, ranges }
+    /// `maps` are those of the configured ranges.
+    pub(super) fn new(objects: Arc<Registry>, ranges: Arc<Lister>, kept: Kept, maps: Vec<AddressMap>) -> Self {
+        let maps = if kept == Kept::InObjects { Vec::new() } else { maps };
+        Addresses { objects, ranges, kept, maps }
+    }
+
+    /// Where it is written which addresses are taken.
+    pub(super) fn kept(&self) -> Kept {
+        self.kept
+    }
+
+    /// The bitmaps that are kept.
+    pub(super) fn maps(&self) -> &[AddressMap] {
+        &self.maps
+    }
+
+    fn map(&self, wanted: Family) -> Option<&AddressMap> {
+        self.maps.iter().find(|map| map.family() == wanted)
     }
 
     pub(super) fn objects(&self) -> &Arc<Registry> {
@@ -107,21 +157,54 @@ impl Addresses {
 
     /// Takes this address for the service.
     pub(crate) async fn take(&self, owner: &Owner, ip: IpAddr) -> Result<(), AddressError> {
+        let map = self.map(family(ip));
+        if self.kept == Kept::InMaps {
+            return map.ok_or(AddressError::NoRange)?.take(ip).await;
+        }
         if !self.covers(ip) {
             return Err(AddressError::NoRange);
         }
-        self.note(owner, ip).await
+        let map = map.filter(|map| map.contains(ip));
+        if let Some(map) = map {
+            map.take(ip).await?;
+        }
+        let noted = self.note(owner, ip).await;
+        if let (Some(map), Err(AddressError::Failed(_))) = (map, &noted) {
+            map.give_back(ip).await;
+        }
+        noted
     }
 
     /// Takes any address of this family for the service.
     pub(crate) async fn take_next(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
+        match (self.map(wanted), self.kept) {
+            (Some(map), Kept::InMaps) => return map.take_next().await,
+            (Some(map), _) => {
+                // A map without an address left, or one that cannot be changed, leaves the other ranges.
+                while let Ok(ip) = map.take_next().await {
+                    let noted = if self.covers(ip) { self.note(owner, ip).await } else { Err(AddressError::NoRange) };
+                    match noted {
+                        Err(AddressError::Taken) => {} // the map knows it now
+                        Err(error) => {
+                            map.give_back(ip).await;
+                            return Err(error);
+                        }
+                        Ok(()) => return Ok(ip),
+                    }
+                }
+            }
+            (None, _) => {}
+        }
+        self.take_noted(owner, wanted).await
+    }
+
+    /// Takes any address that has no object yet.
+    async fn take_noted(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
         let (known, is_latest) = self.objects.cache().peek_all();
         match self.take_free(owner, wanted, &known).await {
             // Addresses that were given back may still be in the cache.
             Err(AddressError::Full) if !is_latest => {
-                let stored = self.objects.cache().read(ReadAt::Latest).await;
-                let unread = |error| read_error(&error);
-                let stored = stored.map_err(|error| AddressError::Failed(Box::new(unread(error))))?;
+                let stored = self.objects.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
                 self.take_free(owner, wanted, &stored).await
             }
             done => done,
@@ -151,6 +234,9 @@ impl Addresses {
 
     /// Whether an address may be asked for; takes nothing.
     pub(crate) fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
+        if self.kept == Kept::InMaps {
+            return self.map(family(ip)).ok_or(AddressError::NoRange)?.look(ip);
+        }
         let ranges = self.ranges(family(ip));
         let fits = |cidr: &Cidr| Usable::of(*cidr).is_some_and(|usable| usable.contains(ip));
         match ranges.first() {
@@ -162,6 +248,9 @@ impl Addresses {
 
     /// What a dry run shows in place of an address.
     pub(crate) fn look_next(&self, wanted: Family) -> Result<IpAddr, AddressError> {
+        if self.kept == Kept::InMaps {
+            return self.map(wanted).map(AddressMap::network).ok_or(AddressError::Full);
+        }
         self.ranges(wanted).first().map(|cidr| cidr.network()).ok_or(AddressError::Full)
     }
 
@@ -180,12 +269,22 @@ impl Addresses {
         match self.objects.create_as_server(object).await {
             Ok(_) => Ok(()),
             Err(status) if status.is_already_exists() => Err(AddressError::Taken),
-            Err(status) => Err(AddressError::Failed(Box::new(status))),
+            Err(status) => Err(status.into()),
         }
     }
 
     /// Gives an address back that the service has; one that is somebody else's stays.
     pub(crate) async fn give_back(&self, owner: &Owner, ip: IpAddr) {
+        if let Some(map) = self.map(family(ip)).filter(|map| map.contains(ip)) {
+            map.give_back(ip).await;
+        }
+        if self.kept != Kept::InMaps {
+            self.remove(owner, ip).await;
+        }
+    }
+
+    /// Removes the object of an address that the service has.
+    async fn remove(&self, owner: &Owner, ip: IpAddr) {
         let name = ip.to_string();
         let version = match self.objects.get_value("", &name).await {
             Ok(object) if Owner::named_by(&object).as_ref() == Some(owner) => {
@@ -260,7 +359,8 @@ mod tests {
 
     async fn server(store: &Arc<late::Late>) -> (Addresses, Arc<Registry>) {
         let ranges = registry(store, "servicecidrs").await;
-        (Addresses::new(registry(store, "ipaddresses").await, ranges.lister().clone()), ranges)
+        let objects = registry(store, "ipaddresses").await;
+        (Addresses::new(objects, ranges.lister().clone(), Kept::InObjects, Vec::new()), ranges)
     }
 
     #[tokio::test]

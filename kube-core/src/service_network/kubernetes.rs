@@ -47,7 +47,7 @@ pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSet
             }
         }
     });
-    task.after("start-system-namespaces-controller").after("start-kubernetes-service-cidr-controller")
+    task.after("start-system-namespaces-controller")
 }
 
 impl Published {

@@ -3,8 +3,10 @@
 
 mod addresses;
 mod api_servers;
+mod bits;
 mod default_range;
 mod kubernetes;
+mod maps;
 mod ports;
 mod range;
 mod repair;
@@ -18,7 +20,9 @@ use generic_server::{
 };
 use machinery::meta::ip::{Cidr, Family, family};
 
+use addresses::Kept;
 pub(crate) use addresses::{AddressError, Addresses, Owner};
+use maps::AddressMap;
 pub(crate) use ports::{NodePorts, PortChange, PortError};
 
 /// What the operator has said about services.
@@ -72,10 +76,13 @@ pub(crate) struct Network {
 /// Sets the pools up.
 pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries: &Registries) -> Arc<Network> {
     let registry = |group: &str, plural: &str| registries.of(group, plural).clone();
+    let objects = registry("networking.k8s.io", "ipaddresses");
     let ranges = registry("networking.k8s.io", "servicecidrs").lister().clone();
+    let kept = Kept::by(&backing.settings.features);
+    let maps = AddressMap::all(backing, &settings.ranges, kept == Kept::InBoth);
     Arc::new(Network {
         families: settings.families(),
-        addresses: Addresses::new(registry("networking.k8s.io", "ipaddresses"), ranges),
+        addresses: Addresses::new(objects, ranges, kept, maps),
         ports: NodePorts::new(backing, settings.node_ports),
         endpoints: registry("", "endpoints"),
     })
@@ -88,7 +95,7 @@ pub(crate) fn tasks(
     network: &Arc<Network>,
     registries: &Registries,
     metrics: &prometheus::Registry,
-) -> [Task; 4] {
+) -> Vec<Task> {
     let registry = |group: &str, plural: &str| registries.of(group, plural).clone();
     let (services, events) = (registry("", "services"), registry("", "events"));
     let published = kubernetes::Published {
@@ -96,10 +103,16 @@ pub(crate) fn tasks(
         endpoints: registry("", "endpoints"),
         slices: registry("discovery.k8s.io", "endpointslices"),
     };
-    [
-        default_range::task(registry("networking.k8s.io", "servicecidrs"), settings.ranges.clone()),
-        repair::addresses(network.clone(), services.clone(), events.clone()),
-        repair::ports(network.clone(), services, events, metrics),
-        kubernetes::task(published, backing, settings.clone()),
-    ]
+    let kubernetes = kubernetes::task(published, backing, settings.clone());
+    let mut tasks = vec![repair::ports(network.clone(), services.clone(), events.clone(), metrics)];
+    if network.addresses.kept() == Kept::InMaps {
+        tasks.push(repair::maps(network.clone(), services, events));
+        tasks.push(kubernetes.after("start-service-ip-repair-controllers"));
+    } else {
+        let ranges = registry("networking.k8s.io", "servicecidrs");
+        tasks.push(default_range::task(ranges, settings.ranges.clone()));
+        tasks.push(repair::addresses(network.clone(), services, events));
+        tasks.push(kubernetes.after("start-kubernetes-service-cidr-controller"));
+    }
+    tasks
 }

@@ -32,8 +32,18 @@ impl Usable {
         family(ip) == self.family && (self.first..=self.last).contains(&number(ip))
     }
 
+    /// The first of them, as a number.
+    pub(super) fn first(&self) -> u128 {
+        self.first
+    }
+
+    /// How many there are.
+    pub(super) fn size(&self) -> u128 {
+        (self.last - self.first).saturating_add(1)
+    }
+
     /// How many addresses at the start are left to those who ask for a certain one, as long as there are others.
-    fn set_aside(&self) -> u128 {
+    pub(super) fn set_aside(&self) -> u128 {
         const LEAST: u128 = 16;
         const MOST: u128 = 256;
         const SHARE: u128 = 16;
@@ -59,14 +69,16 @@ fn around(first: u128, last: u128, random: u64) -> impl Iterator<Item = u128> {
     (start..=last).chain(first..start)
 }
 
-fn number(ip: IpAddr) -> u128 {
+/// An address as a number.
+pub(super) fn number(ip: IpAddr) -> u128 {
     match ip {
         IpAddr::V4(v4) => u128::from(v4.to_bits()),
         IpAddr::V6(v6) => v6.to_bits(),
     }
 }
 
-fn address(number: u128, family: Family) -> IpAddr {
+/// The address that is this number.
+pub(super) fn address(number: u128, family: Family) -> IpAddr {
     match family {
         #[allow(clippy::cast_possible_truncation, reason = "an IPv4 address was widened before")]
         Family::V4 => std::net::Ipv4Addr::from_bits(number as u32).into(),

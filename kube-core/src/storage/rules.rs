@@ -1,5 +1,6 @@
 //! Rules of storage classes and drivers.
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{Value, array};
 
@@ -7,7 +8,7 @@ use super::validation;
 use crate::{
     core::pods::warnings::renamed,
     defaults::{is_empty, pointer, within},
-    strategy::{Rules, restore},
+    strategy::{FeatureRules, Rules, restore},
     validation::Field,
 };
 
@@ -25,7 +26,7 @@ const CLASSES: Rules = Rules::PLAIN
     .validate_update(validation::class_update);
 
 /// Warnings for the author of a storage class: labels of nodes that have newer names.
-fn class_warnings(class: &Value, _old: Option<&Value>) -> Vec<String> {
+fn class_warnings(_features: &Features, class: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     Field::root(class).at("allowedTopologies").each(|topology| {
         topology.at("matchLabelExpressions").each(|requirement| {
@@ -41,16 +42,24 @@ pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
     .conditional()
     .returns_deleted()
     .defaults(driver)
-    .feature_defaults("VolumeLimitScaling", |driver| {
-        within(driver, "spec", |spec| pointer(spec, "preventPodSchedulingIfMissing", false));
-    })
+    .features(&[
+        FeatureRules::defaults("SELinuxMountReadWriteOncePod", |driver| {
+            within(driver, "spec", |spec| pointer(spec, "seLinuxMount", false));
+        }),
+        FeatureRules::defaults("VolumeLimitScaling", |driver| {
+            within(driver, "spec", |spec| pointer(spec, "preventPodSchedulingIfMissing", false));
+        }),
+    ])
     .update(update_driver)
     .warn(driver_warnings)
     .validate(validation::driver)
     .validate_update(validation::driver_update);
 
 /// Warnings for the author of a driver that is given tokens, when these are new.
-fn driver_warnings(driver: &Value, old: Option<&Value>) -> Vec<String> {
+fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> Vec<String> {
+    if !features.is_on("CSIServiceAccountTokenSecrets") {
+        return Vec::new();
+    }
     let tokens = |driver: &Value| driver.at(&["spec", "tokenRequests"]).cloned().unwrap_or_default();
     let requests = tokens(driver);
     let in_secrets = driver.at(&["spec", "serviceAccountTokenInSecrets"]).is_some_and(|v| !v.is_null());
@@ -99,7 +108,6 @@ fn driver(driver: &mut Value) {
             spec.set(&["volumeLifecycleModes"], array!["Persistent"]);
         }
         pointer(spec, "requiresRepublish", false);
-        pointer(spec, "seLinuxMount", false);
     });
 }
 

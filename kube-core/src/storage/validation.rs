@@ -136,7 +136,9 @@ pub(super) fn driver(_cx: &WriteContext<'_>, driver: &Field<'_>, errors: &mut Er
     token_requests(&spec.at("tokenRequests"), errors);
     let modes = spec.at("volumeLifecycleModes");
     modes.each(|mode| modes.with(mode.value()).one_of(&["Persistent", "Ephemeral"], errors));
-    needed("seLinuxMount", "seLinuxMount", errors);
+    if errors.has("SELinuxMountReadWriteOncePod") {
+        needed("seLinuxMount", "seLinuxMount", errors);
+    }
     if errors.has("VolumeLimitScaling") {
         needed("preventPodSchedulingIfMissing", "preventPodSchedulingIfMissing", errors);
     }
@@ -210,14 +212,18 @@ pub(super) fn node(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors
     });
 }
 
-/// What is wrong with an update of the drivers of a node: one that is there stays as it is, but for how much it can take.
+/// What is wrong with an update of the drivers of a node: one that is there stays as it is, but (with
+/// the gate MutableCSINodeAllocatableCount) for how much it can take.
 pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     node(cx, new, errors);
     let drivers =
         |object: &Value| object.at(&["spec", "drivers"]).and_then(Value::as_array).unwrap_or_default().to_vec();
+    let may_take_more = errors.has("MutableCSINodeAllocatableCount");
     let fixed = |driver: &Value| {
         let mut fixed = driver.clone();
-        fixed.remove_at(&["allocatable"]);
+        if may_take_more {
+            fixed.remove_at(&["allocatable"]);
+        }
         fixed
     };
     let spec = new.at("spec");

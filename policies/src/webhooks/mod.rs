@@ -29,6 +29,7 @@ use crate::{
     engine::{Documents, Engine, MatchedWrite},
     manifest::{ManifestError, Manifests},
     matching::Matched,
+    source::selector_support,
     webhooks::source::{Callers, Hook, WebhookSource},
     write::Request,
 };
@@ -60,12 +61,14 @@ pub(crate) fn plugin(
     manifests: &Manifests,
 ) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
     let webhooks = |plugin, plural, kind| {
-        let callers = Callers { services: services.clone(), users: manifests.users(plugin) };
+        let lister = lister(plural);
+        let selectors = selector_support(&lister);
+        let callers = Callers { services: services.clone(), users: manifests.users(plugin), selectors };
         let of_files = callers.clone();
         let files = manifests.of(plugin, move |loaded| Hook::all_of_files(&loaded, &of_files))?;
         Ok::<_, ManifestError>(Webhooks {
             engine: engine.clone(),
-            source: WebhookSource::new(lister(plural), callers, files),
+            source: WebhookSource::new(lister, callers, files),
             metrics: metrics.clone(),
             kind,
         })

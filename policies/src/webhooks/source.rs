@@ -6,6 +6,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
+use cel::SelectorSupport;
 use generic_server::{offload, registry::Lister, resource::Resource};
 use machinery::{
     Str, Value,
@@ -57,7 +58,7 @@ impl Hook {
             configuration: configuration.into(),
             key,
             matches: Matches::of_webhook(webhook),
-            conditions: Conditions::of(webhook, false),
+            conditions: Conditions::of(webhook, false, callers.selectors),
             fail: text("failurePolicy") != Some("Ignore"),
             allows_dry_run: matches!(text("sideEffects"), Some("None" | "NoneOnDryRun")),
             again: text("reinvocationPolicy") == Some("IfNeeded"),
@@ -100,6 +101,8 @@ pub(super) struct Callers {
     pub(super) services: Arc<Resolver>,
     /// As whom webhooks are called; `None`: as nobody.
     pub(super) users: Option<Arc<WebhookUsers>>,
+    /// Whether their conditions can ask about selectors.
+    pub(super) selectors: SelectorSupport,
 }
 
 /// The webhooks of one kind of configurations.

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use cel::SelectorSupport;
 use outbound::{KubeconfigError, KubeconfigWebhook, egress::Dial};
 
 use super::{
     Abac, AuthorizerMetrics, WebhookAuthorizer,
-    config::{self, AuthorizationConfigError, AuthorizerConfig, AuthorizerType},
+    config::{self, AuthorizationConfigError, AuthorizationRules, AuthorizerConfig, AuthorizerType},
     metrics::Decisions,
 };
 use crate::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules};
@@ -95,22 +96,26 @@ impl Authorizer for Counted {
 /// The authorizers of a file that may change.
 pub struct ReloadableAuthorizer {
     authorizers: Authorizers,
-    /// The types that the server began with: they stay.
-    required: Vec<AuthorizerType>,
+    /// Among them the types that the server began with: they stay.
+    rules: AuthorizationRules,
     current: ArcSwap<SystemMasters>,
 }
 
 impl ReloadableAuthorizer {
-    /// The authorizers of a configuration.
+    /// The authorizers of a configuration. Those of later ones may be told of selectors, or not.
     ///
     /// # Errors
     /// A kubeconfig file is wrong.
-    pub fn new(authorizers: Authorizers, configured: &[AuthorizerConfig]) -> Result<Self, AuthorizersError> {
+    pub fn new(
+        authorizers: Authorizers,
+        configured: &[AuthorizerConfig],
+        selectors: SelectorSupport,
+    ) -> Result<Self, AuthorizersError> {
         let current = ArcSwap::from_pointee(authorizers.build(configured)?);
         let mut required: Vec<AuthorizerType> = configured.iter().map(|authorizer| authorizer.of_type).collect();
         required.retain(|of_type| *of_type != AuthorizerType::Webhook);
         required.sort_by_key(|of_type| of_type.name());
-        Ok(ReloadableAuthorizer { authorizers, required, current })
+        Ok(ReloadableAuthorizer { authorizers, rules: AuthorizationRules { required, selectors }, current })
     }
 
     /// Takes the content of a file from now on; questions that are open are answered by the old one.
@@ -118,9 +123,9 @@ impl ReloadableAuthorizer {
     /// # Errors
     /// What is wrong with it; the old one stays.
     pub fn replace(&self, content: &[u8]) -> Result<(), AuthorizersError> {
-        let configured = config::read(content, &self.required)?;
+        let configured = config::read(content, &self.rules)?;
         for of_type in [AuthorizerType::Node, AuthorizerType::Rbac] {
-            if configured.iter().any(|one| one.of_type == of_type) && !self.required.contains(&of_type) {
+            if configured.iter().any(|one| one.of_type == of_type) && !self.rules.required.contains(&of_type) {
                 return Err(AuthorizersError::NotBegun(of_type));
             }
         }
@@ -164,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn a_wrong_file_leaves_the_old_one_in_use() {
         let begun = [AuthorizerConfig::of(AuthorizerType::Rbac)];
-        let reloadable = ReloadableAuthorizer::new(authorizers(), &begun).expect("valid");
+        let reloadable = ReloadableAuthorizer::new(authorizers(), &begun, SelectorSupport::On).expect("valid");
         let allowed = async || {
             let info = resolve("GET", "/healthz", &Query::default());
             reloadable.authorize(&Attributes { user: &User::anonymous(), info: &info }).await.is_allowed()

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use cel::{Decl, Env, Program, Type};
+use cel::{Decl, Env, Program, SelectorSupport, Type};
 use machinery::{Str, Value, meta::field_error::FieldError, object};
 
 use crate::{aggregate, evaluate::evaluate};
@@ -21,11 +21,11 @@ struct Condition {
 }
 
 impl Conditions {
-    /// Compiles conditions; `path` is where their list stands.
+    /// Compiles conditions; `path` is where their list stands, `selectors` whether they may speak of those.
     ///
     /// # Errors
     /// All that is wrong with them.
-    pub fn compile(texts: &[Str], path: &str) -> Result<Self, Vec<FieldError>> {
+    pub fn compile(texts: &[Str], path: &str, selectors: SelectorSupport) -> Result<Self, Vec<FieldError>> {
         if texts.len() > MAX_CONDITIONS {
             return Err(vec![FieldError::too_many(path, texts.len(), MAX_CONDITIONS)]);
         }
@@ -37,7 +37,7 @@ impl Conditions {
             } else if texts[..at].contains(text) {
                 errors.push(FieldError::duplicate(path, text.clone()));
             } else {
-                match compile(text) {
+                match compile(text, selectors) {
                     Ok(program) => conditions.0.push(Condition { text: text.clone(), program }),
                     Err(why) => errors.push(FieldError::invalid(path, text.clone(), why)),
                 }
@@ -71,9 +71,14 @@ impl Conditions {
     }
 }
 
-fn compile(text: &str) -> Result<Program, String> {
+fn compile(text: &str, selectors: SelectorSupport) -> Result<Program, String> {
+    let request = match selectors {
+        SelectorSupport::On => &REQUEST,
+        SelectorSupport::Off => &REQUEST_WITHOUT_SELECTORS,
+    };
     let program = Env::new()
-        .variable_with("request", &REQUEST)
+        .with_selectors(selectors)
+        .variable_with("request", request)
         .compile(text)
         .map_err(|issues| format!("compilation failed: {issues}"))?;
     if *program.result() != Type::Bool {
@@ -125,7 +130,10 @@ fn whole_requirement(given: &Value) -> Value {
 }
 
 /// The spec of a review of v1, as expressions see it.
-static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| {
+static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| request(SelectorSupport::On));
+static REQUEST_WITHOUT_SELECTORS: LazyLock<Arc<Decl>> = LazyLock::new(|| request(SelectorSupport::Off));
+
+fn request(selectors: SelectorSupport) -> Arc<Decl> {
     let text = Arc::new(Decl::string());
     let texts = Arc::new(Decl::list_of(Decl::string()));
     let object = |name: &str, fields: &[(&str, &Arc<Decl>)]| {
@@ -135,20 +143,14 @@ static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| {
         object("kubernetes.SelectorRequirement", &[("key", &text), ("operator", &text), ("values", &texts)]);
     let requirements = Arc::new(Decl::list_of((*requirement).clone()));
     let selector = |name: &str| object(name, &[("rawSelector", &text), ("requirements", &requirements)]);
-    let resource = object(
-        "kubernetes.ResourceAttributes",
-        &[
-            ("namespace", &text),
-            ("verb", &text),
-            ("group", &text),
-            ("version", &text),
-            ("resource", &text),
-            ("subresource", &text),
-            ("name", &text),
-            ("fieldSelector", &selector("kubernetes.FieldSelectorAttributes")),
-            ("labelSelector", &selector("kubernetes.LabelSelectorAttributes")),
-        ],
-    );
+    let (fields, labels) =
+        (selector("kubernetes.FieldSelectorAttributes"), selector("kubernetes.LabelSelectorAttributes"));
+    let mut attributes: Vec<(&str, &Arc<Decl>)> =
+        ["namespace", "verb", "group", "version", "resource", "subresource", "name"].map(|name| (name, &text)).into();
+    if selectors == SelectorSupport::On {
+        attributes.extend([("fieldSelector", &fields), ("labelSelector", &labels)]);
+    }
+    let resource = object("kubernetes.ResourceAttributes", &attributes);
     let other = object("kubernetes.NonResourceAttributes", &[("path", &text), ("verb", &text)]);
     let extra = Arc::new(Decl::map_of(Decl::list_of(Decl::string())));
     object(
@@ -162,7 +164,7 @@ static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| {
             ("uid", &text),
         ],
     )
-});
+}
 
 #[cfg(test)]
 mod tests {
@@ -177,7 +179,7 @@ mod tests {
     fn conditions_say_which_requests_match() {
         let check = |spec: &str, conditions: &[&str], expect: Result<bool, &str>| {
             let texts: Vec<Str> = conditions.iter().map(|text| Str::from(*text)).collect();
-            let conditions = Conditions::compile(&texts, "c").expect("valid");
+            let conditions = Conditions::compile(&texts, "c", SelectorSupport::On).expect("valid");
             let spec = json::decode(spec.as_bytes()).expect("JSON");
             assert_eq!(conditions.hold(&spec), expect.map_err(str::to_owned), "{texts:?}");
         };
@@ -202,11 +204,14 @@ mod tests {
     fn wrong_conditions_are_told_with_their_place() {
         let check = |conditions: &[&str], expect: &[&str]| {
             let texts: Vec<Str> = conditions.iter().map(|text| Str::from(*text)).collect();
-            let errors = Conditions::compile(&texts, "c").map(|_| ()).expect_err("wrong");
+            let errors = Conditions::compile(&texts, "c", SelectorSupport::On).map(|_| ()).expect_err("wrong");
             assert_eq!(errors.iter().map(ToString::to_string).collect::<Vec<_>>(), expect);
         };
         check(&["", " "], &["c[0].expression: Required value", "c[1].expression: Required value"]);
         check(&["true", "true"], &["c[1].expression: Duplicate value: \"true\""]);
+        let selects = Str::from("has(request.resourceAttributes.fieldSelector)");
+        let errors = Conditions::compile(&[selects], "c", SelectorSupport::Off).map(|_| ()).expect_err("not there");
+        assert!(errors[0].to_string().contains("undefined field 'fieldSelector'"), "{errors:?}");
         check(
             &["request.user", "request.groups"],
             &[

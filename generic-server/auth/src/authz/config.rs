@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use cel::SelectorSupport;
 use machinery::{
     Str, Value,
     config::{self, APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind, field, list, pointer, text},
@@ -163,11 +164,20 @@ fn selection(misnamed: &[Misnamed], missing: &[AuthorizerType]) -> Vec<String> {
     told
 }
 
-/// Reads a file's content. `required`: types that the server has begun with and cannot do without.
+/// What a configuration is judged by beside itself.
+#[derive(Clone, Debug, Default)]
+pub struct AuthorizationRules {
+    /// Types that the server has begun with and cannot do without.
+    pub required: Vec<AuthorizerType>,
+    /// Whether authorizers are told of selectors, so that conditions may speak of them.
+    pub selectors: SelectorSupport,
+}
+
+/// Reads a file's content.
 ///
 /// # Errors
 /// All that is wrong with it.
-pub fn read(content: &[u8], required: &[AuthorizerType]) -> Result<Vec<AuthorizerConfig>, AuthorizationConfigError> {
+pub fn read(content: &[u8], rules: &AuthorizationRules) -> Result<Vec<AuthorizerConfig>, AuthorizationConfigError> {
     let document = match content.is_empty() {
         true => Value::object(),
         false => KIND.read(content)?.document,
@@ -175,14 +185,14 @@ pub fn read(content: &[u8], required: &[AuthorizerType]) -> Result<Vec<Authorize
     if let Some(error) = unreadable_duration(&document) {
         return Err(error.into());
     }
-    let mut reader = Reader::default();
+    let mut reader = Reader { errors: Vec::new(), selectors: rules.selectors };
     let authorizers = reader.authorizers(&document);
     if !reader.errors.is_empty() {
         return Err(AuthorizationConfigError::Invalid(reader.errors));
     }
     let misnamed: Vec<Misnamed> = authorizers.iter().filter_map(misnamed).collect();
     let is_missing = |needed: &AuthorizerType| authorizers.iter().all(|one| one.of_type != *needed);
-    let missing: Vec<AuthorizerType> = required.iter().copied().filter(is_missing).collect();
+    let missing: Vec<AuthorizerType> = rules.required.iter().copied().filter(is_missing).collect();
     match misnamed.is_empty() && missing.is_empty() {
         true => Ok(authorizers),
         false => Err(AuthorizationConfigError::Selection { misnamed, missing }),
@@ -206,9 +216,9 @@ fn misnamed(authorizer: &AuthorizerConfig) -> Option<Misnamed> {
 }
 
 /// Collects what is wrong.
-#[derive(Default)]
 struct Reader {
     errors: Vec<FieldError>,
+    selectors: SelectorSupport,
 }
 
 impl Reader {
@@ -293,7 +303,7 @@ impl Reader {
         let policy = self.choice(webhook, path, "failurePolicy", &["NoOpinion", "Deny"]);
         let on_failure = if policy == "Deny" { Verdict::Deny } else { Verdict::NoOpinion };
         let kubeconfig = self.connection(webhook.get("connectionInfo").unwrap_or(&Value::Null), path);
-        let conditions = Conditions::compile(&texts, &format!("{path}.matchConditions"));
+        let conditions = Conditions::compile(&texts, &format!("{path}.matchConditions"), self.selectors);
         let conditions = conditions.map_err(|errors| self.errors.extend(errors)).unwrap_or_default();
         let settings = WebhookSettings {
             name: name.into(),

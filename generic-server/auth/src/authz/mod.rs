@@ -11,6 +11,7 @@ mod webhook;
 
 pub use abac::{Abac, PolicyFault, PolicyFileError};
 pub use answers::ExpiringCache;
+pub use cel::SelectorSupport;
 pub use chain::{Authorizers, AuthorizersError, ReloadableAuthorizer};
 pub use conditions::Conditions;
 pub use metrics::AuthorizerMetrics;

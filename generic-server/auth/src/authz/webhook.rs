@@ -218,6 +218,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::authz::SelectorSupport;
 
     /// Answers each request of a connection with a code and a status, and counts them.
     async fn serve(mut stream: TcpStream, code: u16, status: &'static str, served: Arc<AtomicUsize>) {
@@ -259,6 +260,8 @@ mod tests {
              contexts: [{{name: x, context: {{cluster: c}}}}]\ncurrent-context: x\n"
         );
         std::fs::write(&file, text).expect("written");
+        let texts = ["request.resourceAttributes.resource != 'pods'".into()];
+        let conditions = Conditions::compile(&texts, "", SelectorSupport::On);
         let settings = WebhookSettings {
             name: "w".into(),
             authorized_ttl: ttl,
@@ -266,8 +269,7 @@ mod tests {
             timeout: Duration::from_secs(20),
             version: ReviewVersion::V1,
             on_failure: Verdict::Deny,
-            conditions: Conditions::compile(&["request.resourceAttributes.resource != 'pods'".into()], "")
-                .expect("valid"),
+            conditions: conditions.expect("valid"),
         };
         let metrics = super::super::AuthorizerMetrics::new(&prometheus::Registry::new());
         let webhook = KubeconfigWebhook::load(&file).expect("valid");

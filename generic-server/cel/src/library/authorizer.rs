@@ -23,6 +23,31 @@ pub trait Authorize: Send + Sync + std::fmt::Debug {
     fn authorize(&self, question: &Question) -> Result<AuthorizerVerdict, AuthorizerError>;
 }
 
+/// Whether authorizers are told what a collection is selected by (the gate AuthorizeWithSelectors).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SelectorSupport {
+    /// They are.
+    #[default]
+    On,
+    /// They are not: expressions cannot say it, and know nothing of it.
+    Off,
+}
+
+impl SelectorSupport {
+    /// By whether the gate is on.
+    pub fn of(is_on: bool) -> Self {
+        if is_on { SelectorSupport::On } else { SelectorSupport::Off }
+    }
+}
+
+/// The functions that say what a collection is selected by.
+const SELECTOR_FUNCTIONS: [&str; 2] = ["fieldSelector", "labelSelector"];
+
+/// Whether it is a function that is only there with selectors.
+pub(crate) fn needs_selectors(function: &str) -> bool {
+    SELECTOR_FUNCTIONS.contains(&function)
+}
+
 /// What an expression is told of who may do something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorizerVerdict {

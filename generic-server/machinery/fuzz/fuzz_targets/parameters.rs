@@ -63,7 +63,7 @@ fn request(text: &str) {
     for offer in [Offer::OBJECTS, Offer::CUSTOM, Offer::PLAIN, Offer::DISCOVERY, Offer::JSON] {
         let Some(accepted) = negotiate(Some(text), None, None, &offer) else { continue };
         assert!(offer.media.contains(&accepted.media) || offer.cbor && accepted.media == Media::Cbor);
-        assert!(offer.transforms || matches!(accepted.form, Form::Whole | Form::Aggregated));
+        assert!(offer.transforms || matches!(accepted.form, Form::Whole | Form::Aggregated { .. }));
         let _ = offer.has_media(text);
     }
     let _ = Media::of_content_type(Some(text), Offer::OBJECTS.media);

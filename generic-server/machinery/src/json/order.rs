@@ -92,7 +92,7 @@ fn order_of(document: &Value) -> Option<&'static Order> {
         ("v1", "APIGroupList") => &GROUP_LIST,
         ("v1", "APIGroup") => &GROUP,
         ("" | "v1", "APIResourceList") => &RESOURCE_LIST,
-        ("apidiscovery.k8s.io/v2", "APIGroupDiscoveryList") => &DISCOVERY_LIST,
+        ("apidiscovery.k8s.io/v2" | "apidiscovery.k8s.io/v2beta1", "APIGroupDiscoveryList") => &DISCOVERY_LIST,
         ("meta.k8s.io/v1" | "meta.k8s.io/v1beta1", kind) => match kind {
             "Table" => &TABLE,
             "PartialObjectMetadata" => &PARTIAL,

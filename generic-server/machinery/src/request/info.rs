@@ -69,6 +69,12 @@ impl RequestInfo {
         self.field_selector.iter().any(|term| term.equal && term.field == field && term.value == value)
     }
 
+    /// Says no more what a collection is selected by.
+    pub fn forget_selectors(&mut self) {
+        self.field_selector.clear();
+        self.label_selector.clear();
+    }
+
     /// The verb as RBAC names it: the resource verb, or the lower-case method of other paths.
     pub fn verb_name(&self) -> &str {
         if self.is_resource && self.verb != Verb::Other { self.verb.name() } else { &self.method }

@@ -40,20 +40,23 @@ fn the_table_says_what_the_real_server_says() {
 }
 
 #[test]
-fn older_versions_had_the_gates_that_the_real_server_shows() {
+fn versions_have_the_gates_that_the_real_server_has_when_it_emulates_them() {
     let facts: Vec<Vec<&str>> = include_str!("../emulated.tsv")
         .lines()
         .filter(|line| !line.starts_with('#'))
         .map(|line| line.split('\t').collect())
         .collect();
-    for minor in [33, 34] {
+    for minor in OLDEST..=BINARY {
         let of_version = facts.iter().filter(|cells| cells[0] == minor.to_string());
-        let expected: BTreeMap<&str, (&str, bool)> =
-            of_version.map(|cells| (cells[1], (cells[2], cells[3] == "1"))).collect();
+        let expected: BTreeMap<&str, (&str, bool, bool)> =
+            of_version.map(|cells| (cells[1], (cells[2], cells[3] == "1", cells.get(4) == Some(&"locked")))).collect();
         let found = rows().filter_map(|gate| Some((gate.name, gate.at(minor)?)));
-        let found: BTreeMap<&str, (&str, bool)> =
-            found.map(|(name, spec)| (name, (spec.stage.label(), spec.default))).collect();
+        let found: BTreeMap<&str, (&str, bool, bool)> =
+            found.map(|(name, spec)| (name, (spec.stage.label(), spec.default, spec.locked))).collect();
         assert_eq!(found, expected, "1.{minor}");
+        // What a gate is by default it is, whatever it is now.
+        let state = state(minor, &[]).expect("nothing is set");
+        assert!(expected.iter().all(|(name, (_, on, _))| state.is_on(name) == *on), "1.{minor}");
     }
 }
 
@@ -75,7 +78,6 @@ fn every_gate_may_be_set_in_every_version_as_its_row_says() {
             None => Some("feature is PreAlpha"),
             Some(spec) if value == spec.default => None,
             Some(spec) if spec.locked => Some("feature is locked to"),
-            Some(_) if gate.effect == Effect::Fixed(!value) => Some("this server does not"),
             Some(_) => None,
         };
         match (state(minor, &[(gate.name, value)]), expect) {
@@ -88,14 +90,6 @@ fn every_gate_may_be_set_in_every_version_as_its_row_says() {
             (Ok(_), Some(expect)) => panic!("{}={value} in 1.{minor}: {expect}", gate.name),
         }
     }
-}
-
-#[test]
-fn every_gate_that_may_be_set_in_this_version_works_both_ways() {
-    let fixed = rows().filter(|gate| matches!(gate.effect, Effect::Fixed(_)));
-    let open: Vec<&str> =
-        fixed.filter(|gate| !gate.at(BINARY).is_some_and(|spec| spec.locked)).map(|gate| gate.name).collect();
-    assert_eq!(open, [""; 0]);
 }
 
 #[test]

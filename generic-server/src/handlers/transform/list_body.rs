@@ -96,7 +96,7 @@ impl View {
         if !self.audit.wants_response() {
             return None;
         }
-        if !self.is_stored() || !matches!(self.accepted.form, Form::Whole | Form::Aggregated) {
+        if !self.is_stored() || !matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. }) {
             return Some(Shown::Body(self.accepted));
         }
         let (mut head, mut tail) = Layout::of(self, meta).json(false);
@@ -145,7 +145,7 @@ impl View {
         let mut value = object! { "resourceVersion" => meta.revision.to_string() };
         let object = value.make_object();
         // Custom resources' lists always carry the member.
-        let whole = matches!(self.accepted.form, Form::Whole | Form::Aggregated);
+        let whole = matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. });
         if !meta.continuation.is_empty() || (whole && !self.entry.row.built_in) {
             object.insert("continue", meta.continuation.as_str());
         }

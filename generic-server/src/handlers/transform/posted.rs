@@ -1,4 +1,4 @@
-//! Documents that are posted and stored nowhere, and the forms that they come in.
+//! The forms of what is stored nowhere: of documents that are posted, and of streams.
 
 use http::StatusCode;
 use machinery::{Value, codec::json, meta::status::Status};
@@ -27,9 +27,21 @@ pub fn posted(value: &Value, accepted: Accepted) -> Result<Response, Status> {
             let package = package_of(api_version.split_once('/').map_or("", |(group, _)| group));
             return Err(not_a_list("PartialObjectMetadataList", &format!("{package}.{kind}")));
         }
-        Form::Whole | Form::Table { .. } | Form::Aggregated => {}
+        Form::Whole | Form::Table { .. } | Form::Aggregated { .. } => {}
     }
     Ok(response::document(StatusCode::CREATED, value, accepted.whole()))
+}
+
+/// Refuses a form that was agreed on for what is sent as it comes: it is no object that could have another.
+///
+/// # Errors
+/// It was to be metadata.
+pub fn streamed(accepted: Accepted) -> Result<(), Status> {
+    match accepted.form {
+        Form::Metadata { .. } => Err(Status::unknown_error("object does not implement the Object interfaces")),
+        Form::MetadataList { .. } => Err(not_a_list("PartialObjectMetadataList", "rest.LocationStreamer")),
+        Form::Whole | Form::Table { .. } | Form::Aggregated { .. } => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ fn clocks() -> Resource {
         kind: SubresourceKind::Status,
         response_kind: GroupVersionKind::new("time.example.dev", "v1", "Clock"),
         verbs: Verbs::STATUS,
+        gate: None,
     };
     Resource {
         group: "time.example.dev".into(),

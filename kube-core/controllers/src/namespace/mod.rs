@@ -1,4 +1,5 @@
-//! Deleting namespaces: first their pods, then all else, told by conditions; then the namespace is finalized.
+//! Deleting namespaces: first their pods (with the gate OrderedNamespaceDeletion), then all else, told by conditions; then the
+//! namespace is finalized.
 //!
 //! A namespace whose objects wait for finalizers is looked at again when the last object of a kind is gone, and from time to
 //! time. One that is gone is looked at once more: a write that was admitted before the deletion may have come late.
@@ -189,7 +190,8 @@ impl Controller {
         let list = self.shared.kinds.list();
         let mut kinds = list.in_namespaces();
         let mut waits = false;
-        if let Some(pods) = list.resource(GrRef::new("", "pods")) {
+        let pods_first = self.shared.features().is_on("OrderedNamespaceDeletion");
+        if let Some(pods) = list.resource(GrRef::new("", "pods")).filter(|_| pods_first) {
             kinds.retain(|kind| kind.lister.prefix() != pods.lister.prefix());
             pass.note(Some(pods), pods.group_resource(), content.delete(pods).await);
             waits = !pass.kinds.is_empty(); // what pods use stays until they are gone

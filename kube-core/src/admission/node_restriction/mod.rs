@@ -85,7 +85,10 @@ impl Admission for NodeRestriction {
                 Err(a.forbidden(object, why))
             }
             ("", "nodes", _) => refused(a, object, own_node::check(a, object, node)),
-            ("", "persistentvolumeclaims", "status") => refused(a, object, claim_status(a, object, node)),
+            ("", "persistentvolumeclaims", "status") => {
+                let recovers = self.features.is_on("RecoverVolumeExpansionFailure");
+                refused(a, object, claim_status(a, object, node, recovers))
+            }
             ("", "persistentvolumeclaims", _) => Err(a.forbidden(object, "may only update PVC status")),
             ("", "serviceaccounts", "token") => {
                 token::check(a, object, node, &self.pods, self.audiences.as_ref()).await
@@ -212,7 +215,8 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String>
     holds(extended, format!("node {node:?} cannot update extended resource claim status"))
 }
 
-fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str) -> Result<(), String> {
+/// `recovers`: nodes also tell what became of the attempt to resize a claim (the gate RecoverVolumeExpansionFailure).
+fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -> Result<(), String> {
     let Some(old) = a.old.filter(|_| a.operation == Operation::Update) else {
         return Err(format!("unexpected operation {:?}", a.operation.name()));
     };
@@ -221,7 +225,8 @@ fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str) -> Result<(), Str
         for path in [["metadata", "resourceVersion"], ["metadata", "managedFields"]] {
             rest.remove_at(&path);
         }
-        for member in ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"] {
+        let allocated: &[&str] = if recovers { &["allocatedResourceStatuses", "allocatedResources"] } else { &[] };
+        for member in ["capacity", "conditions"].iter().chain(allocated) {
             rest.remove_at(&["status", member]);
         }
         rest

@@ -216,19 +216,24 @@ mod tests {
             quota("b", r#"{"scopes":["BestEffort"]}"#, r#"{"pods":"0"}"#, r#"{"pods":"0"}"#),
             quota("c", "{}", r#"{"services":"0"}"#, r#"{"services":"0"}"#),
         ];
-        check(&ask(Evaluator::Pods, &pod("400m"), None), &quotas, &[], Ok("0: pods=2,requests.cpu=1"));
         check(
-            &ask(Evaluator::Pods, &pod("500m"), None),
+            &ask(Evaluator::Pods { resizes: true }, &pod("400m"), None),
+            &quotas,
+            &[],
+            Ok("0: pods=2,requests.cpu=1"),
+        );
+        check(
+            &ask(Evaluator::Pods { resizes: true }, &pod("500m"), None),
             &quotas,
             &[],
             Err("pods \"x\" is forbidden: exceeded quota: a, requested: requests.cpu=500m, used: requests.cpu=600m, \
                  limited: requests.cpu=1"),
         );
-        let resized = ask(Evaluator::Pods, &pod("500m"), Some(&pod("300m")));
+        let resized = ask(Evaluator::Pods { resizes: true }, &pod("500m"), Some(&pod("300m")));
         check(&resized, &quotas, &[], Ok("0: pods=1,requests.cpu=800m"));
-        check(&ask(Evaluator::Pods, &pod("1"), Some(&pod("2"))), &quotas, &[], Ok(""));
+        check(&ask(Evaluator::Pods { resizes: true }, &pod("1"), Some(&pod("2"))), &quotas, &[], Ok(""));
         check(
-            &ask(Evaluator::Pods, r#"{"spec":{"containers":[{"name":"c"}]}}"#, None),
+            &ask(Evaluator::Pods { resizes: true }, r#"{"spec":{"containers":[{"name":"c"}]}}"#, None),
             &quotas,
             &[],
             Err("pods \"x\" is forbidden: failed quota: a: must specify requests.cpu for: c"),
@@ -238,10 +243,10 @@ mod tests {
     #[test]
     fn a_quota_binds_when_it_is_counted() {
         let uncounted = [Quota::read(&value(r#"{"metadata":{"name":"q"},"spec":{"hard":{"pods":"0"}}}"#))];
-        check(&ask(Evaluator::Pods, &pod("1"), None), &uncounted, &[], Ok(""));
+        check(&ask(Evaluator::Pods { resizes: true }, &pod("1"), None), &uncounted, &[], Ok(""));
         let half = [quota("q", "{}", r#"{"pods":"1","cpu":"1"}"#, r#"{"pods":"0"}"#)];
         let unknown = "pods \"x\" is forbidden: status unknown for quota: q, resources: cpu,pods";
-        check(&ask(Evaluator::Pods, &pod("1"), None), &half, &[], Err(unknown));
+        check(&ask(Evaluator::Pods { resizes: true }, &pod("1"), None), &half, &[], Err(unknown));
     }
 
     #[test]
@@ -253,14 +258,19 @@ mod tests {
             scopes: Vec::new(),
         })];
         let none = "pods \"x\" is forbidden: insufficient quota to consume: cpu,requests.cpu";
-        check(&ask(Evaluator::Pods, &pod("1"), None), &[], &limited, Err(none));
+        check(&ask(Evaluator::Pods { resizes: true }, &pod("1"), None), &[], &limited, Err(none));
         let covering = [quota("q", "{}", r#"{"cpu":"2","requests.cpu":"2"}"#, r#"{"cpu":"0","requests.cpu":"0"}"#)];
-        check(&ask(Evaluator::Pods, &pod("1"), None), &covering, &limited, Ok("0: cpu=1,requests.cpu=1"));
+        check(
+            &ask(Evaluator::Pods { resizes: true }, &pod("1"), None),
+            &covering,
+            &limited,
+            Ok("0: cpu=1,requests.cpu=1"),
+        );
         let scope = value(r#"{"scopeName":"PriorityClass","operator":"In","values":["high","top"]}"#);
         let limited = [Limited::new(&LimitedResource { scopes: vec![scope], ..LimitedResource::default() })];
         let high = r#"{"spec":{"priorityClassName":"high"}}"#;
         let none = "insufficient quota to match these scopes: [{PriorityClass In [high top]}]";
-        check(&ask(Evaluator::Pods, high, None), &[], &limited, Err(none));
-        check(&ask(Evaluator::Pods, &pod("1"), None), &[], &limited, Ok(""));
+        check(&ask(Evaluator::Pods { resizes: true }, high, None), &[], &limited, Err(none));
+        check(&ask(Evaluator::Pods { resizes: true }, &pod("1"), None), &[], &limited, Ok(""));
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use generic_server::admission::{Attributes, Operation};
+use generic_server::{
+    admission::{Attributes, Operation},
+    features::Features,
+};
 use machinery::{
     Str, Value,
     meta::{Quantity, Timestamp, quantity::Format},
@@ -36,10 +39,18 @@ const ALIASES: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequo
 /// Counts the objects of a resource.
 #[derive(Clone, Debug)]
 pub(super) enum Evaluator {
-    Pods,
+    Pods {
+        /// What their nodes have given them counts, too: they may be resized (the gate InPlacePodVerticalScaling).
+        resizes: bool,
+    },
     Services,
     /// Claims to storage.
-    Claims,
+    Claims {
+        /// What they have been given counts, too, as long as they shrink back (the gate RecoverVolumeExpansionFailure).
+        recovers: bool,
+        /// Their classes of attributes are scopes (the gate VolumeAttributesClass).
+        by_class: bool,
+    },
     /// Claims to devices.
     DeviceClaims,
     /// Any other objects, by these names.
@@ -48,7 +59,7 @@ pub(super) enum Evaluator {
 
 impl Evaluator {
     /// Who counts what is written; none if nothing is to be counted.
-    pub(super) fn of(a: &Attributes<'_>) -> Option<Evaluator> {
+    pub(super) fn of(a: &Attributes<'_>, features: &Features) -> Option<Evaluator> {
         let (group, plural) = (a.row.group.as_str(), a.row.plural.as_str());
         if IGNORED.contains(&(group, plural)) {
             return None;
@@ -56,27 +67,40 @@ impl Evaluator {
         let creates = a.operation == Operation::Create;
         let whole = a.subresource.is_empty();
         match (group, plural) {
-            ("", "pods") => ((creates && whole) || (!creates && a.subresource == "resize")).then_some(Evaluator::Pods),
+            ("", "pods") => {
+                ((creates && whole) || (!creates && a.subresource == "resize")).then(|| Evaluator::pods(features))
+            }
             ("", "services") => whole.then_some(Evaluator::Services),
             ("", "persistentvolumeclaims") => {
-                (whole || (!creates && a.subresource == "status")).then_some(Evaluator::Claims)
+                (whole || (!creates && a.subresource == "status")).then(|| Evaluator::claims(features))
             }
-            ("resource.k8s.io", "resourceclaims") => whole.then_some(Evaluator::DeviceClaims),
+            ("resource.k8s.io", "resourceclaims") if counts_devices(features) => {
+                whole.then_some(Evaluator::DeviceClaims)
+            }
             _ if creates && whole => Some(Evaluator::objects(group, plural)),
             _ => None,
         }
     }
 
     /// Who counts the objects of a resource that are there.
-    pub(super) fn of_resource(group: &str, plural: &str) -> Option<Evaluator> {
+    pub(super) fn of_resource(group: &str, plural: &str, features: &Features) -> Option<Evaluator> {
         match (group, plural) {
             known if IGNORED.contains(&known) => None,
-            ("", "pods") => Some(Evaluator::Pods),
+            ("", "pods") => Some(Evaluator::pods(features)),
             ("", "services") => Some(Evaluator::Services),
-            ("", "persistentvolumeclaims") => Some(Evaluator::Claims),
-            ("resource.k8s.io", "resourceclaims") => Some(Evaluator::DeviceClaims),
+            ("", "persistentvolumeclaims") => Some(Evaluator::claims(features)),
+            ("resource.k8s.io", "resourceclaims") if counts_devices(features) => Some(Evaluator::DeviceClaims),
             _ => Some(Evaluator::objects(group, plural)),
         }
+    }
+
+    fn pods(features: &Features) -> Evaluator {
+        Evaluator::Pods { resizes: features.is_on("InPlacePodVerticalScaling") }
+    }
+
+    fn claims(features: &Features) -> Evaluator {
+        let (recovers, by_class) = ("RecoverVolumeExpansionFailure", "VolumeAttributesClass");
+        Evaluator::Claims { recovers: features.is_on(recovers), by_class: features.is_on(by_class) }
     }
 
     fn objects(group: &str, plural: &str) -> Evaluator {
@@ -90,11 +114,11 @@ impl Evaluator {
     /// Whether a quota's entry is one that this counts.
     pub(super) fn counts(&self, name: &str) -> bool {
         match self {
-            Evaluator::Pods => pods::counts(name),
+            Evaluator::Pods { .. } => pods::counts(name),
             Evaluator::Services => {
                 matches!(name, "count/services" | "services" | "services.nodeports" | "services.loadbalancers")
             }
-            Evaluator::Claims => {
+            Evaluator::Claims { .. } => {
                 matches!(name, "count/persistentvolumeclaims" | "persistentvolumeclaims" | "requests.storage")
                     || ["persistentvolumeclaims", "requests.storage"]
                         .iter()
@@ -108,8 +132,8 @@ impl Evaluator {
     /// Whether an object is in a quota's scope.
     pub(super) fn in_scope(&self, scope: &Scope, object: &Value) -> bool {
         match self {
-            Evaluator::Pods => scope.holds_pod(object),
-            Evaluator::Claims => scope.holds_claim(object),
+            Evaluator::Pods { .. } => scope.holds_pod(object),
+            Evaluator::Claims { by_class, .. } => *by_class && scope.holds_claim(object),
             Evaluator::Services | Evaluator::DeviceClaims | Evaluator::Objects(_) => false,
         }
     }
@@ -117,7 +141,7 @@ impl Evaluator {
     /// Refuses an object that does not say what it needs of what a quota bounds.
     pub(super) fn check_named(&self, bounded: &BTreeSet<&Str>, object: &Value) -> Result<(), String> {
         match self {
-            Evaluator::Pods => pods::check_named(bounded, object),
+            Evaluator::Pods { .. } => pods::check_named(bounded, object),
             _ => Ok(()),
         }
     }
@@ -125,20 +149,25 @@ impl Evaluator {
     /// What an object uses.
     pub(super) fn usage(&self, object: &Value) -> Amounts {
         match self {
-            Evaluator::Pods => {
+            Evaluator::Pods { resizes } => {
                 let mut usage = Amounts::new();
                 if scopes::is_alive(object, Timestamp::now().seconds()) {
-                    usage = pods::usage(object);
+                    usage = pods::usage(object, *resizes);
                 }
                 usage.insert(Str::new_static("count/pods"), one());
                 usage
             }
             Evaluator::Services => service(object),
-            Evaluator::Claims => claim(object),
+            Evaluator::Claims { recovers, .. } => claim(object, *recovers),
             Evaluator::DeviceClaims => device_claim(object),
             Evaluator::Objects(names) => names.iter().map(|name| (name.clone(), one())).collect(),
         }
     }
+}
+
+/// Whether claims to devices are counted by what they claim.
+fn counts_devices(features: &Features) -> bool {
+    features.is_on("DynamicResourceAllocation")
 }
 
 fn count_of(group: &str, plural: &str) -> Str {
@@ -172,8 +201,8 @@ fn service(service: &Value) -> Amounts {
     ])
 }
 
-/// A claim to storage, in all and of its class.
-fn claim(claim: &Value) -> Amounts {
+/// A claim to storage, in all and of its class. `recovers`: while it shrinks back what it was given counts.
+fn claim(claim: &Value, recovers: bool) -> Amounts {
     let annotated = claim.str_at(&["metadata", "annotations", "volume.beta.kubernetes.io/storage-class"]);
     let class = annotated.or_else(|| claim.str_at(&["spec", "storageClassName"])).unwrap_or_default();
     let mut usage = Amounts::from([
@@ -185,8 +214,9 @@ fn claim(claim: &Value) -> Amounts {
     }
     let amount = |place: &[&str]| claim.at(place).and_then(|amount| Quantity::from_value(amount).ok());
     if let Some(mut storage) = amount(&["spec", "resources", "requests", "storage"]) {
-        // What is given may be more than what is asked for, while a claim that was to grow shrinks back.
-        if let Some(given) = amount(&["status", "allocatedResources", "storage"]).filter(|given| *given > storage) {
+        // What is given may be more than what is asked for.
+        let given = || amount(&["status", "allocatedResources", "storage"]);
+        if let Some(given) = recovers.then(given).flatten().filter(|given| *given > storage) {
             storage = given;
         }
         let mut whole = storage.clone();
@@ -267,17 +297,19 @@ mod tests {
 
     #[test]
     fn claims_use_storage_of_their_class() {
+        let [claims, older] = [true, false].map(|recovers| Evaluator::Claims { recovers, by_class: true });
         check(
-            &Evaluator::Claims,
+            &claims,
             r#"{"spec":{"storageClassName":"gold","resources":{"requests":{"storage":"1500m"}}}}"#,
             "count/persistentvolumeclaims=1 gold.storageclass.storage.k8s.io/persistentvolumeclaims=1 \
              gold.storageclass.storage.k8s.io/requests.storage=2 persistentvolumeclaims=1 requests.storage=2",
         );
-        check(
-            &Evaluator::Claims,
-            r#"{"spec":{"resources":{"requests":{"storage":"1Gi"}}},"status":{"allocatedResources":{"storage":"2Gi"}}}"#,
-            "count/persistentvolumeclaims=1 persistentvolumeclaims=1 requests.storage=2Gi",
-        );
+        let shrinking = r#"{"spec":{"resources":{"requests":{"storage":"1Gi"}}},"status":{"allocatedResources":{"storage":"2Gi"}}}"#;
+        let of = |storage: &str| {
+            format!("count/persistentvolumeclaims=1 persistentvolumeclaims=1 requests.storage={storage}")
+        };
+        check(&claims, shrinking, &of("2Gi"));
+        check(&older, shrinking, &of("1Gi"));
     }
 
     #[test]

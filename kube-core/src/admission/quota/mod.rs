@@ -16,6 +16,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use generic_server::{
     admission::{Admission, Attributes, Operation, Steps},
+    features::Features,
     registry::Registry,
 };
 use machinery::{
@@ -108,14 +109,16 @@ pub(super) struct ResourceQuota {
     quotas: Arc<Parsed<Quota>>,
     limited: Arc<[charge::Limited]>,
     queue: Queue,
+    features: Features,
 }
 
 impl ResourceQuota {
     pub(super) fn new(quotas: Arc<Registry>, limited: &[LimitedResource]) -> Self {
         let writer = quotas;
+        let features = writer.settings().features.clone();
         let quotas = Arc::new(Parsed::new(writer.lister().clone(), Quota::read));
         let limited: Arc<[_]> = limited.iter().map(charge::Limited::new).collect();
-        ResourceQuota { queue: Queue::new(quotas.clone(), writer, limited.clone()), quotas, limited }
+        ResourceQuota { queue: Queue::new(quotas.clone(), writer, limited.clone()), quotas, limited, features }
     }
 }
 
@@ -132,7 +135,7 @@ impl Admission for ResourceQuota {
         if self.limited.is_empty() && self.quotas.in_namespace(a.namespace).await?.is_empty() {
             return Ok(());
         }
-        let Some(evaluator) = Evaluator::of(a) else { return Ok(()) };
+        let Some(evaluator) = Evaluator::of(a, &self.features) else { return Ok(()) };
         let ask = Ask::new(a, evaluator, object);
         match tokio::time::timeout(TIMEOUT, self.queue.decide(a.namespace, ask)).await {
             Ok(decision) => decision,

@@ -73,11 +73,11 @@ fn given(pod: &Value) -> HashMap<Option<&str>, &Value> {
     statuses.map(|status| (status.str_at(&["name"]), status)).collect()
 }
 
-/// What a pod that is not done uses.
-pub(super) fn usage(pod: &Value) -> Amounts {
+/// What a pod that is not done uses. `resizes`: what its node has given it counts, too.
+pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     let overhead = amounts_in(spec.get("overhead"));
-    let given = given(pod);
+    let given = if resizes { given(pod) } else { HashMap::new() };
     let of = |container: &Value, kind| of_container(pod, container, given.get(&container.str_at(&["name"])), kind);
     let mut requests = pod_amounts(spec, "requests", &|container| of(container, "requests"));
     add(&mut requests, &overhead);
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_pod_uses_what_its_containers_ask_for_and_are_given() {
-        let check = |pod: &str, expect: &str| assert_eq!(shown(&usage(&value(pod))), expect);
+        let check = |pod: &str, expect: &str| assert_eq!(shown(&usage(&value(pod), true)), expect);
         check(
             r#"{"spec":{"containers":[{"resources":{
                 "requests":{"cpu":"100m","hugepages-2Mi":"4Mi","example.dev/gpu":"1"},"limits":{"memory":"1Gi"}}}]}}"#,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use generic_server::features::Features;
 use machinery::{
     Map, Value,
     meta::{GroupResource, Quantity, quantity::Format},
@@ -13,16 +14,18 @@ use crate::core::pods::{Amounts, add};
 /// What is counted of one quota.
 #[derive(Clone, Debug)]
 pub struct Recount {
+    features: Features,
     scopes: Vec<Scope>,
     used: Amounts,
 }
 
 impl Recount {
-    /// Nothing yet, of a quota with this spec: what it bounds is used not at all.
-    pub fn new(spec: &Value) -> Self {
+    /// Nothing yet, of a quota with this spec: what it bounds is used not at all. Features say what counts.
+    pub fn new(spec: &Value, features: &Features) -> Self {
         let hard = spec.get("hard").and_then(Value::as_object);
         let zero = || Quantity::new(0, Format::DecimalSI);
         Recount {
+            features: features.clone(),
             scopes: Scope::all_of(spec),
             used: hard.into_iter().flat_map(Map::keys).map(|name| (name.clone(), zero())).collect(),
         }
@@ -30,13 +33,13 @@ impl Recount {
 
     /// Whether objects of a resource are counted.
     pub fn counts(&self, group: &str, plural: &str) -> bool {
-        let evaluator = Evaluator::of_resource(group, plural);
+        let evaluator = Evaluator::of_resource(group, plural, &self.features);
         evaluator.is_some_and(|evaluator| self.used.keys().any(|name| evaluator.counts(name)))
     }
 
     /// Counts an object of a resource.
     pub fn add(&mut self, group: &str, plural: &str, object: &Value) {
-        let Some(evaluator) = Evaluator::of_resource(group, plural) else { return };
+        let Some(evaluator) = Evaluator::of_resource(group, plural, &self.features) else { return };
         if !self.scopes.iter().all(|scope| evaluator.in_scope(scope, object)) {
             return;
         }
@@ -77,7 +80,7 @@ mod tests {
     #[test]
     fn what_is_bounded_is_summed_and_nothing_else() {
         let spec = value(r#"{"hard":{"pods":"5","requests.cpu":"2","count/widgets.example.com":"3","secrets":"1"}}"#);
-        let mut count = Recount::new(&spec);
+        let mut count = Recount::new(&spec, &Features::default());
         assert!(count.counts("", "pods") && count.counts("example.com", "widgets") && count.counts("", "secrets"));
         assert!(!count.counts("", "services") && !count.counts("", "configmaps") && !count.counts("", "events"));
         let pod = value(r#"{"spec":{"containers":[{"resources":{"requests":{"cpu":"300m","memory":"1Gi"}}}]}}"#);
@@ -91,7 +94,8 @@ mod tests {
 
     #[test]
     fn objects_out_of_scope_are_not_counted() {
-        let mut count = Recount::new(&value(r#"{"hard":{"pods":"5","count/secrets":"1"},"scopes":["BestEffort"]}"#));
+        let spec = value(r#"{"hard":{"pods":"5","count/secrets":"1"},"scopes":["BestEffort"]}"#);
+        let mut count = Recount::new(&spec, &Features::default());
         count.add("", "pods", &value(r#"{"spec":{"containers":[{}]}}"#));
         count.add("", "pods", &value(r#"{"spec":{"containers":[{"resources":{"requests":{"cpu":"1"}}}]}}"#));
         count.add("", "secrets", &value("{}"));

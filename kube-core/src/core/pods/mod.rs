@@ -8,6 +8,7 @@ mod defaults;
 mod ephemeral_containers;
 mod eviction;
 mod image;
+pub(crate) mod image_volumes;
 mod overlaps;
 mod printer;
 mod resize;

@@ -7,12 +7,15 @@ use machinery::{
     object,
 };
 
-use super::{affinity, apparmor, defaults, ephemeral_containers, resize, resources, validation, warnings};
+use super::{
+    affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
+};
 use crate::{defaults::is_empty, strategy::Rules};
 
 /// The rules of pods.
 pub(crate) const RULES: Rules = Rules {
     defaults: defaults::pod,
+    features: &[image_volumes::OF_PODS],
     create,
     update,
     status_update,

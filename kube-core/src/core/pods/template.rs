@@ -1,5 +1,6 @@
 //! Validates pod templates of controllers.
 
+use generic_server::features::Features;
 use machinery::{Value, meta::names};
 
 use super::{validate_template, warnings::controller as template_warnings};
@@ -38,9 +39,9 @@ pub(crate) fn is_selected(template: &Field<'_>, selector: &Field<'_>, errors: &m
 }
 
 /// What authors should know about a controller whose name and template its pods get.
-pub(crate) fn warnings(controller: &Value, old: Option<&Value>) -> Vec<String> {
+pub(crate) fn warnings(features: &Features, controller: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = named_after(controller, old);
-    warnings.extend(template_warnings(controller, old));
+    warnings.extend(template_warnings(features, controller, old));
     warnings
 }
 

@@ -2,10 +2,9 @@
 
 use machinery::{Value, object};
 
-use super::image;
 use crate::{
     core::claims,
-    defaults::{each, is_empty, pointer, text, within},
+    defaults::{each, pointer, text, within},
 };
 
 /// The mode of files that are written into a volume: 0644.
@@ -30,12 +29,6 @@ pub(super) fn volume(volume: &mut Value) {
             within(source, "serviceAccountToken", |token| pointer(token, "expirationSeconds", 60 * 60));
             within(source, "downwardAPI", downward_items);
         });
-    });
-    within(volume, "image", |v| {
-        if is_empty(v.get("pullPolicy")) {
-            let policy = image::pull_policy(v.str_at(&["reference"]).unwrap_or_default());
-            text(v, "pullPolicy", policy);
-        }
     });
     within(volume, "ephemeral", |v| within(v, "volumeClaimTemplate", |t| within(t, "spec", claims::spec)));
     source(volume);

@@ -1,5 +1,6 @@
 //! Warnings about pods and pod templates that are accepted.
 
+use generic_server::features::Features;
 use std::collections::{HashMap, HashSet};
 
 use machinery::{
@@ -61,12 +62,12 @@ impl Notes {
 }
 
 /// About a pod. Updates of pods bring none: they are no work of humans.
-pub(super) fn pod(pod: &Value, old: Option<&Value>) -> Vec<String> {
+pub(super) fn pod(features: &Features, pod: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_some() {
         return Vec::new();
     }
     let mut out: Vec<String> = hostname(pod.str_at(&["metadata", "name"]).unwrap_or_default()).into_iter().collect();
-    out.extend(about(&Field::root(pod), false));
+    out.extend(about(features, &Field::root(pod), false));
     out
 }
 
@@ -83,37 +84,37 @@ fn hostname(name: &str) -> Option<String> {
 }
 
 /// About a template, at its place in the object that holds it.
-fn template(template: &Field<'_>) -> Vec<String> {
-    about(template, true)
+fn template(features: &Features, template: &Field<'_>) -> Vec<String> {
+    about(features, template, true)
 }
 
 /// About the template of a controller, at `spec.template`: of a new one, or of one that changed.
-pub(crate) fn controller(controller: &Value, old: Option<&Value>) -> Vec<String> {
-    within(controller, old, &["spec", "template"])
+pub(crate) fn controller(features: &Features, controller: &Value, old: Option<&Value>) -> Vec<String> {
+    within(features, controller, old, &["spec", "template"])
 }
 
 /// About the template at a path of its holder, unless this is an update that does not count as one.
-pub(crate) fn within(holder: &Value, old: Option<&Value>, path: &[&str]) -> Vec<String> {
-    fn walk(field: &Field<'_>, path: &[&str]) -> Vec<String> {
+pub(crate) fn within(features: &Features, holder: &Value, old: Option<&Value>, path: &[&str]) -> Vec<String> {
+    fn walk(features: &Features, field: &Field<'_>, path: &[&str]) -> Vec<String> {
         match path {
-            [] => template(field),
-            [member, rest @ ..] => walk(&field.at(member), rest),
+            [] => template(features, field),
+            [member, rest @ ..] => walk(features, &field.at(member), rest),
         }
     }
     let generation = |object: &Value| object.at(&["metadata", "generation"]).and_then(Value::as_i64);
     if old.is_some_and(|old| generation(old) == generation(holder)) {
         return Vec::new();
     }
-    walk(&Field::root(holder), path)
+    walk(features, &Field::root(holder), path)
 }
 
-fn about(object: &Field<'_>, is_template: bool) -> Vec<String> {
+fn about(features: &Features, object: &Field<'_>, is_template: bool) -> Vec<String> {
     let mut notes = Notes::default();
     let (metadata, spec) = (object.at("metadata"), object.at("spec"));
     let annotations = metadata.at("annotations");
     node_labels(&spec, &mut notes);
     old_annotations(&annotations, &mut notes);
-    volumes(&spec.at("volumes"), &mut notes);
+    volumes(features, &spec.at("volumes"), &mut notes);
     twice(&spec, &mut notes);
     fractions(&spec.at("overhead"), &mut notes);
     profiles(&spec, &annotations, is_template, &mut notes);
@@ -219,10 +220,12 @@ pub(crate) fn old_source(member: &str) -> Option<(&'static str, &'static str)> {
     OLD_SOURCES.into_iter().find(|(known, ..)| *known == member).map(|(_, shown, what)| (shown, what))
 }
 
-fn volumes(volumes: &Field<'_>, notes: &mut Notes) {
+fn volumes(features: &Features, volumes: &Field<'_>, notes: &mut Notes) {
     volumes.each_item(|volume, value| {
         for (member, shown, what) in OLD_SOURCES {
             if has(value, member) {
+                let is_usable = member == "gitRepo" && features.is_on("GitRepoVolumeDriver");
+                let what = if is_usable { "deprecated in v1.11" } else { what };
                 notes.add(&volume.at(shown), what);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use generic_server::features::Features;
 use generic_server::resource::WriteContext;
 use machinery::{
     Value,
@@ -68,7 +69,7 @@ fn port(port: &Field<'_>, needs_name: bool, errors: &mut Errors) {
 }
 
 /// Warnings for the author of endpoints, unless that is the controller, which writes no odd ones.
-pub(super) fn warnings(endpoints: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, endpoints: &Value, _old: Option<&Value>) -> Vec<String> {
     let manager = endpoints.str_at(&["metadata", "labels", "endpoints.kubernetes.io/managed-by"]);
     if manager == Some("endpoint-controller") {
         return Vec::new();

@@ -94,7 +94,8 @@ fn whole(service: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     internal_traffic(&spec, view, errors);
     let distribution = spec.at("trafficDistribution");
     if distribution.is_set() {
-        distribution.one_of(&["PreferClose", "PreferSameZone", "PreferSameNode"], errors);
+        let all = &["PreferClose", "PreferSameZone", "PreferSameNode"];
+        distribution.one_of(if errors.has("PreferSameTrafficDistribution") { all } else { &all[..1] }, errors);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Warnings about v1 Services.
 
+use generic_server::features::Features;
 use machinery::{Value, meta::ip, object};
 
 use super::validation::{HINTS, MODE};
@@ -15,7 +16,7 @@ pub(crate) fn balancer_warnings(object: &Value) -> Vec<String> {
 }
 
 /// Warnings for the author of a service.
-pub(super) fn warnings(service: &Value, _old: Option<&Value>) -> Vec<String> {
+pub(super) fn warnings(_features: &Features, service: &Value, _old: Option<&Value>) -> Vec<String> {
     let view = Service(service);
     let mut out = Vec::new();
     let annotations = service.at(&["metadata", "annotations"]).cloned().unwrap_or_else(|| object! {});

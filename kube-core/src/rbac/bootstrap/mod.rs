@@ -1,8 +1,8 @@
 //! The roles and bindings that are always there.
 //!
 //! `policy.json` holds what v1.36 defines: an array with one object a role or binding, without what all have in common (see
-//! [`object_of`]). An entry or a rule with a `gate` is there with that feature alone. What an administrator added to one of them stays; what is missing is put back at every start, unless the
-//! annotation says that it should be left alone.
+//! [`object_of`]). An entry, a rule or a path with a `gate` is there with that feature alone. What an administrator added to one
+//! of them stays; what is missing is put back at every start, unless the annotation says that it should be left alone.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ async fn ensure_all(sources: &[Arc<Registry>; 4]) -> TaskResult {
     Ok(())
 }
 
-/// Whether an entry or a rule is there with these features.
+/// Whether an entry, a rule or a path is there with these features.
 fn is_wanted(part: &Value, features: &Features) -> bool {
     part.str_at(&["gate"]).is_none_or(|gate| features.is_on(gate))
 }
@@ -83,11 +83,8 @@ fn object_of(entry: &Value, features: &Features) -> Value {
         "kind" => entry.get("kind").cloned(), "apiVersion" => "rbac.authorization.k8s.io/v1", "metadata" => metadata,
     };
     if let Some(rules) = entry.get("rules").and_then(Value::as_array) {
-        let wanted = rules.iter().filter(|rule| is_wanted(rule, features)).cloned().map(|mut rule| {
-            rule.remove_at(&["gate"]);
-            rule
-        });
-        made.set(&["rules"], wanted.collect::<Value>());
+        let wanted = rules.iter().filter(|rule| is_wanted(rule, features));
+        made.set(&["rules"], wanted.map(|rule| rule_of(rule, features)).collect::<Value>());
     }
     for member in ["aggregationRule", "subjects", "roleRef"] {
         if let Some(value) = entry.get(member) {
@@ -95,6 +92,19 @@ fn object_of(entry: &Value, features: &Features) -> Value {
         }
     }
     made
+}
+
+/// The rule that one of an entry stands for.
+fn rule_of(rule: &Value, features: &Features) -> Value {
+    const PATHS: &str = "nonResourceURLs";
+    let mut rule = rule.clone();
+    rule.remove_at(&["gate"]);
+    if let Some(paths) = rule.get(PATHS).and_then(Value::as_array) {
+        let wanted = paths.iter().filter(|path| is_wanted(path, features));
+        let wanted: Value = wanted.map(|path| path.get("path").unwrap_or(path).clone()).collect();
+        rule.set(&[PATHS], wanted);
+    }
+    rule
 }
 
 async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
@@ -173,10 +183,19 @@ mod tests {
         let rules = |gates: &[&'static str]| node_rules(&gates.iter().copied().collect()).len();
         assert_eq!(rules(&["ClusterTrustBundle", "PodCertificateRequest"]), rules(&[]) + 2);
         let policy = json::decode(POLICY).expect("is JSON");
-        let parts = policy.as_array().expect("is a list").iter();
-        let parts = parts.flat_map(|e| e.get("rules").and_then(Value::as_array).unwrap_or_default().iter().chain([e]));
-        for gate in parts.filter_map(|part| part.str_at(&["gate"])) {
-            assert!(generic_server::features::gates::find(gate).is_some(), "{gate}");
+        let items =
+            |part: &Value, member: &str| part.get(member).and_then(Value::as_array).unwrap_or_default().to_vec();
+        let entries = policy.as_array().expect("is a list");
+        let monitoring = entries.iter().find(|e| e.str_at(&["name"]) == Some("system:monitoring")).expect("is there");
+        let paths = |gates: &[&'static str]| {
+            let role = object_of(monitoring, &gates.iter().copied().collect());
+            items(&items(&role, "rules")[0], "nonResourceURLs").len()
+        };
+        assert_eq!((paths(&[]), paths(&["ComponentFlagz"])), (8, 9));
+        let rules = entries.iter().flat_map(|entry| items(entry, "rules"));
+        let parts = rules.flat_map(|rule| items(&rule, "nonResourceURLs").into_iter().chain([rule]));
+        for gate in parts.chain(entries.iter().cloned()).filter_map(|part| part.str_at(&["gate"]).map(str::to_owned)) {
+            assert!(generic_server::features::gates::find(&gate).is_some(), "{gate}");
         }
     }
 

@@ -3,6 +3,8 @@
 mod addresses;
 mod complaints;
 mod due;
+mod leaks;
+mod maps;
 mod ports;
 
 use std::time::Duration;
@@ -11,6 +13,7 @@ use generic_server::registry::Lister;
 use machinery::Value;
 
 pub(super) use addresses::task as addresses;
+pub(super) use maps::task as maps;
 pub(super) use ports::task as ports;
 
 /// How often the pools are looked at as a whole.

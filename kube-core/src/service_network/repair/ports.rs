@@ -1,6 +1,6 @@
 //! The map of node ports, made anew from the services at the start and from time to time.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use generic_server::{
     registry::Registry,
@@ -8,14 +8,11 @@ use generic_server::{
 };
 use prometheus::IntCounter;
 
-use super::{PERIOD, all, complaints::Complaints};
+use super::{PERIOD, all, complaints::Complaints, leaks::Leaks};
 use crate::{
     service_network::service::Service,
     service_network::{Network, PortError},
 };
-
-/// How often in a row a port must be found without a service.
-const ROUNDS: u32 = 3;
 
 /// Keeps the node ports right.
 pub(in crate::service_network) fn task(
@@ -33,10 +30,10 @@ pub(in crate::service_network) fn task(
         let failures = failures.clone();
         async move {
             services.cache().ready().await?;
-            let mut leaked = HashMap::new();
+            let mut leaks = Leaks::default();
             let mut complaints = Complaints::new(events, "portallocator-repair-controller");
             loop {
-                let repaired = repair(&network, &services, &mut leaked, &mut complaints).await;
+                let repaired = repair(&network, &services, &mut leaks, &mut complaints).await;
                 repaired.inspect_err(|_| failures.inc())?;
                 cx.ready();
                 tokio::select! {
@@ -48,12 +45,7 @@ pub(in crate::service_network) fn task(
     })
 }
 
-async fn repair(
-    network: &Network,
-    services: &Registry,
-    leaked: &mut HashMap<i64, u32>,
-    complaints: &mut Complaints,
-) -> TaskResult {
+async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, complaints: &mut Complaints) -> TaskResult {
     const ACTION: &str = "PortAllocation";
     let stored = network.ports.taken().await?;
     let mut held = network.ports.empty();
@@ -76,26 +68,8 @@ async fn repair(
             complaints.make(&service, (reason, ACTION), note).await;
         }
     }
-    let mut next = HashMap::new();
-    let result = network
-        .ports
-        .edit(|set| {
-            next.clear();
-            let mut wanted = held.clone();
-            for port in set.ports() {
-                // Taken and without a service: one may be on its way. It is free when this goes on for long.
-                if wanted.take(port).is_ok() {
-                    let rounds = leaked.get(&port).copied().unwrap_or(0) + 1;
-                    if rounds >= ROUNDS {
-                        wanted.give_back(port);
-                    } else {
-                        next.insert(port, rounds);
-                    }
-                }
-            }
-            *set = wanted;
-        })
-        .await;
-    *leaked = next;
+    let mut next = Leaks::default();
+    let result = network.ports.map().repair(|bits| next = leaks.mend(bits, held.bits())).await;
+    *leaks = next;
     Ok(result?)
 }

@@ -27,11 +27,13 @@ pub struct IssuerRules {
     pub own_issuers: Vec<Str>,
     /// Whether issuers may be reached through a proxy (the gate StructuredAuthenticationConfigurationEgressSelector).
     pub egress: bool,
+    /// Whether it may be said where requests may be anonymous (the gate AnonymousAuthConfigurableEndpoints).
+    pub anonymous: bool,
 }
 
 impl Default for IssuerRules {
     fn default() -> Self {
-        IssuerRules { own_issuers: Vec::new(), egress: true }
+        IssuerRules { own_issuers: Vec::new(), egress: true, anonymous: true }
     }
 }
 
@@ -55,6 +57,10 @@ pub fn validate(config: &AuthenticationConfiguration, rules: &IssuerRules) -> Re
         if !issuer.discovery_url.is_empty() && !discoveries.insert(&issuer.discovery_url) {
             errors.push(FieldError::duplicate(format!("{path}.issuer.discoveryURL"), issuer.discovery_url.clone()));
         }
+    }
+    if config.anonymous.is_some() && !rules.anonymous {
+        let detail = "anonymous is not supported when AnonymousAuthConfigurableEndpoints feature gate is disabled";
+        errors.push(FieldError::forbidden("anonymous", detail));
     }
     if let Some(anonymous) = &config.anonymous
         && !anonymous.enabled

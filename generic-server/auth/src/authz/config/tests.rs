@@ -19,8 +19,12 @@ fn webhook(kubeconfig: &Path, other: &str) -> String {
     format!("{HEAD}authorizers:\n- type: Webhook\n  name: w\n  webhook:\n{lines}")
 }
 
+fn requiring(types: &[AuthorizerType]) -> AuthorizationRules {
+    AuthorizationRules { required: types.to_vec(), ..AuthorizationRules::default() }
+}
+
 fn wrong(content: &str) -> String {
-    read(content.as_bytes(), &[]).map(|_| ()).expect_err(content).to_string()
+    read(content.as_bytes(), &AuthorizationRules::default()).map(|_| ()).expect_err(content).to_string()
 }
 
 #[test]
@@ -60,10 +64,10 @@ fn authorizers_have_types_and_names() {
 fn what_a_server_began_with_stays() {
     let content = format!("{HEAD}authorizers: [{{type: Node, name: node}}]");
     let types = [AuthorizerType::Node, AuthorizerType::Rbac];
-    let why = read(content.as_bytes(), &types).map(|_| ()).expect_err("RBAC is missing");
+    let why = read(content.as_bytes(), &requiring(&types)).map(|_| ()).expect_err("RBAC is missing");
     assert_eq!(why.to_string(), "missing required types: [RBAC]");
     assert!(matches!(why, AuthorizationConfigError::Selection { missing, .. } if missing == [AuthorizerType::Rbac]));
-    assert!(read(content.as_bytes(), &types[..1]).is_ok());
+    assert!(read(content.as_bytes(), &requiring(&types[..1])).is_ok());
 }
 
 #[test]
@@ -126,7 +130,10 @@ fn what_is_not_said_has_defaults_and_caches_can_be_off() {
     let file = dir.path().join("k");
     std::fs::write(&file, "").expect("written");
     let settings = |line: &str| {
-        let found = read(webhook(&file, line).replace("config.k8s.io/v1\n", "config.k8s.io/v1beta1\n").as_bytes(), &[]);
+        let found = read(
+            webhook(&file, line).replace("config.k8s.io/v1\n", "config.k8s.io/v1beta1\n").as_bytes(),
+            &AuthorizationRules::default(),
+        );
         found.expect("valid").remove(0).webhook.expect("a webhook").0
     };
     let usual = settings("authorizedTTL: 0s");

@@ -147,7 +147,7 @@ impl Target {
         }
         let package = match (kind.group, kind.version) {
             ("meta.k8s.io", "v1" | "v1beta1") => "k8s.io.apimachinery.pkg.apis.meta.v1",
-            ("apidiscovery.k8s.io", "v2") => "k8s.io.api.apidiscovery.v2",
+            ("apidiscovery.k8s.io", "v2" | "v2beta1") => "k8s.io.api.apidiscovery.v2",
             ("", "v1") => "k8s.io.api.core.v1",
             _ => return None,
         };

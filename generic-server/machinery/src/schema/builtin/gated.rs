@@ -8,7 +8,7 @@ use crate::Value;
 
 static TEXT: &str = include_str!("gated.tsv");
 
-/// The members of a kind that one gate is about.
+/// The members of a kind that one gate is about, and that are dropped together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gated {
     /// The gate.
@@ -21,10 +21,16 @@ pub struct Gated {
 struct Place {
     above: Vec<Step>,
     member: &'static str,
-    /// Whether its holder goes along when nothing else is in it.
-    with_holder: bool,
+    /// So many of its holders go along when nothing else is in them.
+    holders: usize,
     /// With this value the member is none of the gate's.
     except: Option<&'static str>,
+    /// Whether it gets that value and stays.
+    stays: bool,
+    /// Whether an object that has it uses the feature.
+    is_use: bool,
+    /// Whether updates of the status leave it.
+    not_in_status: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,12 +45,17 @@ pub fn gated(id: TypeId) -> Vec<Gated> {
     let name = short_name(id);
     let lines = TEXT.lines().map(|line| line.split('\t'));
     let of_kind = lines.filter_map(|mut cells| (cells.next() == Some(name)).then_some(cells));
-    of_kind.filter_map(|mut cells| Some(Gated::read(cells.next()?, cells.next()?))).collect()
+    of_kind.filter_map(|mut cells| Some(Gated::read(gate_of(cells.next()?), cells.next()?))).collect()
 }
 
 /// The gates that are about members of kinds.
 pub fn gates() -> impl Iterator<Item = &'static str> {
-    TEXT.lines().filter_map(|line| line.split('\t').nth(1))
+    TEXT.lines().filter_map(|line| line.split('\t').nth(1)).map(gate_of)
+}
+
+/// The gate of a cell, which may also name a part of the feature that is looked at by itself.
+fn gate_of(cell: &'static str) -> &'static str {
+    cell.split_once('/').map_or(cell, |(gate, _)| gate)
 }
 
 impl Gated {
@@ -57,10 +68,15 @@ impl Gated {
         self.places.iter().any(|place| has(object, &place.above, place))
     }
 
-    /// Takes the members from an object.
-    pub fn drop_from(&self, object: &mut Value) {
+    /// Whether an object uses the feature, so that its updates may have all of the members.
+    pub fn is_used_in(&self, object: &Value) -> bool {
+        self.places.iter().any(|place| place.is_use && has(object, &place.above, place))
+    }
+
+    /// Takes the members from an object; in an update of its status only those that such updates do not leave.
+    pub fn drop_from(&self, object: &mut Value, of_status: bool) {
         for place in &self.places {
-            if has(object, &place.above, place) {
+            if !(of_status && place.not_in_status) && has(object, &place.above, place) {
                 remove(object, &place.above, place);
             }
         }
@@ -69,8 +85,13 @@ impl Gated {
 
 impl Place {
     fn read(path: &'static str) -> Self {
-        let (path, with_holder) = path.strip_suffix('-').map_or((path, false), |path| (path, true));
-        let (path, except) = path.split_once('!').map_or((path, None), |(path, except)| (path, Some(except)));
+        let (path, not_in_status) = path.strip_suffix('+').map_or((path, false), |path| (path, true));
+        let (path, is_use) = path.strip_suffix('~').map_or((path, true), |path| (path, false));
+        let all = path.len();
+        let path = path.trim_end_matches('-');
+        let holders = all - path.len();
+        let stays = path.contains('=');
+        let (path, except) = path.split_once(['!', '=']).map_or((path, None), |(path, except)| (path, Some(except)));
         let (above, member) = path.rsplit_once('.').unwrap_or(("", path));
         let step = |part: &'static str| match (part.strip_suffix("[]"), part.strip_suffix("{}")) {
             (Some(list), _) => Step::Items(list),
@@ -78,7 +99,7 @@ impl Place {
             _ => Step::Member(part),
         };
         let above = above.split('.').filter(|part| !part.is_empty()).map(step).collect();
-        Place { above, member, with_holder, except }
+        Place { above, member, holders, except, stays, is_use, not_in_status }
     }
 
     /// Whether the member is there, in its holder, and the gate's.
@@ -117,7 +138,10 @@ fn has(value: &Value, above: &[Step], place: &Place) -> bool {
 fn remove(value: &mut Value, above: &[Step], place: &Place) {
     let Some((step, rest)) = above.split_first() else {
         if let Some(holder) = Some(value).filter(|holder| place.is_in(holder)).and_then(Value::as_object_mut) {
-            holder.remove(place.member);
+            match place.except.filter(|_| place.stays) {
+                Some(value) => drop(holder.insert(place.member, value)),
+                None => drop(holder.remove(place.member)),
+            }
         }
         return;
     };
@@ -126,7 +150,7 @@ fn remove(value: &mut Value, above: &[Step], place: &Place) {
             if let Some(inner) = value.get_mut(name).filter(|inner| has(inner, rest, place)) {
                 remove(inner, rest, place);
                 let is_empty = inner.as_object().is_some_and(crate::Map::is_empty);
-                if rest.is_empty() && place.with_holder && is_empty {
+                if rest.len() < place.holders && is_empty {
                     value.as_object_mut().into_iter().for_each(|holder| drop(holder.remove(name)));
                 }
             }
@@ -153,7 +177,7 @@ mod tests {
         let read = |text: &str| json::decode(text.as_bytes()).expect("JSON");
         let mut object = read(before);
         assert!(gated.is_in(&object));
-        gated.drop_from(&mut object);
+        gated.drop_from(&mut object, false);
         assert_eq!(object, read(after));
         assert!(!gated.is_in(&object));
     }
@@ -197,5 +221,50 @@ mod tests {
             r#"{"spec":{"holderIdentity":"h","strategy":"S"}}"#,
             r#"{"spec":{"holderIdentity":"h"}}"#,
         );
+        check(
+            "PodLifecycleSleepAction",
+            pod,
+            r#"{"spec":{"containers":[{"lifecycle":{"preStop":{"sleep":{"seconds":1}}}},{"lifecycle":{"preStop":{"sleep":{}},"stopSignal":"S"}}],"initContainers":[{"lifecycle":{"postStart":{"sleep":{},"exec":{}}}}]}}"#,
+            r#"{"spec":{"containers":[{},{"lifecycle":{"stopSignal":"S"}}],"initContainers":[{"lifecycle":{"postStart":{"exec":{}}}}]}}"#,
+        );
+        check(
+            "ProcMountType",
+            pod,
+            r#"{"spec":{"containers":[{"securityContext":{"procMount":"Unmasked"}},{"securityContext":{}}]}}"#,
+            r#"{"spec":{"containers":[{"securityContext":{"procMount":"Default"}},{"securityContext":{}}]}}"#,
+        );
+    }
+
+    #[test]
+    fn only_some_members_tell_that_a_feature_is_used() {
+        let check = |gate: &str, kind: (&str, &str, &str), object: &str, in_use: &[bool]| {
+            let id = builtin::by_gvk(GvkRef::new(kind.0, kind.1, kind.2)).expect("a kind");
+            let object = json::decode(object.as_bytes()).expect("JSON");
+            let parts: Vec<Gated> = gated(id).into_iter().filter(|gated| gated.gate == gate).collect();
+            assert_eq!(
+                parts.iter().map(|part| part.is_used_in(&object)).collect::<Vec<_>>(),
+                in_use,
+                "{gate} {object:?}"
+            );
+        };
+        let (pod, claim) = (("", "v1", "Pod"), ("", "v1", "PersistentVolumeClaim"));
+        let resources = r#"{"status":{"containerStatuses":[{"resources":{},"allocatedResources":{}}]}}"#;
+        check("InPlacePodVerticalScaling", pod, resources, &[false]);
+        let policy = r#"{"spec":{"containers":[{"resizePolicy":[{}]}]}}"#;
+        check("InPlacePodVerticalScaling", pod, policy, &[true]);
+        let status = r#"{"status":{"allocatedResources":{"storage":"1"}}}"#;
+        check("RecoverVolumeExpansionFailure", claim, status, &[true, false]);
+    }
+
+    #[test]
+    fn updates_of_a_status_leave_some_members() {
+        let id = builtin::by_gvk(GvkRef::new("", "v1", "Node")).expect("a kind");
+        let gated = gated(id).into_iter().find(|gated| gated.gate == "NodeDeclaredFeatures").expect("behind the gate");
+        let node = json::decode(br#"{"status":{"declaredFeatures":["a"]}}"#).expect("JSON");
+        let mut of_status = node.clone();
+        gated.drop_from(&mut of_status, true);
+        assert_eq!(of_status, node);
+        gated.drop_from(&mut of_status, false);
+        assert!(!gated.is_in(&of_status));
     }
 }

@@ -43,7 +43,9 @@ impl Layout {
         if items == "rows" {
             members.push(("columnDefinitions", view.column_definitions()));
         }
-        if !view.entry.row.built_in && items == "items" && matches!(view.accepted.form, Form::Whole | Form::Aggregated)
+        if !view.entry.row.built_in
+            && items == "items"
+            && matches!(view.accepted.form, Form::Whole | Form::Aggregated { .. })
         {
             members.swap(0, 1); // Go writes a map: apiVersion, items, kind, metadata
             return Layout { members, before: 1, items, none };

@@ -49,7 +49,7 @@ impl Writer {
             return Ok(());
         }
         if accepted.media == Media::Cbor {
-            let whole = built_in && matches!(accepted.form, Form::Whole | Form::Aggregated);
+            let whole = built_in && matches!(accepted.form, Form::Whole | Form::Aggregated { .. });
             cbor::put(out, &self.value(&json)?, whole.then(|| &*self.view.entry.row.schema));
             return Ok(());
         }
@@ -61,12 +61,12 @@ impl Writer {
                 out.extend_from_slice(b"\n    ");
                 json::encode_part_into(out, part_of(accepted.form), &self.value(&json)?, Some(2));
             }
-            Form::Whole | Form::Aggregated if built_in => {
+            Form::Whole | Form::Aggregated { .. } if built_in => {
                 let skip = self.view.version.as_ref().map_or(self.lister.head_len(), VersionForm::head_len);
                 out.push(b'{');
                 out.extend_from_slice(json.get(skip..).unwrap_or_default());
             }
-            Form::Whole | Form::Aggregated => out.extend_from_slice(&json),
+            Form::Whole | Form::Aggregated { .. } => out.extend_from_slice(&json),
             Form::MetadataList { beta } | Form::Metadata { beta } => {
                 out.extend_from_slice(&self.view.metadata_document(&json, beta)?);
             }
@@ -99,7 +99,7 @@ impl Writer {
         match self.view.accepted.form {
             Form::Table { .. } => Ok(self.view.table_row(&decode(json)?, self.now)),
             Form::MetadataList { beta } | Form::Metadata { beta } => decode(&self.view.metadata_document(json, beta)?),
-            Form::Whole | Form::Aggregated => {
+            Form::Whole | Form::Aggregated { .. } => {
                 let mut value = decode(json)?;
                 if self.view.entry.row.built_in {
                     let object = value.make_object();
@@ -139,7 +139,7 @@ impl Writer {
 
     /// The size of a cached object's message: once known it is noted, for it does not change.
     pub(super) fn message_len(&self, object: &Arc<Object>) -> Result<usize, Status> {
-        let whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated);
+        let whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated { .. });
         let which = if whole { NOTE_WHOLE } else { NOTE_METADATA };
         let stored = self.view.is_stored();
         match object.note(which) {
@@ -170,6 +170,6 @@ fn part_of(form: Form) -> json::Part {
     match form {
         Form::Table { .. } => json::Part::Row,
         Form::MetadataList { .. } | Form::Metadata { .. } => json::Part::Metadata,
-        Form::Whole | Form::Aggregated => json::Part::Object,
+        Form::Whole | Form::Aggregated { .. } => json::Part::Object,
     }
 }

@@ -1,5 +1,6 @@
 //! Hints by which proxies choose endpoints that are near: what a service's trafficDistribution asks for.
 
+use generic_server::features::Features;
 use machinery::{Value, array, object};
 
 use super::{
@@ -17,14 +18,16 @@ pub(super) enum Distribution {
     Node,
 }
 
-/// What a service asks for, and the word for it.
-pub(super) fn wanted(service: &Service) -> Option<(Distribution, &str)> {
+/// What a service asks for, and the word for it. All words but the first one came with a feature.
+pub(super) fn wanted<'a>(service: &'a Service, features: &Features) -> Option<(Distribution, &'a str)> {
     let word = text(&service.0, &["spec", "trafficDistribution"]);
-    match word {
-        "PreferClose" | "PreferSameZone" => Some((Distribution::Zone, word)),
-        "PreferSameNode" => Some((Distribution::Node, word)),
-        _ => None,
-    }
+    let distribution = match word {
+        "PreferClose" => return Some((Distribution::Zone, word)),
+        "PreferSameZone" => Distribution::Zone,
+        "PreferSameNode" => Distribution::Node,
+        _ => return None,
+    };
+    features.is_on("PreferSameTrafficDistribution").then_some((distribution, word))
 }
 
 /// Gives the endpoints of all slices their hints, or takes them away.

@@ -253,7 +253,7 @@ impl Controller {
         let (family, mut plan) = of;
         let mut errors = std::mem::take(&mut plan.errors);
         let is_auto = topology::is_on(service);
-        let distribution = hints::wanted(service).filter(|_| !is_auto);
+        let distribution = hints::wanted(service, self.shared.features()).filter(|_| !is_auto);
         let event = if is_auto {
             self.topology().apply(key, &mut plan, family)
         } else {

@@ -1,5 +1,6 @@
 //! What becomes of slices, as tables.
 
+use generic_server::features::Features;
 use machinery::{array, object};
 
 use super::super::pod::Pod;
@@ -62,7 +63,7 @@ fn done(plan: Plan, round: &str) -> Vec<Slice> {
 
 fn plan(service: &Service, pods: &[Pod], slices: Vec<Slice>) -> Plan {
     let mut plan = reconcile(service, pods, &zone, slices, Family::V4);
-    hints::apply(&mut plan, hints::wanted(service).map(|(distribution, _)| distribution));
+    hints::apply(&mut plan, hints::wanted(service, &Features::default()).map(|(distribution, _)| distribution));
     recycle(service, &mut plan);
     plan
 }
@@ -213,6 +214,10 @@ fn hints_are_the_nearest_places_of_ready_endpoints() {
     let slices = check(slices, "PreferSameNode", Some(object! { "forZones" => name("za"), "forNodes" => name("n0") }));
     let slices = check(slices, "PreferSameZone", Some(object! { "forZones" => name("za") }));
     check(slices, "", None);
+    let none = Features::from_iter([]);
+    assert!(
+        hints::wanted(&with("PreferClose"), &none).is_some() && hints::wanted(&with("PreferSameZone"), &none).is_none()
+    );
 }
 
 #[test]

@@ -82,8 +82,14 @@ pub(crate) fn spec(spec: &Field<'_>, errors: &mut Errors) {
     spec.at("storageClassName").check_some(names::dns1123_subdomain, errors);
     spec.at("volumeMode").some_one_of(&["Block", "Filesystem"], errors);
     data_sources(spec, errors);
-    let class = spec.at("volumeAttributesClassName");
-    class.check_some(names::dns1123_subdomain, errors);
+    if errors.has("VolumeAttributesClass") {
+        attributes_class(spec, errors);
+    }
+}
+
+/// The class of its volume's attributes, which it may have.
+pub(crate) fn attributes_class(spec: &Field<'_>, errors: &mut Errors) {
+    spec.at("volumeAttributesClassName").check_some(names::dns1123_subdomain, errors);
 }
 
 fn storage(spec: &Field<'_>, errors: &mut Errors) {

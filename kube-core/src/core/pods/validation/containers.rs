@@ -1,9 +1,12 @@
 //! Containers: what all of them have, and what only some may have.
 
-use machinery::meta::{field_error::FieldError, names};
+use machinery::{
+    Value,
+    meta::{BadValue, field_error::FieldError, names},
+};
 
 use super::{
-    env, mounts, probes, resources,
+    env, internal, mounts, probes, resources,
     scope::{Scope, list, name, text},
     security,
 };
@@ -53,6 +56,7 @@ pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
                 container.at(member).forbid(detail, errors);
             }
         }
+        init_resize_policy(&container, value, scope, errors);
     });
 }
 
@@ -111,8 +115,8 @@ fn common(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     container.at("image").is_given(errors);
     container.at("terminationMessagePolicy").required_one_of(&["File", "FallbackToLogsOnError"], errors);
     ports(&container.at("ports"), errors);
-    env::variables(&container.at("env"), errors);
-    env::from_objects(&container.at("envFrom"), errors);
+    env::variables(&container.at("env"), scope, errors);
+    env::from_objects(&container.at("envFrom"), scope, errors);
     mounts::mounts(container, scope, errors);
     mounts::devices(container, scope, errors);
     pull_policy(&container.at("imagePullPolicy"), errors);
@@ -194,6 +198,36 @@ fn resize_policy(policies: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
             policies.invalid_as(policy, detail, errors);
         }
     });
+}
+
+/// When containers that go first restart to get other resources: only those that stay do, and once none did.
+fn init_resize_policy(container: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Errors) {
+    let (policies, given) = (container.at("resizePolicy"), list(value, "resizePolicy"));
+    let stays = |container: &Value| text(container, "restartPolicy") == "Always";
+    let first = |spec: &Value, found: fn(&Value) -> bool, staying: bool| {
+        list(spec, "initContainers").iter().any(|container| stays(container) == staying && found(container))
+    };
+    let restarts = |container: &Value| {
+        list(container, "resizePolicy").iter().any(|policy| text(policy, "restartPolicy") == "RestartContainer")
+    };
+    let has_any = |container: &Value| !list(container, "resizePolicy").is_empty();
+    if !given.is_empty()
+        && !errors.has("InPlacePodVerticalScaling")
+        && !scope.tolerates(|old| first(old, has_any, true))
+    {
+        let shown: Vec<String> =
+            given.iter().map(|policy| internal::shown("ContainerResizePolicy", policy).to_string()).collect();
+        let shown = BadValue::verbatim(format!("[{}]", shown.join(",")));
+        policies.invalid_as(shown, "must not be set for init containers", errors);
+    }
+    if !stays(value) && restarts(value) && !scope.tolerates(|old| first(old, restarts, false)) {
+        policies.each(|policy| {
+            let restart = policy.at("restartPolicy");
+            if restart.text() == "RestartContainer" {
+                restart.invalid("must not be set to 'RestartContainer' for non-sidecar initContainers", errors);
+            }
+        });
+    }
 }
 
 fn init_restart_policy(container: &Field<'_>, errors: &mut Errors) {

@@ -9,7 +9,7 @@ use machinery::{
 
 use super::{
     paths,
-    scope::{containers, each_container, has, list, name, text},
+    scope::{Scope, containers, each_container, has, list, name, text},
 };
 use crate::validation::{Errors, Field};
 
@@ -59,10 +59,30 @@ const RESOURCES: &[&str] = &[
     "requests.memory",
 ];
 
+/// What variables may be called: nearly anything, since there is the gate, and where names that are only allowed with it
+/// stay what they are.
+fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
+    let is_relaxed = |name: &str| !names::env_var_name(name).is_empty() && names::relaxed_env_var_name(name).is_empty();
+    let stays = |old: &Value| names_in(scope.spec).any(|name| is_relaxed(name) && names_in(old).any(|old| old == name));
+    match errors.has("RelaxedEnvironmentVariableValidation") || scope.tolerates(stays) {
+        true => names::relaxed_env_var_name,
+        false => names::env_var_name,
+    }
+}
+
+/// The names of a spec's variables, and the beginnings of those that objects give.
+fn names_in(spec: &Value) -> impl Iterator<Item = &str> {
+    containers(spec).flat_map(|container| {
+        let prefixes = list(container, "envFrom").iter().map(|source| text(source, "prefix"));
+        list(container, "env").iter().map(name).chain(prefixes)
+    })
+}
+
 /// A container's variables.
-pub(super) fn variables(variables: &Field<'_>, errors: &mut Errors) {
+pub(super) fn variables(variables: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let rule = name_rule(scope, errors);
     variables.each(|variable| {
-        variable.at("name").check_given(names::relaxed_env_var_name, errors);
+        variable.at("name").check_given(rule, errors);
         let from = variable.at("valueFrom");
         if from.is_set() {
             value_from(&from, variable.at("value").text(), errors);
@@ -216,9 +236,10 @@ const HUGE_PAGES: &str =
     "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei are supported with the hugepages resource";
 
 /// Objects whose keys become variables.
-pub(super) fn from_objects(sources: &Field<'_>, errors: &mut Errors) {
+pub(super) fn from_objects(sources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let rule = name_rule(scope, errors);
     sources.each(|source| {
-        source.at("prefix").check_some(names::relaxed_env_var_name, errors);
+        source.at("prefix").check_some(rule, errors);
         let references = [source.at("configMapRef"), source.at("secretRef")];
         for reference in references.iter().filter(|r| r.is_set()) {
             reference.at("name").check_given(|name| names::name_is_dns_subdomain(name, true), errors);

@@ -1,9 +1,12 @@
 //! Names and addresses of a pod, and how it finds those of others.
 
-use machinery::meta::{
-    field_error::FieldError,
-    ip::{self, IpRules},
-    names,
+use machinery::{
+    Value,
+    meta::{
+        field_error::FieldError,
+        ip::{self, IpRules},
+        names,
+    },
 };
 
 use super::scope::Scope;
@@ -20,7 +23,7 @@ pub(super) fn address(address: &Field<'_>, errors: &mut Errors) {
 }
 
 /// How names are resolved.
-pub(super) fn dns(config: &Field<'_>, policy: &str, errors: &mut Errors) {
+pub(super) fn dns(config: &Field<'_>, policy: &str, scope: &Scope<'_>, errors: &mut Errors) {
     let servers = config.at("nameservers");
     if policy == "None" {
         if !config.is_set() {
@@ -38,7 +41,7 @@ pub(super) fn dns(config: &Field<'_>, policy: &str, errors: &mut Errors) {
         servers.invalid(format!("must not have more than {MAX_SERVERS} nameservers"), errors);
     }
     servers.each(|server| address(&server, errors));
-    searches(&config.at("searches"), errors);
+    searches(&config.at("searches"), scope, errors);
     config.at("options").each(|option| {
         if option.at("name").is_empty() {
             option.required("must not be empty", errors);
@@ -46,7 +49,7 @@ pub(super) fn dns(config: &Field<'_>, policy: &str, errors: &mut Errors) {
     });
 }
 
-fn searches(searches: &Field<'_>, errors: &mut Errors) {
+fn searches(searches: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if searches.len() > MAX_SEARCHES {
         searches.invalid(format!("must not have more than {MAX_SEARCHES} search paths"), errors);
     }
@@ -57,12 +60,18 @@ fn searches(searches: &Field<'_>, errors: &mut Errors) {
             format!("must not have more than {MAX_SEARCH_BYTES} characters (including spaces) in the search list");
         searches.invalid(detail, errors);
     }
+    let relaxed = |old: &Value| {
+        let searches = old.at(&["dnsConfig", "searches"]).and_then(Value::as_array).unwrap_or_default();
+        searches.iter().filter_map(Value::as_str).any(|search| search == "." || search.contains('_'))
+    };
+    let is_relaxed = errors.has("RelaxedDNSSearchValidation") || scope.tolerates(relaxed);
+    let rule = if is_relaxed { names::dns1123_subdomain_with_underscore } else { names::dns1123_subdomain };
     searches.each(|search| {
-        if search.text() == "." {
+        if is_relaxed && search.text() == "." {
             return;
         }
         let name = search.text().strip_suffix('.').unwrap_or(search.text());
-        for message in names::dns1123_subdomain_with_underscore(name) {
+        for message in rule(name) {
             search.invalid_as(name, message, errors);
         }
     });

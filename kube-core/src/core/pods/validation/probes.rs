@@ -2,7 +2,7 @@
 
 use machinery::{Value, meta::names};
 
-use super::scope::Scope;
+use super::scope::{Scope, containers};
 use crate::validation::{Errors, Field};
 
 /// A container's probes, in upstream's order.
@@ -112,12 +112,27 @@ fn port(port: &Field<'_>, errors: &mut Errors) {
 
 fn sleep(action: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let seconds = action.at("seconds").int_or_zero();
-    if let Some(grace) = scope.grace_period()
-        && (seconds < 0 || seconds > grace)
-    {
-        let detail = format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
+    let Some(grace) = scope.grace_period() else { return };
+    let may_be_zero = errors.has("PodLifecycleSleepActionAllowZero") || scope.tolerates(sleeps_not_at_all);
+    if seconds > grace || seconds < 0 || (seconds == 0 && !may_be_zero) {
+        let what = if may_be_zero { "non-negative" } else { "greater than 0" };
+        let more = if may_be_zero {
+            ""
+        } else {
+            ". Enable AllowPodLifecycleSleepActionZeroValue feature gate for zero sleep."
+        };
+        let detail = format!("must be {what} and less than terminationGracePeriodSeconds ({grace}){more}");
         action.invalid_as(seconds, detail, errors);
     }
+}
+
+/// Whether a hook of a spec sleeps for no time.
+fn sleeps_not_at_all(spec: &Value) -> bool {
+    let sleep = |container: &Value, hook: &str| {
+        let sleep = container.at(&["lifecycle", hook, "sleep"]).filter(|sleep| !sleep.is_null())?;
+        Some(sleep.get("seconds").and_then(Value::as_i64).unwrap_or(0))
+    };
+    containers(spec).any(|container| ["preStop", "postStart"].iter().any(|hook| sleep(container, hook) == Some(0)))
 }
 
 /// The signals of Linux, in the order of their names.

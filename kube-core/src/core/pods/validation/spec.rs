@@ -38,7 +38,7 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
     }
     security::pod(&spec.at("securityContext"), scope, errors);
     scheduling::affinity(&spec.at("affinity"), scope, errors);
-    network::dns(&spec.at("dnsConfig"), spec.at("dnsPolicy").text(), errors);
+    network::dns(&spec.at("dnsConfig"), spec.at("dnsPolicy").text(), scope, errors);
     spec.at("readinessGates").each(|gate| gate.at("conditionType").check(names::qualified_name, errors));
     scheduling::gates(&spec.at("schedulingGates"), errors);
     scheduling::spread(&spec.at("topologySpreadConstraints"), scope, errors);
