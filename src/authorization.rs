@@ -5,10 +5,10 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::{Context as _, Result};
 use auth::{
     Authorizer,
-    authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer},
     reload::{Followed, ReloadError, ReloadMetrics},
 };
-use kube_core::{node_authorizer::NodeAuthorizer, rbac::Rbac};
+use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
+use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::{Egress, Network};
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;

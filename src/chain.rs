@@ -6,43 +6,32 @@ use std::{
     time::Duration,
 };
 
+use admission::{Manifests, Policies, Tables};
 use anyhow::{Context as _, Result};
+use apimachinery::{Str, meta::ip::Cidr};
 use arc_swap::ArcSwap;
 use audit::Auditor;
 use generic_server::{
-    features::Minor,
     flow_control::FlowControl,
     metrics::Metrics,
     openapi::Described,
     pages::{OpenApi, register_discovery},
     pipeline::{Concurrency, Cors, Impersonation, Pipeline},
-    registry::{Backing, Listers, Placement, Registries, RegistrySettings, register_storage_operations},
-    serve::Lifecycle,
     table::{CacheMetrics, ResourceTable, StorageMetrics, StoreMetrics},
     tasks::{Task, Tasks},
+    transport::Lifecycle,
 };
-use kube_core::{
-    node_authorizer::NodeAuthorizer,
-    rbac::Rbac,
-    service_network::{self, Reconciler},
-};
-use machinery::{Str, meta::ip::Cidr};
+use kube_core::{allocators, allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Network;
-use policies::{Manifests, Policies, Tables};
+use registry::{
+    Backing, Listers, Placement, Registries, RegistrySettings, features::Minor, register_storage_operations,
+};
 use storage::{Store, cache::Cache};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admission, auditing, authorization,
-    config::Config,
-    controllers::controllers,
-    encryption,
-    health::Healths,
-    identity, pages,
-    pki::Pki,
-    remotes, stores,
-    tracer::{self, Exporting},
-    version,
+    admission_chain, auditing, authorization, config::Config, controllers::controllers, encryption, health::Healths,
+    identity, pages, pki::Pki, remotes, stores, tracer, tracer::Exporting, version,
 };
 
 /// The chain, ready to serve, and what must be ended with it.
@@ -117,7 +106,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
     let manifests = Manifests::new(configs, kube_core::resources(), registry, &server, following.clone());
     let deciding = (&policies, &manifests);
     let plugins_see = Tables(tables.all());
-    let admission = admission::chain(config, &listers, &plugins_see, deciding, (rbac, &authorizer), registry)?;
+    let admission = admission_chain::chain(config, &listers, &plugins_see, deciding, (rbac, &authorizer), registry)?;
     let flow_control = flow_control(config, &metrics);
 
     // What writes: the servers, last one first.
@@ -263,7 +252,7 @@ fn observe_storage(
 fn storage_versions(config: &Config, registries: &Registries, tables: &ServerTables) -> Option<Task> {
     let registry = registries.get("internal.apiserver.k8s.io", "storageversions")?;
     let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
-    let task = || kube_core::apiserverinternal::storage_versions(registry, Tables(tables.all()), &host);
+    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, Tables(tables.all()), &host);
     config.features.is_on("StorageVersionAPI").then(task)
 }
 
@@ -292,10 +281,10 @@ fn concurrency(
 }
 
 /// What services take their addresses and ports from.
-fn service_network(config: &Config, port: u16) -> service_network::NetworkSettings {
+fn service_network(config: &Config, port: u16) -> allocators::NetworkSettings {
     let address = config.serving.public_address();
     let ranges = config.services.cluster_ip_ranges.iter();
-    service_network::NetworkSettings {
+    allocators::NetworkSettings {
         ranges: ranges.map(|range| Cidr { ip: range.network, prefix: range.prefix }).collect(),
         node_ports: config.services.node_ports,
         // An address that nobody else could use is not written down as one of the service's.

@@ -3,14 +3,11 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use apimachinery::Str;
 use arc_swap::ArcSwap;
 use controllers::{Authorities, AuthorityFiles, Door, Options};
-use generic_server::{
-    registry::{Lister, Listers},
-    table::ResourceTable,
-    tasks::Task,
-};
-use machinery::Str;
+use generic_server::{table::ResourceTable, tasks::Task};
+use registry::{Lister, Listers};
 
 use crate::{config::Config, pki::Pki};
 
@@ -71,6 +68,6 @@ fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
 
 /// The holder of a lease: the host and something that no other process has.
 fn identity(host: &str) -> Str {
-    let start = machinery::meta::Timestamp::now();
+    let start = apimachinery::meta::Timestamp::now();
     format!("{host}_{}_{}{:09}", std::process::id(), start.seconds(), start.nanos()).into()
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use generic_server::{
     health::{CachesFilled, Check, Health, KmsProvider, NotShuttingDown, Slis, StoreAnswers, TasksReady},
-    serve::Lifecycle,
     tasks::Tasks,
+    transport::Lifecycle,
 };
 use storage::{Store, cache::Cache, encrypt::Encryption};
 

@@ -5,23 +5,20 @@ mod tokens;
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use auth::{
-    TokenAuthenticators,
-    reload::{Followed, ReloadError},
-};
+use apimachinery::Str;
+use auth::reload::{Followed, ReloadError};
+use authn::TokenAuthenticators;
 use generic_server::{
     metrics::Metrics,
     pipeline::{Authentication, AuthenticationMetrics},
 };
 use kube_core::{
-    authentication::Trust,
+    groups::authentication::Trust,
     service_accounts::{ExternalSigner, KeySource, Keys, TokenSettings},
 };
-use machinery::Str;
+pub(crate) use tokens::bearer_tokens;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
-
-pub(crate) use tokens::bearer_tokens;
 
 use crate::{config::Config, pki::Pki};
 
@@ -42,9 +39,9 @@ pub(crate) fn authentication(
     cancel: &CancellationToken,
 ) -> Result<Authentication> {
     let header = &pki.request_header;
-    let request_header = auth::RequestHeader {
+    let request_header = authn::RequestHeader {
         authorities: authorities("front proxies' authorities", &pki.front_proxy_ca, cancel)?,
-        options: auth::RequestHeaderOptions {
+        options: authn::RequestHeaderOptions {
             allowed_names: texts(&header.allowed_names),
             username_headers: texts(&header.username_headers),
             uid_headers: texts(&header.uid_headers),
@@ -64,9 +61,9 @@ pub(crate) fn authentication(
 }
 
 /// Those whose certificates are believed, as a file says now and later.
-fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> Result<Arc<auth::ClientCertificates>> {
+fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> Result<Arc<authn::ClientCertificates>> {
     let content = read(path)?;
-    let found = auth::ClientCertificates::from_pem(&content);
+    let found = authn::ClientCertificates::from_pem(&content);
     let found = Arc::new(found.map_err(|why| anyhow::anyhow!("{}: {why}", path.display()))?);
     let current = found.clone();
     let reload = move |content: Vec<u8>| {
@@ -123,7 +120,7 @@ pub(crate) async fn service_accounts(config: &Config, pki: &Pki, metrics: &Metri
         let signer = ExternalSigner::connect(endpoint, metrics.registry()).await?;
         let bears = signer.max_expiration();
         let duration =
-            |seconds: i64| machinery::meta::GoDuration { nanoseconds: seconds.saturating_mul(1_000_000_000) };
+            |seconds: i64| apimachinery::meta::GoDuration { nanoseconds: seconds.saturating_mul(1_000_000_000) };
         match settings.max_expiration_seconds {
             0 => settings.max_expiration_seconds = bears,
             max if max > bears => anyhow::bail!(

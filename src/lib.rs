@@ -1,7 +1,7 @@
 //! The parts of the kube-apiserver binary: flags, the configuration made from them, certificates, logging, and the run
 //! from start to shutdown.
 
-mod admission;
+mod admission_chain;
 mod auditing;
 mod authorization;
 pub mod chain;

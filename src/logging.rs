@@ -6,6 +6,9 @@ mod text;
 use std::{backtrace::BacktraceStatus, io::IsTerminal as _, sync::OnceLock};
 
 use generic_server::pages::VerbosityError;
+use stream::Streams;
+use text::TextFields;
+pub(crate) use text::escaped;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
     Layer as _, Registry, filter::Targets, fmt, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
@@ -13,12 +16,8 @@ use tracing_subscriber::{
 
 use crate::config::{LogFormat, Logging};
 
-use stream::Streams;
-use text::TextFields;
-pub(crate) use text::escaped;
-
 /// Our crates: what `-v` speaks of. Libraries only say what went wrong, until everything is asked for.
-const CRATES: [&str; 17] = [
+const CRATES: [&str; 20] = [
     "kube_apiserver",
     "generic_server",
     "audit",
@@ -26,11 +25,14 @@ const CRATES: [&str; 17] = [
     "outbound",
     "x509",
     "flowcontrol",
-    "machinery",
+    "apimachinery",
     "storage",
     "traces",
     "cel",
-    "policies",
+    "admission",
+    "registry",
+    "authn",
+    "authz",
     "kube_core",
     "apiextensions",
     "aggregator",
@@ -128,9 +130,9 @@ mod tests {
             let logging = Logging { verbosity, modules, ..Logging::default() };
             assert_eq!(targets(&logging).would_enable(target, &level), expect, "{verbosity} {module} {target} {level}");
         };
-        check(0, "", "generic_server::serve", Level::INFO, true);
-        check(0, "", "generic_server::serve", Level::DEBUG, false);
-        check(4, "", "generic_server::serve", Level::DEBUG, true);
+        check(0, "", "generic_server::transport", Level::INFO, true);
+        check(0, "", "generic_server::transport", Level::DEBUG, false);
+        check(4, "", "generic_server::transport", Level::DEBUG, true);
         check(6, "", "storage", Level::TRACE, true);
         check(0, "", "redb", Level::WARN, true);
         check(6, "", "h2::proto", Level::WARN, false);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use apimachinery::codec::json::{scan, scan::Step};
 use arc_swap::ArcSwap;
 use generic_server::{
     flow_control::{Dumps, FlowControl},
@@ -10,11 +11,10 @@ use generic_server::{
     pages::{
         Differences, Flagz, Forks, Index, Logs, NothingHere, OpenApi, Profiles, Snapshots, Statusz, Verbosity, Version,
     },
-    registry::Lister,
     server::{Builder, GenericServer},
     table::ResourceTable,
 };
-use machinery::codec::json::scan::{self, Step};
+use registry::Lister;
 use storage::embedded::Embedded;
 
 use crate::{VERSION, config::Config, health::Checks, version};

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
-use generic_server::registry::Listers;
-use machinery::Str;
+use apimachinery::Str;
 use outbound::egress::{Egress, EgressMetrics, Network};
+use registry::Listers;
 
 use crate::{config::Config, pki::Pki};
 
@@ -21,23 +21,23 @@ pub(crate) fn kubelets(
     pki: &Pki,
     egress: &Egress,
     metrics: &prometheus::Registry,
-) -> Result<kube_core::connect::KubeletSettings> {
+) -> Result<kube_core::subresources::connect::KubeletSettings> {
     let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let files = &pki.kubelet_client;
-    Ok(kube_core::connect::KubeletSettings {
+    Ok(kube_core::subresources::connect::KubeletSettings {
         identity: outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)? },
         dial: egress.to(Network::Cluster).cloned(),
         authorities: config.kubelet.ca.as_deref().map(read).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         streams_need_create: config.features.is_on("AuthorizePodWebsocketUpgradeCreatePermission"),
         splits_logs: config.features.is_on("PodLogsQuerySplitStreams"),
-        websockets: kube_core::connect::Websockets {
+        websockets: kube_core::subresources::connect::Websockets {
             translates: config.features.is_on("TranslateStreamCloseWebsocketRequests"),
             tunnels: config.features.is_on("PortForwardWebsockets"),
             extends: config.features.is_on("ExtendWebSocketsToKubelet"),
         },
         rate: config.kubelet.rate,
-        metrics: kube_core::connect::StreamMetrics::registered(metrics),
+        metrics: kube_core::subresources::connect::StreamMetrics::registered(metrics),
     })
 }
 

@@ -4,11 +4,11 @@ use std::{ffi::OsString, io::Write as _, process::ExitCode, sync::Arc, time::Dur
 
 use anyhow::{Context as _, Result};
 use generic_server::{
-    features::Versions,
     pages::DebugSocket,
-    serve::{ConnectionOptions, Lifecycle, Listener, Tls, serve},
     tasks::Tasks,
+    transport::{ConnectionOptions, Lifecycle, Listener, Tls, serve},
 };
+use registry::features::Versions;
 
 use crate::{VERSION, chain, config::Config, flags, pki::Pki, plain_io_error, version};
 

@@ -3,9 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use anyhow::{Context as _, Result};
-use generic_server::registry::Placement;
-use machinery::meta::GroupResource;
+use apimachinery::meta::GroupResource;
 use outbound::egress::{Egress, Network};
+use registry::Placement;
 use storage::{
     Store,
     embedded::{self, Embedded},

@@ -1,7 +1,8 @@
 //! This build's version.
 
-use generic_server::{features::Versions, pages::Build};
-use machinery::meta::{TimeForm, Timestamp};
+use apimachinery::meta::{TimeForm, Timestamp};
+use generic_server::pages::Build;
+use registry::features::Versions;
 
 /// The version of this build.
 pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));

@@ -3,22 +3,24 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use apimachinery::{
+    Value,
+    codec::json,
+    request::{Query, RequestInfo, Verb, Verbs, resolve},
+};
 use arc_swap::ArcSwap;
 use generic_server::{
     discovery::{Documents, groups_of},
     endpoint::Endpoint,
-    features::{BINARY, Minor},
     pages::OpenApi,
     request::{Request, RequestParts},
-    resource::Resource,
     table::{ResourceTable, TableEntry},
 };
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt as _;
-use machinery::{
-    Value,
-    codec::json,
-    request::{Query, RequestInfo, Verb, Verbs, resolve},
+use registry::{
+    features::{BINARY, Minor},
+    resource::Resource,
 };
 
 /// (group version, resource or resource/subresource, verb)

@@ -2,13 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use generic_server::{registry::Registry, tasks::Task};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{TimeForm, Timestamp},
     object,
 };
+use generic_server::tasks::Task;
 use outbound::Unavailable;
+use registry::Registry;
 
 use crate::{
     backends::{Backend, Backends},

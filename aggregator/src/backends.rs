@@ -8,16 +8,17 @@ use std::{
     },
 };
 
+use apimachinery::{Str, Value, meta::GroupVersion};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use generic_server::{discovery::Resources, endpoint::Endpoint, registry::Lister, tasks::Task};
-use machinery::{Str, Value, meta::GroupVersion};
+use generic_server::{discovery::Resources, endpoint::Endpoint, tasks::Task};
 use outbound::{
     Asker, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable, egress::Network,
 };
+use registry::Lister;
 use storage::cache::{Everything, Followed, Scope, WatchEvent};
 
-use crate::local::AUTOMANAGED;
+use crate::autoregister::AUTOMANAGED;
 
 /// One remote APIService.
 pub(crate) struct Backend {

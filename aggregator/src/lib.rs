@@ -10,9 +10,9 @@
 //! assert!(!row.namespaced && row.subresource("status").is_some());
 //! ```
 
+mod autoregister;
 mod availability;
 mod backends;
-mod local;
 mod metrics;
 mod peers;
 mod proxy;
@@ -20,28 +20,26 @@ mod remote_discovery;
 mod row;
 mod rules;
 
-pub use metrics::Availability;
-pub use peers::PeerOptions;
-pub use row::api_services;
 use std::sync::Arc;
 
+use apimachinery::Str;
 use arc_swap::ArcSwap;
+use backends::{Backends, Proxied};
 use generic_server::{
-    admission::Admission,
     discovery::Group,
     endpoint::{Endpoint, VersionEndpoints},
     pages::{Discovery, DiscoveryPaths, RemoteGroups},
-    registry::{Backing, Listers, Registries, Registry},
     request::Request,
     server::{Builder, GenericServer, ServerScope},
     table::{Endpoints, ResourceTable, entries},
     tasks::Task,
 };
-use machinery::Str;
+pub use metrics::Availability;
 use outbound::{ClientError, Identity, Resolver};
-
-use backends::{Backends, Proxied};
+pub use peers::PeerOptions;
 use peers::Peers;
+use registry::{Backing, Listers, Registries, Registry, admission::Admission};
+pub use row::api_services;
 
 /// What the server is built from.
 pub struct Options<'a> {
@@ -102,7 +100,7 @@ pub fn build(options: Options<'_>) -> Result<Aggregator, ClientError> {
         discovery = discovery.in_old_version_too();
     }
     let mut tasks = vec![
-        local::registration(registry.clone(), options.core, options.custom),
+        autoregister::registration(registry.clone(), options.core, options.custom),
         backends::follow(registry.lister().clone(), backends.clone()),
         availability::control(registry.clone(), backends.clone()),
     ];

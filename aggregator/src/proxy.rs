@@ -1,5 +1,6 @@
 //! Handing requests to a remote server: who asks goes along in headers, bodies stream both ways, upgrades pass through.
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use auth::User;
 use generic_server::{
@@ -10,7 +11,6 @@ use generic_server::{
     response::{Response, text},
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header::LOCATION, uri::PathAndQuery};
-use machinery::meta::status::Status;
 use outbound::ClientSpan;
 
 use crate::backends::Backend;
@@ -133,7 +133,7 @@ fn escape(key: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machinery::Str;
+    use apimachinery::Str;
 
     use super::*;
 

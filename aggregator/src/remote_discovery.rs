@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use apimachinery::{Value, codec::json};
 use bytes::Bytes;
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
@@ -9,7 +10,6 @@ use generic_server::{
 };
 use http::{Response, header};
 use http_body_util::{BodyExt, Limited};
-use machinery::{Value, codec::json};
 use outbound::{full, root_cause};
 
 use crate::backends::{Backend, Backends};

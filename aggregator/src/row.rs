@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use generic_server::{
-    printer,
-    resource::{Availability, Resource, Subresource, SubresourceKind, UnknownField},
-};
-use machinery::{
+use apimachinery::{
     Str,
     meta::{GroupVersion, GroupVersionKind, GvkRef},
     request::Verbs,
     schema::{Schema, Shape, builtin},
+};
+use registry::{
+    printer,
+    resource::{Availability, Resource, Subresource, SubresourceKind, UnknownField},
 };
 
 use crate::rules::ApiServiceRules;

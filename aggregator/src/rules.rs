@@ -1,12 +1,12 @@
 //! The rules of the APIService kind.
 
-use generic_server::resource::{KindTraits, SecondLook, Strategy, WriteContext};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{FieldError, TimeForm, Timestamp, field_error::invalid_each, names},
     object,
     patch::apply::ResetFields,
 };
+use registry::resource::{KindTraits, SecondLook, Strategy, WriteContext};
 
 /// The strategy.
 pub(crate) struct ApiServiceRules;

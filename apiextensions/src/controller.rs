@@ -4,27 +4,27 @@
 //! controllers do them, until nothing is left to do. Whoever changes a definition waits for it; a follower of the cache
 //! calls it too, for what others have written and for what was left over when the server started.
 
-mod acceptance;
 mod cleanup;
+mod establish_on_create;
 mod naming;
 mod state;
 
 use std::sync::Arc;
 
+use apimachinery::{Str, Value, codec::json, meta::status::Status};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use generic_server::{
     endpoint::AfterWrite,
     offload,
-    registry::Registry,
     table::ResourceTable,
     tasks::{Task, TaskContext, TaskResult},
 };
-use machinery::{Str, Value, codec::json, meta::status::Status};
+use registry::Registry;
 use storage::cache::{CacheEntry, Everything, Followed, ReadAt, Scope, WatchEvent};
 
-pub(crate) use self::acceptance::Acceptances;
+pub(crate) use self::establish_on_create::Acceptances;
 use self::{
     naming::{Claims, Step},
     state::{Slot, Slots},

@@ -9,13 +9,12 @@
 //! assert_eq!((row.api_version().as_str(), row.kind.as_str()), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"));
 //! ```
 
+mod cel_validation;
 mod controller;
 mod definition;
-mod rules;
 mod server;
 mod serving;
 
+pub use definition::row;
 pub use server::{ApiExtensions, Options, build};
 pub use serving::ConversionMetrics;
-
-pub use definition::row;

@@ -4,13 +4,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use generic_server::{
-    admission::Admission,
-    registry::{Backing, Lister, Registry},
     server::{Builder, GenericServer, ServerScope},
     table::{ResourceTable, TableEntry},
     tasks::Task,
 };
 use outbound::Resolver;
+use registry::{Backing, Lister, Registry, admission::Admission};
 
 use crate::{
     controller::{self, Acceptances, Controller, Settle},

@@ -4,13 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use ::flowcontrol::{LevelConfig, Levels, LimitResponse, Metrics, Queuing};
+use apimachinery::{Str, Value, array, object};
 use auth::{SystemMasters, User};
 use criterion::{Criterion, criterion_group, criterion_main};
 use generic_server::{
     flow_control::FlowControl,
     request::{Request, RequestParts},
 };
-use machinery::{Str, Value, array, object};
 
 const LEVELS: [&str; 6] = ["exempt", "system", "node-high", "leader-election", "workload-high", "global-default"];
 

@@ -1,6 +1,6 @@
 //! The response body: whole, in chunks made as the client takes them, or a stream without an end.
 
-mod expiring;
+mod deadline;
 mod gzip;
 mod piece;
 
@@ -16,10 +16,9 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use futures_util::Stream;
 use http_body::{Frame, SizeHint};
-
 pub use piece::{Piece, PieceWriter};
 
-use crate::usage::InUse;
+use crate::activity::InUse;
 
 /// What ends a body early: the connection (HTTP/1.1) or the stream (HTTP/2) is reset, for the status line is long gone.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -133,15 +132,15 @@ impl Body {
     #[must_use]
     pub fn until(mut self, deadline: Option<Instant>) -> Self {
         self.kind = match self.kind {
-            Kind::Full(bytes) if bytes.len() as u64 >= expiring::WORTH_IT => Kind::of_chunks([bytes]),
-            Kind::Line(bytes) if bytes.len() as u64 >= expiring::WORTH_IT => Kind::of_chunks([bytes, LINE_FEED]),
+            Kind::Full(bytes) if bytes.len() as u64 >= deadline::WORTH_IT => Kind::of_chunks([bytes]),
+            Kind::Line(bytes) if bytes.len() as u64 >= deadline::WORTH_IT => Kind::of_chunks([bytes, LINE_FEED]),
             kind => kind,
         };
         if let (Kind::Pieces(pieces), Some(deadline)) = (&mut self.kind, deadline)
-            && pieces.left.is_none_or(|left| left >= expiring::WORTH_IT)
+            && pieces.left.is_none_or(|left| left >= deadline::WORTH_IT)
         {
             let source = std::mem::replace(&mut pieces.source, Source::Done);
-            pieces.source = Source::Expiring(expiring::Expiring::new(source, deadline));
+            pieces.source = Source::Expiring(deadline::Expiring::new(source, deadline));
         }
         self
     }
@@ -350,7 +349,7 @@ impl Body {
 enum Source {
     Chunks(Box<dyn Iterator<Item = Bytes> + Send>),
     Stream(Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>),
-    Expiring(expiring::Expiring),
+    Expiring(deadline::Expiring),
     Done,
 }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
-use machinery::meta::status::Status;
 
 use crate::{request::Request, response::Response};
 

@@ -7,19 +7,18 @@ use std::{
     time::{Duration, Instant},
 };
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use http::StatusCode;
-use machinery::meta::status::Status;
-use storage::encrypt::KmsError;
-
 pub use slis::Slis;
+use storage::encrypt::KmsError;
 
 use crate::{
     endpoint::Endpoint,
     request::Request,
     response::{Response, page_not_found, text},
-    serve::Lifecycle,
     tasks::{State, TaskStatus, Tasks},
+    transport::Lifecycle,
 };
 
 /// One check.

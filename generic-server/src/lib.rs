@@ -1,24 +1,18 @@
-//! What the three servers share: serving, pipeline, handlers, registry, admission, authentication, discovery, OpenAPI, tasks.
+//! The HTTP side that the three servers share: transport, request pipeline, handlers, discovery, OpenAPI and tasks.
 //!
 //! ```
-//! use std::collections::BTreeMap;
+//! use generic_server::negotiate::{Form, Offer, negotiate};
 //!
-//! use generic_server::resource::Enablement;
-//!
-//! let flags = BTreeMap::from([("batch/v1/cronjobs".to_owned(), "false".to_owned())]);
-//! assert!(Enablement::parse(&flags).is_ok());
-//! let flags = BTreeMap::from([("batch/v1/CronJobs".to_owned(), "false".to_owned())]);
-//! let why = Enablement::parse(&flags).unwrap_err();
-//! assert!(why.to_string().contains("is always lowercase plural"), "{why}");
+//! let accept = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json";
+//! let accepted = negotiate(Some(accept), None, None, &Offer::OBJECTS).unwrap();
+//! assert_eq!(accepted.form, Form::Table { beta: false });
+//! assert!(negotiate(Some("text/html"), None, None, &Offer::OBJECTS).is_none());
 //! ```
 
-pub mod admission;
+mod activity;
 mod body;
-mod decode;
 pub mod discovery;
-pub mod docs;
 pub mod endpoint;
-pub mod features;
 pub mod flow_control;
 pub mod handlers;
 pub mod health;
@@ -26,24 +20,20 @@ pub mod metrics;
 pub mod negotiate;
 pub mod offload;
 pub mod openapi;
-pub mod options;
 pub mod pages;
 pub mod pipeline;
-pub mod printer;
 pub mod proxy;
 mod recorded;
-pub mod registry;
 pub mod request;
-pub mod resource;
 pub mod response;
-pub mod serve;
 pub mod server;
-mod strangers;
 pub mod table;
 pub mod tasks;
 #[cfg(test)]
+#[path = "../registry/tests/rows/mod.rs"]
 mod testing;
-mod usage;
+pub mod transport;
+mod unauthenticated;
 
 pub use audit;
 pub use body::{Body, BodyError, Piece, PieceWriter};

@@ -1,42 +1,33 @@
 //! Metrics, under upstream's names.
 
 mod access;
-mod comparisons;
+mod filter;
 mod protobuf;
 mod series;
-mod shown;
 mod steps;
-mod summary;
 mod watches;
 
 use std::{sync::Arc, time::Duration};
 
+pub(crate) use access::AccessMetrics;
+use apimachinery::{Str, meta::status::Status, request::Verb};
 use async_trait::async_trait;
-use histograms::HistogramVec;
+pub use filter::ShownMetrics;
+use histograms::{HistogramVec, LATENCY_BUCKETS, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
-use machinery::{Str, meta::status::Status};
 use prometheus::{
     Encoder, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
     process_collector::ProcessCollector,
 };
-
-pub(crate) use access::AccessMetrics;
-pub(crate) use comparisons::keep_times_timed;
+use registry::resource::Resource;
 use series::{AllSeries, SeriesKey};
-pub use shown::ShownMetrics;
 pub(crate) use steps::{Laps, Step, note as step_took};
-pub(crate) use summary::{Summaries, Summary};
 pub(crate) use watches::WatchMetrics;
 
 use crate::{
-    endpoint::Endpoint,
-    negotiate::MetricsFormat,
-    request::Request,
-    resource::Resource,
-    response::{self, Response},
-    serve::HANDSHAKE_ERRORS,
+    endpoint::Endpoint, negotiate::MetricsFormat, request::Request, response, response::Response,
+    transport::HANDSHAKE_ERRORS,
 };
-use machinery::request::Verb;
 
 /// The server's metrics.
 pub struct Metrics {
@@ -58,12 +49,6 @@ pub struct Metrics {
     pub(crate) watches: WatchMetrics,
 }
 
-/// Seconds.
-pub(crate) const BUCKETS: [f64; 23] = [
-    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0,
-    45.0, 60.0,
-];
-
 /// Kinds of requests that are counted while they are here.
 const KINDS: [&str; 2] = ["readOnly", "mutating"];
 
@@ -72,7 +57,7 @@ impl Metrics {
     pub fn new() -> Arc<Self> {
         let registry = Registry::new();
         register(&registry, Ok(HANDSHAKE_ERRORS.clone()));
-        register(&registry, Ok(comparisons::COMPARISONS.0.clone()));
+        registry::register_timestamp_comparisons(&registry);
         registry.register(Box::new(steps::StepTimes::new())).expect("each name is registered once");
         registry.register(Box::new(ProcessCollector::for_self())).expect("each name is registered once");
         let labels = ["verb", "group", "version", "resource", "subresource", "scope", "component"];
@@ -89,7 +74,7 @@ impl Metrics {
                 &registry,
                 HistogramVec::new(
                     HistogramOpts::new("apiserver_request_duration_seconds", "Time to the answer, in seconds.")
-                        .buckets(BUCKETS.to_vec()),
+                        .buckets(LATENCY_BUCKETS.to_vec()),
                     &with(&["dry_run"]),
                 ),
             ),
@@ -134,7 +119,7 @@ impl Metrics {
                         "apiserver_request_sli_duration_seconds",
                         "Time to the answer in seconds, without what a request has waited for its turn and for webhooks.",
                     )
-                    .buckets(BUCKETS[2..].to_vec()),
+                    .buckets(LATENCY_BUCKETS[2..].to_vec()),
                     &labels,
                 ),
             ),
@@ -402,15 +387,6 @@ impl Label {
             metrics.own.with_label_values(&[verb, group, resource, subresource]).inc();
         }
     }
-}
-
-pub(crate) fn register<C: prometheus::core::Collector + Clone + 'static>(
-    registry: &Registry,
-    collector: prometheus::Result<C>,
-) -> C {
-    let collector = collector.expect("constant names and labels are valid");
-    registry.register(Box::new(collector.clone())).expect("each name is registered once");
-    collector
 }
 
 /// `/metrics`

@@ -1,7 +1,10 @@
 //! Content negotiation: which media type, and which form of an object, a client accepts.
 
+use apimachinery::{
+    codec::Media,
+    meta::{GvkRef, status::Status},
+};
 use http::Extensions;
-use machinery::meta::{GvkRef, status::Status};
 
 /// Among a request's extensions: the server has CBOR (the gate CBORServingAndStorage).
 #[derive(Clone, Copy, Debug)]
@@ -14,64 +17,23 @@ impl ServesCbor {
     }
 }
 
-/// An encoding of objects.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum Media {
-    /// `application/json`
-    #[default]
-    Json,
-    /// `application/yaml`
-    Yaml,
-    /// `application/vnd.kubernetes.protobuf`
-    Protobuf,
-    /// `application/cbor`, where the server has it
-    Cbor,
+/// The encodings that every server has.
+const BASE_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf];
+const ALL_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf, Media::Cbor];
+
+/// Returns the encodings that the body of a request with these extensions may have.
+pub fn readable_media(extensions: &Extensions) -> &'static [Media] {
+    if ServesCbor::is_in(extensions) { ALL_MEDIA } else { BASE_MEDIA }
 }
 
-impl Media {
-    const ALL: [Media; 4] = [Media::Json, Media::Yaml, Media::Protobuf, Media::Cbor];
-    /// Those that every server has.
-    const EVERYWHERE: &'static [Media] = &[Media::Json, Media::Yaml, Media::Protobuf];
-
-    /// The encodings that documents of a request with these extensions may come in.
-    pub fn readable(extensions: &Extensions) -> &'static [Media] {
-        if ServesCbor::is_in(extensions) { &Media::ALL } else { Media::EVERYWHERE }
+/// Returns the encoding that a Content-Type names, if it is allowed. A missing header means JSON.
+pub fn request_media(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
+    let header = header.unwrap_or("");
+    if header.is_empty() {
+        return Some(Media::Json);
     }
-
-    /// The media type.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Media::Json => "application/json",
-            Media::Yaml => "application/yaml",
-            Media::Protobuf => "application/vnd.kubernetes.protobuf",
-            Media::Cbor => "application/cbor",
-        }
-    }
-
-    /// The media type of events, one after the other, as lists of what may be had name it.
-    pub const fn stream_name(self) -> Option<&'static str> {
-        match self {
-            Media::Json => Some("application/json;stream=watch"),
-            Media::Yaml => None,
-            Media::Protobuf => Some("application/vnd.kubernetes.protobuf;stream=watch"),
-            Media::Cbor => Some("application/cbor-seq"),
-        }
-    }
-
-    /// The encoding of a request body by its Content-Type. An absent one means JSON; `None` means that we do not read it.
-    pub fn of_content_type(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
-        let header = header.unwrap_or("");
-        if header.is_empty() {
-            return Some(Media::Json);
-        }
-        let name = media_type::name(header)?;
-        allowed.iter().copied().find(|m| m.name() == name)
-    }
-
-    /// Whether events can be sent in it, one after the other.
-    const fn streams(self) -> bool {
-        self.stream_name().is_some()
-    }
+    let name = media_type::name(header)?;
+    allowed.iter().copied().find(|m| m.name() == name)
 }
 
 /// What kinds of answers an endpoint can give.
@@ -98,8 +60,8 @@ pub struct Offer {
 impl Offer {
     /// What stored built-in objects are offered in.
     pub const OBJECTS: Offer = Offer {
-        media: Media::EVERYWHERE,
-        whole: Media::EVERYWHERE,
+        media: BASE_MEDIA,
+        whole: BASE_MEDIA,
         cbor: true,
         routed: true,
         transforms: true,
@@ -402,7 +364,7 @@ impl<'a> Clause<'a> {
     fn form(&self, media: Media, offer: &Offer) -> Option<Form> {
         match self.param("stream") {
             None | Some("") => {}
-            Some("watch") if media.streams() => {}
+            Some("watch") if media.stream_name().is_some() => {}
             Some(_) => return None,
         }
         let Some(GvkRef { group, version, kind }) = self.kind() else {

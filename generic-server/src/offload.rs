@@ -17,7 +17,7 @@ use std::{
     task::Poll,
 };
 
-use machinery::{Str, meta::status::Status};
+use apimachinery::{Str, meta::status::Status};
 use tokio::{runtime, sync::oneshot};
 
 /// Documents of up to so many bytes are handled where they are, if they do not hold more than [`VALUES`].

@@ -3,18 +3,18 @@
 pub mod upgrade;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header};
-
-use crate::{
-    body::Body,
-    request::Request,
-    response::{NO_CACHE, Response},
-    serve::Peer,
-};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use outbound::{HttpsClient, transport};
 use streaming::throttle::{Rate, join};
 use upgrade::{Answer, switch};
+
+use crate::{
+    body::Body,
+    request::Request,
+    response::{NO_CACHE, Response},
+    transport::Peer,
+};
 
 /// Headers that are about one connection, not about the request (RFC 9110, 7.6.1). Credentials for a proxy are among them.
 const HOP_BY_HOP: [HeaderName; 8] = [

@@ -1,6 +1,6 @@
 //! A request on its way through the server: what it asks for, who asks, and what is left of it to read.
 
-mod said;
+mod origin;
 mod unread;
 
 use std::{
@@ -10,19 +10,20 @@ use std::{
     time::Instant,
 };
 
+use apimachinery::{
+    Str,
+    meta::status::Status,
+    request::{Query, RequestInfo, resolve},
+};
 use audit::Recorder;
 use auth::{Authorizer, User};
 use http::{HeaderMap, HeaderValue, Method, Uri};
-use machinery::{
-    Str,
-    request::{Query, RequestInfo, resolve},
-};
-
-use crate::negotiate::ServesCbor;
-
-pub(crate) use said::{audit_id_cut, client_address, protocol, source_ips};
+pub(crate) use origin::{audit_id_cut, client_address, protocol, source_ips};
+use registry::options::{WriteKind, WriteOptions};
 pub use unread::RequestBody;
 pub(crate) use unread::{Rest, waits_to_send};
+
+use crate::negotiate::ServesCbor;
 
 /// One request. Steps of the pipeline fill it in; handlers read it.
 ///
@@ -107,6 +108,11 @@ impl Request {
     /// A header's value as text; the first one if it is repeated.
     pub fn header(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
+    }
+
+    /// Parses and validates the options of a create, an update or a patch.
+    pub fn write_options(&self, kind: WriteKind) -> Result<WriteOptions, Status> {
+        WriteOptions::read(&self.query, self.header("user-agent").unwrap_or(""), kind)
     }
 
     /// Whether the server has CBOR.

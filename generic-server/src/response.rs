@@ -2,18 +2,18 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use bytes::Bytes;
-use http::{HeaderValue, Response as HttpResponse, StatusCode, header};
-use machinery::{
+use apimachinery::{
     Value,
-    codec::{cbor, json, protobuf, yaml},
+    codec::{Media, cbor, json, protobuf, yaml},
     meta::status::{Details, Status},
     request::Verb,
 };
+use bytes::Bytes;
+use http::{HeaderValue, Response as HttpResponse, StatusCode, header};
 
 use crate::{
     body::Body,
-    negotiate::{Accepted, Form, Media, Offer, negotiate},
+    negotiate::{Accepted, Form, Offer, negotiate},
     recorded::{SentStatus, Shown},
     request::Request,
 };

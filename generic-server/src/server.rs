@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use apimachinery::{Str, meta::status::Status, request::Route};
 use arc_swap::ArcSwap;
 use http::header::WARNING;
-use machinery::{Str, meta::status::Status};
 
 use crate::{
     endpoint::{Endpoint, VersionEndpoints},
@@ -17,7 +17,6 @@ use crate::{
     response::{self, Response, page_not_found},
     table::{ResourceTable, TableEntry},
 };
-use machinery::request::Route;
 
 /// What a server answers for beyond its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

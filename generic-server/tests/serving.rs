@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use generic_server::{
     Body,
-    serve::{
+    transport::{
         BindOptions, CertificateFiles, ConnectionOptions, Lifecycle, Listener, Peer, ShutdownOptions, SniCertificate,
         Tls, TlsOptions, serve,
     },

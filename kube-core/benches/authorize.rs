@@ -3,13 +3,13 @@
 
 use std::{hint::black_box, sync::Arc};
 
-use auth::{Attributes, Authorizer as _, User};
-use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::GvrRef,
     request::{RequestInfo, resource_info},
 };
+use auth::{Attributes, Authorizer as _, User};
+use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 
 #[path = "../tests/granted/mod.rs"]
 mod granted;

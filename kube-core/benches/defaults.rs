@@ -3,9 +3,9 @@
 
 use std::hint::black_box;
 
+use apimachinery::{Value, array, codec::json, object, schema::apply_defaults};
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use generic_server::resource::Resource;
-use machinery::{Value, array, codec::json, object, schema::apply_defaults};
+use registry::resource::Resource;
 
 fn row(group: &str, plural: &str) -> Resource {
     let mut rows = kube_core::resources().into_iter();
@@ -34,7 +34,8 @@ fn bare() -> Value {
 
 fn defaults(c: &mut Criterion) {
     let pods = row("", "pods");
-    let complete = || json::decode(include_bytes!("../../generic-server/machinery/benches/pod.json")).expect("a pod");
+    let complete =
+        || json::decode(include_bytes!("../../generic-server/apimachinery/benches/pod.json")).expect("a pod");
     let apply = |row: &Resource, mut object: Value| {
         apply_defaults(&row.schema, &mut object);
         row.strategy.default(&mut object);

@@ -3,8 +3,8 @@
 #[path = "../tests/served/mod.rs"]
 mod served;
 
+use apimachinery::{Value, array, object};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use machinery::{Value, array, object};
 use served::Served;
 use tokio::runtime::Runtime;
 

@@ -3,18 +3,15 @@
 
 use std::{hint::black_box, sync::Arc};
 
-use auth::{TokenAuthenticator as _, jwt};
+use apimachinery::{Str, Value, meta::Timestamp, object};
+use authn::{TokenAuthenticator as _, jwt};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, RSA_PKCS1_SHA256, RsaKeyPair},
 };
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
-use generic_server::{
-    registry::{Backing, Listers, RegistrySettings as Stored, StoredForm},
-    resource::Resource,
-};
 use kube_core::service_accounts::{KeySource, Keys, Lookup, TokenSettings, Verifier};
-use machinery::{Str, Value, meta::Timestamp, object};
+use registry::{Backing, Listers, RegistrySettings as Stored, StoredForm, resource::Resource};
 use storage::{Expect, Memory, Store as _};
 use tokio::sync::SetOnce;
 

@@ -2,10 +2,10 @@
 
 use std::hint::black_box;
 
+use apimachinery::{Value, array, codec::json, object, schema::apply_defaults};
 use auth::User;
 use criterion::{Criterion, criterion_group, criterion_main};
-use generic_server::resource::{Resource, WriteContext};
-use machinery::{Value, array, codec::json, object, schema::apply_defaults};
+use registry::resource::{Resource, WriteContext};
 
 fn row() -> Resource {
     let rows = kube_core::resources();
@@ -52,7 +52,7 @@ fn pods(c: &mut Criterion) {
         user: &user,
         features: &Default::default(),
     };
-    let typical = json::decode(include_bytes!("../../generic-server/machinery/benches/pod.json")).expect("a pod");
+    let typical = json::decode(include_bytes!("../../generic-server/apimachinery/benches/pod.json")).expect("a pod");
     let typical = defaulted(&row, typical);
     assert_eq!(row.strategy.validate(&cx, &typical), []);
     c.bench_function("pod, validate a new one", |b| b.iter(|| row.strategy.validate(&cx, black_box(&typical))));

@@ -3,11 +3,8 @@
 
 use std::{error::Error, sync::Arc};
 
-use generic_server::{
-    admission::Chain,
-    registry::{Backing, Lister, Registry, RegistrySettings},
-};
-use machinery::{Value, codec::json};
+use apimachinery::{Value, codec::json};
+use registry::{Backing, Lister, Registry, RegistrySettings, admission::Chain};
 use storage::{Memory, cache::ReadAt};
 
 #[tokio::main(flavor = "current_thread")]

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, Value, meta::GroupVersion};
 use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use generic_server::{
+use registry::{
+    RegistrySettings,
     features::Features,
-    registry::RegistrySettings,
     resource::{Conversion, Converter, Resource, compare_versions},
 };
-use machinery::{Str, Value, meta::GroupVersion};
 
 use crate::conversion::renamed;
 
@@ -117,7 +117,7 @@ fn storage_version_hash(row: &Resource) -> Str {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 
@@ -170,7 +170,7 @@ mod tests {
             let object = object! {
                 "apiVersion" => api_version,
                 "kind" => "ResourceClaim",
-                "spec" => object! { "devices" => object! { "requests" => machinery::array![request] } },
+                "spec" => object! { "devices" => object! { "requests" => apimachinery::array![request] } },
             };
             let Some(Converter::Rule(rule)) = &row.conversion else {
                 assert_eq!(api_version, "resource.k8s.io/v1beta2");

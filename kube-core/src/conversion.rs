@@ -1,7 +1,7 @@
 //! Conversions that several groups need.
 
-use generic_server::resource::Conversion;
-use machinery::{Str, Value};
+use apimachinery::{Str, Value};
+use registry::resource::Conversion;
 
 /// Between two versions that differ in their name alone.
 pub(crate) struct Renamed {

@@ -1,7 +1,7 @@
 //! Computed defaults: the vocabulary in which kinds say what stands where a client said nothing. A member counts as unset as
 //! Go's decoder leaves it: texts when empty, numbers when zero, pointers only when absent.
 
-use machinery::{Value, meta::Quantity, object};
+use apimachinery::{Value, meta::Quantity, object};
 
 /// Sets a text that is absent or empty.
 pub(crate) fn text(object: &mut Value, key: &str, default: &'static str) {

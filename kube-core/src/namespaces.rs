@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use generic_server::{registry::Registry, tasks::Task};
-use machinery::object;
+use apimachinery::object;
+use generic_server::tasks::Task;
+use registry::Registry;
 
 /// The namespaces that the server makes.
 const SYSTEM: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];

@@ -1,8 +1,7 @@
 //! Tables of groups that have one kind.
 
-use machinery::Value;
-
-use generic_server::printer::{
+use apimachinery::Value;
+use registry::printer::{
     AGE, Doc, NAME, NONE, Table, UNSET, age, boolean, flag, holds_any, human, int, integer, items, name, scalar,
     some_of, text, text_at, text_or,
 };

@@ -3,23 +3,27 @@
 
 use std::sync::Arc;
 
+use apimachinery::{
+    Str, Value,
+    meta::{Meta, status::Status},
+};
 use async_trait::async_trait;
 use auth::User;
 use generic_server::{
-    admission::{Admission, Attributes, Operation, OperationOptions, Reinvocation},
     audit::Recorder,
     endpoint::Endpoint,
     handlers::{check_namespace, read_object, transform},
     negotiate::Offer,
-    options::{WriteKind, WriteOptions},
-    registry::{field_manager, wipe_system_fields},
     request::Request,
-    resource::Resource,
-    response::{self, Response},
+    response,
+    response::Response,
 };
-use machinery::{
-    Str, Value,
-    meta::{Meta, status::Status},
+use registry::{
+    admission::{Admission, Attributes, Operation, OperationOptions, Reinvocation},
+    field_manager,
+    options::{WriteKind, WriteOptions},
+    resource::Resource,
+    wipe_system_fields,
 };
 
 /// How the reviews of one kind are judged.
@@ -62,7 +66,7 @@ impl<J: Judge> Endpoint for Reviews<J> {
     async fn serve(&self, mut request: Request) -> Result<Response, Status> {
         let row = &self.row;
         let accepted = response::accepted(&request, &Offer::TABLELESS)?;
-        let options = WriteOptions::read(&request, WriteKind::Create)?;
+        let options = request.write_options(WriteKind::Create)?;
         let mut warnings = Vec::new();
         let kind = row.gvk();
         let object = read_object(&mut request, row, kind, options.field_validation, &mut warnings).await?;
@@ -93,7 +97,7 @@ impl<J: Judge> Reviews<J> {
             review.object.remove_at(&["metadata", "namespace"]);
         }
         wipe_system_fields(&mut review.object);
-        field_manager::track_virtual(&self.row, review.options, &mut review.object);
+        registry::field_manager::track_virtual(&self.row, review.options, &mut review.object);
         self.judge.complete(&mut review.object);
         review.mutate().await?;
         self.judge.judge(review).await

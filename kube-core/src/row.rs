@@ -2,18 +2,19 @@
 
 use std::sync::Arc;
 
-use generic_server::{
-    printer::{self, Table},
+use apimachinery::{
+    Str, meta,
+    meta::GvkRef,
+    request::{Verb, Verbs},
+    schema::{LazySchema, Schema, Shape, builtin},
+};
+use registry::{
+    printer,
+    printer::Table,
     resource::{
         Availability, Conversion, Converter, Deprecation, Resource, SelectableField, Subresource, SubresourceKind,
         UnknownField,
     },
-};
-use machinery::{
-    Str,
-    meta::{self, GvkRef},
-    request::{Verb, Verbs},
-    schema::{LazySchema, Schema, Shape, builtin},
 };
 
 use crate::{

@@ -2,25 +2,30 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, meta::GroupResource};
 use arc_swap::ArcSwap;
-use auth::{Authorizer, TokenAuthenticators, authn::NoRandomNumbers};
+use auth::Authorizer;
+use authn::{NoRandomNumbers, TokenAuthenticators};
 use generic_server::{
-    admission::Admission,
     flow_control::FlowControl,
-    registry::{Backing, Listers, Registries},
     server::{Builder, GenericServer, ServerScope},
     table::{ResourceTable, entries},
     tasks::Task,
 };
-use machinery::{Str, meta::GroupResource};
 use outbound::ClientError;
+use registry::{Backing, Listers, Registries, admission::Admission};
 
 use crate::{
-    admission, admissionregistration, authentication, authorization, certificates,
+    admission, allocators,
+    allocators::Network,
     compatible::resources_as,
-    connect, coordination, core, flowcontrol, namespaces, rbac, resource,
-    service_accounts::{self, Lookup, Verifier},
-    service_network::{self, Network},
+    groups::{
+        admissionregistration, authentication, authorization, certificates, coordination, core, flowcontrol, rbac,
+        resource,
+    },
+    namespaces, service_accounts,
+    service_accounts::{Lookup, Verifier},
+    subresources::connect,
 };
 
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
@@ -49,7 +54,7 @@ pub struct Options<'a> {
     /// Whom this server believes, for aggregated servers to do the same.
     pub trust: authentication::Trust,
     /// The addresses and ports of services.
-    pub network: &'a service_network::NetworkSettings,
+    pub network: &'a allocators::NetworkSettings,
     /// How kubelets are reached.
     pub kubelets: connect::KubeletSettings,
     /// Where clients reach this server: host and port.
@@ -95,7 +100,7 @@ pub fn build(options: Options<'_>) -> Result<KubeCore, BuildError> {
     let Options { backing, listers, admission, authorizer, table, .. } = options;
     let settings = &options.service_accounts;
     let plain = Registries::new(listers, admission);
-    let network = service_network::network(options.network, backing, &plain);
+    let network = allocators::network(options.network, backing, &plain);
     let registries = with_rules(plain, &options, &network);
 
     let lookup = Lookup::new(listers);
@@ -130,7 +135,7 @@ pub fn build(options: Options<'_>) -> Result<KubeCore, BuildError> {
         rbac::bootstrap(&registries),
     ];
     tasks.extend(flowcontrol::tasks(schemas, levels, options.flow_control));
-    tasks.extend(service_network::tasks(options.network, backing, &network, &registries, options.metrics));
+    tasks.extend(allocators::tasks(options.network, backing, &network, &registries, options.metrics));
     let leases = registry("coordination.k8s.io", "leases");
     if backing.settings.features.is_on("APIServerIdentity") {
         tasks.extend(coordination::identity_tasks(leases, &options.host, options.peer_address));

@@ -2,18 +2,16 @@
 
 use std::sync::{Arc, OnceLock};
 
-use generic_server::features::Features;
-use generic_server::resource::{Generation, KindTraits, SecondLook, Strategy, WriteContext};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{field_error::FieldError, names::NameRule},
     object,
     patch::apply::ResetFields,
-    schema::{
-        LazySchema,
-        builtin::{self, Gated},
-        decode,
-    },
+    schema::{LazySchema, builtin, builtin::Gated, decode},
+};
+use registry::{
+    features::Features,
+    resource::{Generation, KindTraits, SecondLook, Strategy, WriteContext},
 };
 
 use crate::validation::{Errors, Field};

@@ -1,15 +1,20 @@
 //! Objects of any kind that is served in several versions come back from the other version as they went.
 
-#[path = "../../generic-server/machinery/tests/typed/mod.rs"]
+#[path = "../../generic-server/apimachinery/tests/typed/mod.rs"]
 mod typed;
 
-use generic_server::resource::{Conversion, Converter, Resource};
-use machinery::Value;
-use machinery::codec::json;
-use machinery::meta::GvkRef;
-use machinery::schema::{self, Schema, builtin};
-use proptest::strategy::{Strategy, ValueTree};
-use proptest::test_runner::TestRunner;
+use apimachinery::{
+    Value,
+    codec::json,
+    meta::GvkRef,
+    schema,
+    schema::{Schema, builtin},
+};
+use proptest::{
+    strategy::{Strategy, ValueTree},
+    test_runner::TestRunner,
+};
+use registry::resource::{Conversion, Converter, Resource};
 use typed::typed;
 
 /// So many objects of each version.
@@ -19,7 +24,7 @@ const EACH: usize = 40;
 fn converted(rows: &[Resource]) -> impl Iterator<Item = (&Resource, &dyn Conversion, &'static Schema)> {
     rows.iter().filter_map(|row| {
         let Some(Converter::Rule(conversion)) = &row.conversion else { return None };
-        let kind = machinery::meta::kind_of(&conversion.to_storage(Value::object()));
+        let kind = apimachinery::meta::kind_of(&conversion.to_storage(Value::object()));
         // A version that is stored and never served has the members of the served one.
         let stored = builtin::schema_of(GvkRef::new(&kind.group, &kind.version, &row.kind));
         Some((row, &**conversion, stored.unwrap_or_else(|| served_schema(row))))

@@ -1,11 +1,11 @@
 //! What features change in what may be written: each is tried on and off.
 
+use apimachinery::{Value, codec::json, schema::decode};
 use auth::User;
-use generic_server::{
+use registry::{
     features::{Features, gates::GATES},
     resource::{Resource, WriteContext},
 };
-use machinery::{Value, codec::json, schema::decode};
 
 /// All features as they are by default, but for one.
 fn features(gate: &str, on: bool) -> Features {

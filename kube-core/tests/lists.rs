@@ -2,13 +2,13 @@
 
 mod served;
 
+use apimachinery::{Value, codec::json, object};
 use bytes::Bytes;
 use generic_server::{
     negotiate::{Offer, negotiate},
     response,
 };
 use http_body::Body as _;
-use machinery::{Value, codec::json, object};
 use served::Served;
 
 const TABLE: &str = "as=Table;g=meta.k8s.io;v=v1";

@@ -1,8 +1,8 @@
 //! The rules of pods, by what a client is told: a fragment of a spec, and the findings about it.
 
+use apimachinery::{Value, array, codec::json, object, schema::apply_defaults};
 use auth::User;
-use generic_server::resource::{Resource, WriteContext};
-use machinery::{Value, array, codec::json, object, schema::apply_defaults};
+use registry::resource::{Resource, WriteContext};
 
 fn row() -> Resource {
     let rows = kube_core::resources();
@@ -37,7 +37,7 @@ fn pod(row: &Resource, spec: &str) -> Value {
     pod
 }
 
-fn texts(errors: Vec<machinery::meta::FieldError>) -> Vec<String> {
+fn texts(errors: Vec<apimachinery::meta::FieldError>) -> Vec<String> {
     errors.iter().map(|e| e.to_string().lines().next().unwrap_or_default().to_owned()).collect()
 }
 

@@ -2,13 +2,13 @@
 
 mod granted;
 
-use auth::{Attributes, Authorizer as _, Decision, User};
-use granted::{Granted, binding, role};
-use machinery::{
+use apimachinery::{
     Str,
     meta::GvrRef,
     request::{RequestInfo, resource_info},
 };
+use auth::{Attributes, Authorizer as _, Decision, User};
+use granted::{Granted, binding, role};
 
 impl Granted {
     /// What alice of the group dev is told who lists a resource in the namespace `n`.

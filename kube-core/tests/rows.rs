@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use generic_server::{
-    discovery::{Documents, Resources, groups_of},
+use apimachinery::{Value, codec::json, patch::apply::ResetFields};
+use generic_server::discovery::{Documents, Resources, groups_of};
+use registry::{
+    RegistrySettings,
     features::{GateState, Versions},
-    registry::RegistrySettings,
     resource::{Emulation, Enablement, Resource, SubresourceKind},
 };
-use machinery::{Value, codec::json, patch::apply::ResetFields};
 
 /// Group version, name and the facts in discovery's words.
 fn facts() -> BTreeMap<(String, String), Value> {
@@ -21,7 +21,7 @@ fn facts() -> BTreeMap<(String, String), Value> {
                 panic!("ten cells a line: {line}");
             };
             let list = |text: &str| text.split(',').filter(|s| !s.is_empty()).map(Value::from).collect::<Value>();
-            let mut fact = machinery::object! {
+            let mut fact = apimachinery::object! {
                 "name" => name,
                 "singularName" => singular,
                 "kind" => kind,
@@ -224,11 +224,11 @@ fn the_aggregated_form_leaves_out_the_group_and_version_of_a_built_in_kind() {
     let pods = rows.iter().find(|r| r.plural == "pods").expect("pods are served");
     let aggregated = Resources::from_rows([pods]).aggregated;
     let pods = &aggregated.as_array().expect("a list")[0];
-    let expect = machinery::object! { "group" => "", "version" => "", "kind" => "Pod" };
+    let expect = apimachinery::object! { "group" => "", "version" => "", "kind" => "Pod" };
     assert_eq!(pods.get("responseKind"), Some(&expect));
     let eviction = pods.get("subresources").and_then(Value::as_array).expect("subresources").iter();
     let eviction = eviction.filter(|s| s.str_at(&["subresource"]) == Some("eviction")).collect::<Vec<_>>();
-    let expect = machinery::object! { "group" => "policy", "version" => "v1", "kind" => "Eviction" };
+    let expect = apimachinery::object! { "group" => "policy", "version" => "v1", "kind" => "Eviction" };
     assert_eq!(eviction[0].get("responseKind"), Some(&expect));
 }
 

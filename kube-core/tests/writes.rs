@@ -5,15 +5,15 @@ mod late;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use apimachinery::{Str, Value, codec::json, meta::status::Status, object};
 use auth::User;
-use generic_server::{
-    admission::{Admission, Chain},
-    options::{DeleteOptions, WriteOptions},
-    registry::{Backing, Deleted, Lister, Registry, RegistrySettings, Replace, Write, Written},
-};
 use kube_core::admission::NamespaceLifecycle;
 use late::Late;
-use machinery::{Str, Value, codec::json, meta::status::Status, object};
+use registry::{
+    Backing, Deleted, Lister, Registry, RegistrySettings, Replace, Write, Written,
+    admission::{Admission, Chain},
+    options::{DeleteOptions, WriteOptions},
+};
 use storage::{Memory, Store, cache::ReadAt};
 
 const NAMESPACE: &str = "default";
@@ -292,7 +292,7 @@ async fn finalizers_and_deletions_are_judged_by_what_the_store_holds() {
     create(&servers[0], config_map("c", "k", "v"), false).await.expect("made");
     stores.iter().for_each(|store| store.hold());
     let mut held = config_map("c", "k", "v");
-    held.set(&["metadata", "finalizers"], machinery::array!["example.com/x"]);
+    held.set(&["metadata", "finalizers"], apimachinery::array!["example.com/x"]);
     put(&servers[0], "c", held).await.expect("written");
     // Another server, whose cache knows no finalizer.
     let gone = delete(&servers[1], "c", &DeleteOptions::default()).await.expect("deleted");

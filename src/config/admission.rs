@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
-use generic_server::features::GateState;
-use kube_core::admission::{PluginSettings, is_idle};
-use machinery::{
+use admission::PluginConfig;
+use apimachinery::{
     Value,
     codec::yaml,
     config::{list, object, pointer, root, text},
-    schema::{self, Schema, Shape},
+    schema,
+    schema::{Schema, Shape},
 };
-use policies::PluginConfig;
+use kube_core::admission::{PluginSettings, is_idle};
+use registry::features::GateState;
 
 use super::{Findings, manifests};
 use crate::flags::Parsed;

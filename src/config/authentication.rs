@@ -6,10 +6,12 @@ use std::{
     time::Duration,
 };
 
-use auth::{authn::webhook, authz::config::AuthorizerType};
-use generic_server::{features::GateState, pipeline::Anonymous};
-use machinery::{codec::pem, meta::go_url::GoUrl};
+use apimachinery::{codec::pem, meta::go_url::GoUrl};
+use authn::webhook;
+use authz::config::AuthorizerType;
+use generic_server::pipeline::Anonymous;
 use outbound::Kubeconfig;
+use registry::features::GateState;
 
 use super::{Authorization, Findings, IdentityProviders};
 use crate::flags::Parsed;

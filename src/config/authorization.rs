@@ -2,14 +2,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use auth::{
-    Verdict,
-    authz::{
-        Conditions, ReviewVersion, SelectorSupport, WebhookSettings,
-        config::{self, AuthorizationRules, AuthorizerConfig, AuthorizerType},
-    },
+use auth::Verdict;
+use authz::{
+    Conditions, ReviewVersion, SelectorSupport, WebhookSettings, config,
+    config::{AuthorizationRules, AuthorizerConfig, AuthorizerType},
 };
-use generic_server::features::GateState;
+use registry::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;

@@ -1,6 +1,6 @@
 //! Which version of Kubernetes the server behaves like, and which others must be able to work beside it.
 
-use generic_server::features::{BINARY, Minor, OLDEST, Versions};
+use registry::features::{BINARY, Minor, OLDEST, Versions};
 
 use super::Findings;
 use crate::{flags::Parsed, version};

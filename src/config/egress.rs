@@ -2,16 +2,16 @@
 
 use std::{collections::HashSet, path::Path};
 
-use http::Uri;
-use machinery::{
-    Value,
-    config::{self, ConfigKind, field, list, pointer, root, text},
+use apimachinery::{
+    Value, config,
+    config::{ConfigKind, field, list, pointer, root, text},
     meta::{
         field_error::{BadValue, FieldError, aggregate},
         go_text::quote,
     },
     schema::Schema,
 };
+use http::Uri;
 use outbound::{
     Identity,
     egress::{Network, Proxy, ProxyTls},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use generic_server::{
+use registry::{
     features::{GateState, Versions},
     resource::{Emulation, Enablement, Resource},
 };

@@ -3,15 +3,16 @@
 
 use std::path::PathBuf;
 
-use auth::{
-    authn::config::{
+use apimachinery::Str;
+use authn::{
+    config::{
         AnonymousConfig, AuthenticationConfiguration, Authenticators, ClaimMappings, ClaimValidationRule, Issuer,
         IssuerRules, JwtAuthenticator, Mapping, all_of, validate,
     },
     jwt::Algorithm,
 };
-use generic_server::{features::GateState, pipeline::Anonymous};
-use machinery::Str;
+use generic_server::pipeline::Anonymous;
+use registry::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -178,7 +179,7 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
 mod tests {
     use std::ffi::OsString;
 
-    use generic_server::features::{BINARY, Versions};
+    use registry::features::{BINARY, Versions};
 
     use super::*;
 

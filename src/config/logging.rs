@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use generic_server::features::GateState;
-use machinery::meta::Quantity;
+use apimachinery::meta::Quantity;
+use registry::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -49,7 +49,7 @@ impl Logging {
         let level = |(module, level): (String, String)| Some((module, level.parse().ok()?));
         let flush_every = flags.duration("log-flush-frequency");
         if flush_every.0 <= 0 {
-            let given = machinery::meta::duration::GoDuration { nanoseconds: flush_every.0 };
+            let given = apimachinery::meta::duration::GoDuration { nanoseconds: flush_every.0 };
             findings.error(format!("flushFrequency: Invalid value: \"{given}\": Must be greater than zero"));
         }
         let streams = ["text", "json"].map(|name| streams(name, flags, features, findings));

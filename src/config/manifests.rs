@@ -3,15 +3,15 @@
 
 use std::{path::Path, sync::Arc};
 
-use generic_server::features::Features;
-use machinery::{
+use admission::PluginConfig;
+use apimachinery::{
     Value,
     codec::json,
     config::{Untyped, root, text},
     meta::FieldError,
 };
 use outbound::WebhookUsers;
-use policies::PluginConfig;
+use registry::features::Features;
 
 /// What one plugin is told.
 struct Kind {
@@ -115,7 +115,7 @@ fn check(directory: &str, features: &Features) -> Result<(), FieldError> {
 mod tests {
     use std::path::PathBuf;
 
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

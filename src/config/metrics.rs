@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use apimachinery::codec::yaml;
 use generic_server::metrics::ShownMetrics;
-use machinery::codec::yaml;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -55,7 +55,7 @@ fn read(path: &str) -> Result<Vec<(String, String)>, String> {
     let text = std::fs::read(path).map_err(|error| error.to_string())?;
     let document = yaml::decode(&text).map_err(|error| error.to_string())?;
     let members = document.as_object().ok_or("is no map of texts")?;
-    let pair = |(key, value): &(machinery::Str, machinery::Value)| {
+    let pair = |(key, value): &(apimachinery::Str, apimachinery::Value)| {
         let value = value.as_str().ok_or_else(|| format!("the value of {key:?} is no text"))?;
         Ok((key.to_string(), value.to_owned()))
     };

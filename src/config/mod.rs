@@ -30,21 +30,17 @@ pub use authorization::Authorization;
 pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use egress::Selections as EgressSelections;
+use generic_server::metrics::ShownMetrics;
 pub use identity_providers::IdentityProviders;
+use kube_core::LeadershipTimers;
 pub use logging::{LogFormat, Logging};
 pub use network::{Kubelet, Proxying, Services};
 pub use peers::Peers;
+use registry::features::{GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
 pub use storage::{Encryption, Etcd, Override, Storage};
 pub use tracer::Tracing;
-
-use generic_server::{
-    features::{GateState, Versions},
-    metrics::ShownMetrics,
-};
-
-use kube_core::LeadershipTimers;
 
 use crate::{VERSION, flags::Parsed};
 
@@ -68,7 +64,7 @@ pub struct Config {
     /// Which admission plugins run.
     pub admission: Admission,
     /// Which API versions are served.
-    pub apis: generic_server::resource::Enablement,
+    pub apis: registry::resource::Enablement,
     /// Feature gates that were set.
     pub features: GateState,
     /// Which version of Kubernetes the server behaves like, and which others must be able to work beside it.
@@ -170,9 +166,9 @@ impl Findings {
         flags: &Parsed,
         certificate: &str,
         key: &str,
-    ) -> Option<generic_server::serve::CertificateFiles> {
+    ) -> Option<generic_server::transport::CertificateFiles> {
         match (self.file(flags, certificate), self.file(flags, key)) {
-            (Some(certificate), Some(key)) => Some(generic_server::serve::CertificateFiles { certificate, key }),
+            (Some(certificate), Some(key)) => Some(generic_server::transport::CertificateFiles { certificate, key }),
             (None, None) => None,
             _ => {
                 self.error(format!("--{certificate} and --{key} must be given together"));

@@ -2,8 +2,9 @@
 
 use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
-use generic_server::{features::GateState, serve::CertificateFiles};
-use kube_core::service_network::Reconciler;
+use generic_server::transport::CertificateFiles;
+use kube_core::allocators::Reconciler;
+use registry::features::GateState;
 
 use super::{Cidr, Findings};
 use crate::flags::Parsed;

@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use generic_server::features::GateState;
+use registry::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;

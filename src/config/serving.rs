@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, path::PathBuf};
 
-use generic_server::serve::{
+use generic_server::transport::{
     BindOptions, CertificateFiles, ConnectionOptions, ShutdownOptions, SniCertificate, known_cipher_suites,
 };
 use http::{HeaderValue, header};

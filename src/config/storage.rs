@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use generic_server::serve::CertificateFiles;
+use generic_server::transport::CertificateFiles;
 
 use super::Findings;
 use crate::flags::Parsed;

@@ -1,6 +1,6 @@
 use std::ffi::OsString;
 
-use auth::authz::config::AuthorizerType;
+use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
 
 use super::*;
@@ -146,7 +146,7 @@ fn flags_become_the_configuration() {
     assert_eq!(config.storage.prefix, "/other");
     assert!(config.admission.plugins.contains(&"NodeRestriction"));
     assert!(!config.admission.plugins.contains(&"ResourceQuota"));
-    assert_ne!(config.apis, generic_server::resource::Enablement::default());
+    assert_ne!(config.apis, registry::resource::Enablement::default());
     assert!(!config.features.is_on("APIResponseCompression") && config.features.is_on("AllAlpha"));
     assert!(config.features.is_on("SidecarContainers") && !config.features.is_on("NoSuchFeature"));
     assert_eq!((config.logging.verbosity, config.logging.modules.get("storage")), (4, Some(&6)));

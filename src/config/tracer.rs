@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use generic_server::features::GateState;
-use machinery::{
+use apimachinery::{
     config::{APISERVER_CONFIG_SIBLINGS, ConfigKind, pointer, root},
     meta::{
         field_error::{FieldError, aggregate},
@@ -12,6 +11,7 @@ use machinery::{
     },
     schema::{IntFormat, Schema, Shape},
 };
+use registry::features::GateState;
 use traces::Destination;
 
 use super::Findings;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use generic_server::features::help_lines;
+use registry::features::help_lines;
 
 use super::{
     FLAGS, Kind,

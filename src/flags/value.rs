@@ -79,7 +79,7 @@ impl std::fmt::Display for Value {
             Self::Int(value) => write!(f, "{value}"),
             Self::Float(value) => write!(f, "{value}"),
             Self::Duration(value) => {
-                write!(f, "{}", machinery::meta::duration::GoDuration { nanoseconds: value.0 })
+                write!(f, "{}", apimachinery::meta::duration::GoDuration { nanoseconds: value.0 })
             }
             Self::Ip(value) => value.map_or(Ok(()), |ip| write!(f, "{ip}")),
             Self::List(values) => write!(f, "[{}]", values.join(",")),

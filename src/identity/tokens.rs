@@ -3,19 +3,16 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use auth::{
-    StaticTokens, TokenAuthenticator,
-    authn::{
-        CacheMetrics, CachedTokens,
-        config::{AuthenticationConfiguration, IssuerRules, all_of, validate},
-        oidc::{Issuers, IssuersOptions, OidcMetrics},
-        webhook::WebhookTokens,
-    },
-    reload::{Followed, ReloadError, ReloadMetrics},
+use apimachinery::meta::FieldError;
+use auth::reload::{Followed, ReloadError, ReloadMetrics};
+use authn::{
+    CacheMetrics, CachedTokens, StaticTokens, TokenAuthenticator,
+    config::{AuthenticationConfiguration, IssuerRules, all_of, validate},
+    oidc::{Issuers, IssuersOptions, OidcMetrics},
+    webhook::WebhookTokens,
 };
 use generic_server::metrics::Metrics;
-use kube_core::authentication::BearerTokens;
-use machinery::meta::FieldError;
+use kube_core::groups::authentication::BearerTokens;
 use outbound::{
     KubeconfigWebhook,
     egress::{Egress, Network},

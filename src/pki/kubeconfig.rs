@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use generic_server::serve::CertificateFiles;
+use generic_server::transport::CertificateFiles;
 
 use super::store::{PkiError, read};
 

@@ -7,12 +7,12 @@ mod store;
 
 use std::{net::IpAddr, path::PathBuf};
 
-use generic_server::serve::{CertificateFiles, TlsOptions};
-
-use crate::config::{Config, RequestHeader};
 use authority::{Authority, Leaf, Use};
+use generic_server::transport::{CertificateFiles, TlsOptions};
 use store::Folder;
 pub use store::PkiError;
+
+use crate::config::{Config, RequestHeader};
 
 /// The files to serve and to authenticate with.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use generic_server::serve::Tls;
+use generic_server::transport::Tls;
 use x509_parser::pem::Pem;
 
 use super::*;

@@ -2,13 +2,14 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use generic_server::{registry::Backing, tasks::Task};
-use machinery::{
+use apimachinery::{
     Str, Value, array,
     codec::{json, protobuf},
     object,
 };
+use bytes::Bytes;
+use generic_server::tasks::Task;
+use registry::Backing;
 use storage::{Error, Expect, Range, Store};
 
 /// How long an address is good for that is not written again.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use apimachinery::{Str, Value, codec::json, meta::GroupVersionResource};
 use bytes::Bytes;
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version, priority},
@@ -13,7 +14,6 @@ use generic_server::{
 };
 use http::header;
 use http_body_util::{BodyExt as _, Limited};
-use machinery::{Str, Value, codec::json, meta::GroupVersionResource};
 use outbound::{full, root_cause};
 use storage::cache::{Everything, Scope};
 

@@ -17,25 +17,25 @@ use std::{
     },
 };
 
+use apimachinery::{
+    Str,
+    meta::{GroupVersionResource, status::Status},
+    request::RequestInfo,
+};
 use arc_swap::{ArcSwap, Guard};
 use async_trait::async_trait;
 use generic_server::{
     discovery::Group,
     endpoint::Endpoint,
     proxy::{forward, headers_of},
-    registry::{Backing, Lister},
     request::Request,
     response::{Response, text},
     table::ResourceTable,
     tasks::Task,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri, uri::PathAndQuery};
-use machinery::{
-    Str,
-    meta::{GroupVersionResource, status::Status},
-    request::RequestInfo,
-};
 use outbound::{ClientError, HttpsClient, Identity, Trust, client_through, egress::Dial};
+use registry::{Backing, Lister};
 
 use self::{addresses::Addresses, metrics::PeerMetrics};
 use crate::{backends::Backends, proxy::identify};

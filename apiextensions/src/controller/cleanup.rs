@@ -2,15 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use auth::User;
-use futures_util::{StreamExt, stream};
-use generic_server::{
-    options::{DeleteOptions, WriteOptions},
-    registry::{Registry, Write},
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{MetaMut, status::Status},
+};
+use auth::User;
+use futures_util::{StreamExt, stream};
+use registry::{
+    Registry, Write,
+    options::{DeleteOptions, WriteOptions},
 };
 use storage::cache::{Everything, Followed, Object, ReadAt, Scope};
 use tokio::sync::oneshot;

@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::{json, scan},
 };

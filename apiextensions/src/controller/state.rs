@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use machinery::Str;
+use apimachinery::Str;
 
 use crate::serving::Served;
 

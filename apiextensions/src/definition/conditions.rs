@@ -1,6 +1,6 @@
 //! The conditions of a definition.
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{TimeForm, Timestamp},
     object,

@@ -1,8 +1,8 @@
 //! CustomResourceDefinition objects: their row, their rules, and what is read from them.
 
 mod conditions;
+mod crd_lister;
 mod row;
-mod shelf;
 mod strategy;
 mod upgrade;
 mod validate;
@@ -11,8 +11,8 @@ mod view;
 pub(crate) use conditions::{
     API_APPROVED, Condition, ESTABLISHED, NAMES_ACCEPTED, TERMINATING, condition, is_true, set_condition,
 };
+pub(crate) use crd_lister::Shelf;
 pub use row::row;
-pub(crate) use shelf::Shelf;
 pub(crate) use validate::{Approval, approval_of, approval_problem};
 pub(crate) use view::{Definition, Names, Version, storage_hash};
 

@@ -2,15 +2,15 @@
 
 use std::sync::{Arc, LazyLock};
 
-use generic_server::{
-    printer,
-    resource::{Availability, Column, Printer, Resource, Subresource, SubresourceKind, UnknownField},
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GroupVersion, GroupVersionKind, GvkRef},
     request::Verbs,
     schema::{Schema, Shape, builtin},
+};
+use registry::{
+    printer,
+    resource::{Availability, Column, Printer, Resource, Subresource, SubresourceKind, UnknownField},
 };
 
 use super::strategy::DefinitionStrategy;

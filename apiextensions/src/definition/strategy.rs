@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use generic_server::resource::{Generation, KindTraits, Strategy, WriteContext};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::field_error::FieldError,
     object,
@@ -11,6 +10,7 @@ use machinery::{
     schema,
     value::{Content, Seen},
 };
+use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::{
     CLEANUP,

@@ -1,6 +1,6 @@
 //! Definitions as upstream stores them: still in v1beta1, where what all versions share stands outside of them.
 
-use machinery::{Value, object};
+use apimachinery::{Value, object};
 
 /// What stands in the spec of v1beta1, and its name in each version of v1.
 const SHARED: [(&str, &str); 4] = [
@@ -67,7 +67,7 @@ fn webhook(mut conversion: Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -11,24 +11,23 @@ mod version;
 
 use std::collections::HashSet;
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{
         field_error::{BadValue, FieldError},
         names, validation,
     },
-    schema::structural::{self, Tolerance},
+    schema::{structural, structural::Tolerance},
     value::Path,
 };
+pub(super) use status::status;
+pub(crate) use status::{Approval, approval_of, approval_problem};
 
 use self::parts::Parts;
 use super::{
     conditions::{ESTABLISHED, is_true},
     view::{Definition, Names, Version},
 };
-
-pub(super) use status::status;
-pub(crate) use status::{Approval, approval_of, approval_problem};
 
 /// What is wrong with a definition's name: it follows from the names that are asked for.
 pub(super) fn name(definition: &Value, name: &str, prefix: bool) -> Vec<String> {

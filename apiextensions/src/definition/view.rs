@@ -1,8 +1,8 @@
 //! A typed view of a definition.
 
+use apimachinery::{Str, Value, meta::GvkRef};
 use aws_lc_rs::digest;
 use base64::{Engine, engine::general_purpose::STANDARD};
-use machinery::{Str, Value, meta::GvkRef};
 
 /// The names of a resource, as spec.names and status.acceptedNames have them.
 #[derive(Clone, Debug, Default, PartialEq)]

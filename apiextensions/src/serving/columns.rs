@@ -1,13 +1,13 @@
 //! Table columns of custom resources.
 
-use generic_server::{
-    printer,
-    resource::{Column, Printer},
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     meta::{TimeForm, Timestamp, go_text},
+};
+use registry::{
+    printer,
+    resource::{Column, Printer},
 };
 
 use super::jsonpath::JsonPath;
@@ -132,7 +132,7 @@ fn human_duration(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

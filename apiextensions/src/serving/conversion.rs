@@ -2,12 +2,8 @@
 //!
 //! What another version does not specify is lost on the way to it, as when the object was sent in that version.
 
-use generic_server::resource::Conversion;
-
-use machinery::{
-    Str, Value,
-    schema::{self, LazySchema},
-};
+use apimachinery::{Str, Value, schema, schema::LazySchema};
+use registry::resource::Conversion;
 
 /// Conversion `None`: versions differ in their apiVersion alone.
 pub(super) struct Rename {

@@ -1,6 +1,6 @@
 //! The JSONPath of printer columns, as far as client-go reads it.
 
-use machinery::{Str, Value};
+use apimachinery::{Str, Value};
 
 /// A path that was read.
 #[derive(Clone, Debug, PartialEq)]
@@ -313,7 +313,7 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use machinery::Str;
+use apimachinery::Str;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 
-use crate::rules;
+use crate::cel_validation;
 
 /// What went wrong with a conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl ConversionMetrics {
 
     /// Adds them, and those of custom resources' rules, to those that the server shows.
     pub fn register(&self, registry: &Registry) {
-        rules::register_metrics(registry);
+        cel_validation::register_metrics(registry);
         let collectors: [Box<dyn prometheus::core::Collector>; 3] =
             [Box::new(self.requests.clone()), Box::new(self.latencies.clone()), Box::new(self.by_definition.clone())];
         for collector in collectors {

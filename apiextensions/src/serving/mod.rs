@@ -2,7 +2,7 @@
 
 mod columns;
 mod conversion;
-mod converted;
+mod conversion_response;
 mod jsonpath;
 mod metrics;
 mod rows;
@@ -12,16 +12,11 @@ mod webhook;
 
 use std::sync::Arc;
 
-use generic_server::{
-    admission::Admission,
-    registry::{Backing, Lister, Registry},
-    resource::Resource,
-    table::TableEntry,
-};
-use machinery::{Str, Value};
-use outbound::Resolver;
-
+use apimachinery::{Str, Value};
+use generic_server::table::TableEntry;
 pub use metrics::ConversionMetrics;
+use outbound::Resolver;
+use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
 pub(crate) use tables::Tables;
 
 use self::{strategy::CustomStrategy, webhook::Webhook};

@@ -6,18 +6,17 @@ use std::{
     time::Duration,
 };
 
-use generic_server::{
-    discovery::compare_versions,
-    registry::Registry,
-    resource::{
-        Availability, Converter, Deprecation, Resource, SelectableField, Subresource, SubresourceKind, UnknownField,
-    },
-    table::TableEntry,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GroupVersion, GroupVersionKind, GvkRef},
     request::{Verb, Verbs},
+};
+use generic_server::{discovery::compare_versions, table::TableEntry};
+use registry::{
+    Registry,
+    resource::{
+        Availability, Converter, Deprecation, Resource, SelectableField, Subresource, SubresourceKind, UnknownField,
+    },
 };
 
 use super::{columns::Columns, conversion::Rename, strategy::CustomStrategy, webhook::Webhook};

@@ -8,22 +8,24 @@ use std::{
     },
 };
 
-use generic_server::resource::{Generation, KindTraits, Strategy, WriteContext};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{
         Meta,
         field_error::{FieldError, FieldErrorKind},
     },
     patch::apply::ResetFields,
-    schema::{self, LazySchema, Schema, structural},
+    schema,
+    schema::{LazySchema, Schema, structural},
     value::{Content, Path},
 };
+use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::rows::split;
 use crate::{
+    cel_validation,
+    cel_validation::RuleTree,
     definition::{Definition, Shelf, Version},
-    rules::{self, RuleTree},
 };
 
 /// The rules of one definition's objects, in all versions.
@@ -159,7 +161,7 @@ fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String
 }
 
 fn accessor_error(path: &str, value: &Value, expected: &str) -> String {
-    let shown = machinery::json::encode_text(value);
+    let shown = apimachinery::json::encode_text(value);
     format!("{path} accessor error: {} is of the type {}, expected {expected}", shown.trim_matches('"'), go_type(value))
 }
 
@@ -225,7 +227,7 @@ impl Rules {
             errors.push(FieldError::invalid("", Value::Null, why));
             return;
         }
-        errors.extend(rules::run(tree, new, old, &Path::ROOT));
+        errors.extend(cel_validation::run(tree, new, old, &Path::ROOT));
     }
 
     /// What an update makes wrong.
@@ -266,7 +268,7 @@ impl Rules {
 /// What an update makes wrong that was not so before, counted.
 fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let (errors, compared) = schema::ratchet(schema, old, new, at);
-    rules::compared(compared);
+    cel_validation::compared(compared);
     errors
 }
 

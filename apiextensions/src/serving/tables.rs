@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry};
-use machinery::Str;
 
 use super::Served;
 

@@ -9,14 +9,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
 use async_trait::async_trait;
-use generic_server::resource::RemoteConversion;
-use machinery::{Str, Value, codec::json, meta::status::Status, object, schema};
 use outbound::{Call, Resolver};
+use registry::resource::RemoteConversion;
 use tokio::sync::Semaphore;
 
 use super::{
-    converted,
+    conversion_response,
     metrics::{ConversionMetrics, Failure},
     strategy::CustomStrategy,
 };
@@ -101,7 +101,7 @@ impl Webhook {
         let called = span.within(pin!(self.hook.call(document, call))).await;
         let body = called.map_err(|why| failed(Failure::Call, why.to_string()))?;
         span.event("Request completed", |_| {});
-        converted::of_review(&body, version, &uid).map_err(|why| failed(Failure::Malformed, why))
+        conversion_response::of_review(&body, version, &uid).map_err(|why| failed(Failure::Malformed, why))
     }
 
     async fn converted(&self, objects: Vec<Value>, to: &str) -> Result<Vec<Value>, Refusal> {
@@ -117,7 +117,7 @@ impl Webhook {
         let pairs = objects.iter().zip(converted);
         pairs
             .map(|(original, answer)| {
-                let mut object = converted::checked(original, answer, to)
+                let mut object = conversion_response::checked(original, answer, to)
                     .map_err(|problem| Refusal(Failure::Invalid, problem.of(&what)))?;
                 schema::prune(&schema, &mut object);
                 Ok(object)

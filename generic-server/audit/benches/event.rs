@@ -2,13 +2,13 @@
 
 use std::{hint::black_box, sync::Arc, time::Instant};
 
+use apimachinery::Str;
 use audit::{
     Attributes, Auditor, Document, Metrics, Policy, Recorder, Request, Stage, User,
     backend::{Backend, Batching, Format, Log, LogFile, Mode, Output},
 };
 use bytes::Bytes;
 use criterion::{Criterion, criterion_group, criterion_main};
-use machinery::Str;
 
 fn auditor(level: &str, folder: &std::path::Path) -> Arc<Auditor> {
     let policy = format!(

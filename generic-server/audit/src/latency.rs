@@ -1,9 +1,11 @@
 //! Where the time of a request went: annotated where it took long.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
-use machinery::{Str, meta::duration::GoDuration};
+use apimachinery::{Str, meta::duration::GoDuration};
 
 /// Requests that take longer have their layers annotated.
 pub(crate) const THRESHOLD: Duration = Duration::from_millis(500);

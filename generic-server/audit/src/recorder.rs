@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     meta::{Meta, status::Status},
 };
+use bytes::Bytes;
 
 use crate::{
     ack::Ack,

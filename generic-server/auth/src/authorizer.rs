@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, request::RequestInfo};
 use async_trait::async_trait;
-use machinery::{Str, request::RequestInfo};
 
 use super::User;
 
@@ -216,8 +216,9 @@ pub fn aggregate<T: AsRef<str>>(errors: &[T]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::request::{Query, resolve};
+
     use super::*;
-    use machinery::request::{Query, resolve};
 
     async fn decide(mode: Mode, user: &User, path: &str) -> bool {
         let info = resolve("GET", path, &Query::default());

@@ -13,7 +13,7 @@ const INLINE: u64 = 10_000;
 ///
 /// # Errors
 /// What went wrong.
-pub(crate) fn evaluate(program: &Program, variable: &Value) -> cel::Result {
+pub fn evaluate(program: &Program, variable: &Value) -> cel::Result {
     let variables = std::slice::from_ref(variable);
     let (value, cost) = program.evaluate(variables, INLINE);
     if cost <= INLINE {
@@ -41,8 +41,8 @@ mod tests {
     async fn what_costs_much_is_evaluated_to_its_end_and_what_costs_too_much_is_not() {
         let list = Arc::new(Decl::list_of(Decl::dynamic()));
         let value = |length: usize| {
-            let items: Vec<machinery::Value> = (0..length).map(|_| machinery::Value::from("x")).collect();
-            cel::from_json(&machinery::Value::from(items), &list).expect("a list")
+            let items: Vec<apimachinery::Value> = (0..length).map(|_| apimachinery::Value::from("x")).collect();
+            cel::from_json(&apimachinery::Value::from(items), &list).expect("a list")
         };
         let program = Env::new().variable_with("l", &list).compile("l.all(a, l.all(b, a == b))").expect("valid");
         // The runtime has one worker, which nobody else could use meanwhile.

@@ -13,10 +13,9 @@ use std::{
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
+pub use directory::Directory;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio_util::sync::CancellationToken;
-
-pub use directory::Directory;
 
 /// How often it is asked whether a file was replaced or written.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! The identity behind a request.
 
-use machinery::{Str, meta::names};
+use apimachinery::{Str, meta::names};
 
 /// A user, as authentication found it.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,11 +1,10 @@
 //! What rules cost: compiled once for each definition, evaluated for each write.
 
-use std::hint::black_box;
-use std::sync::Arc;
+use std::{hint::black_box, sync::Arc};
 
+use apimachinery::{Value, array, object, schema::structural};
 use cel::{Decl, Env, from_json};
 use criterion::{Criterion, criterion_group, criterion_main};
-use machinery::{Value, array, object, schema::structural};
 
 const RULES: [(&str, &str); 3] = [
     ("comparison", "self.replicas >= 1 && self.replicas <= self.most"),

@@ -3,12 +3,14 @@
 
 use std::collections::HashMap;
 
-use machinery::Str;
+use apimachinery::Str;
 
-use crate::check::Checked;
-use crate::env::Env;
-use crate::syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator};
-use crate::types::Type;
+use crate::{
+    check::Checked,
+    env::Env,
+    syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator},
+    types::Type,
+};
 
 /// What looking at a character costs.
 pub(crate) const CHARACTER: f64 = 0.1;

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use machinery::Str;
+use apimachinery::Str;
 
-use crate::library::{
-    self, Function,
-    authorizer::{self, SelectorSupport},
+use crate::{
+    library::{
+        self, Function,
+        authorizer::{self, SelectorSupport},
+    },
+    types::{Type, decl::Decl},
 };
-use crate::types::Type;
-use crate::types::decl::Decl;
 
 /// The variables and types that expressions of one kind can use.
 #[derive(Clone, Debug, Default)]

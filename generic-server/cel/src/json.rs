@@ -1,12 +1,13 @@
 //! Values as JSON: what expressions make of documents goes back into documents.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use machinery::{Map, Str, Value as Json};
+use apimachinery::{Map, Str, Value as Json};
+use base64::{Engine, engine::general_purpose::STANDARD};
 
-use crate::library::conversions;
-use crate::types::Type;
-use crate::value::{Error, Key, Value};
+use crate::{
+    library::conversions,
+    types::Type,
+    value::{Error, Key, Value},
+};
 
 /// A value for which JSON has nothing.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -61,7 +62,7 @@ fn text_of(key: &Key) -> Str {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
     use crate::Env;

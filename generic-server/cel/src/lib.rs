@@ -37,7 +37,11 @@ pub use library::authorizer::{
 };
 pub use program::Program;
 pub use syntax::{Issue, Issues};
-pub use types::Type;
-pub use types::decl::{Decl, DeclKind, FieldDecl, escape};
-pub use value::data::{Data, from_json};
-pub use value::{Error, Key, Opaque, Result, Value};
+pub use types::{
+    Type,
+    decl::{Decl, DeclKind, FieldDecl, escape},
+};
+pub use value::{
+    Error, Key, Opaque, Result, Value,
+    data::{Data, from_json},
+};

@@ -1,12 +1,14 @@
 //! Compiled expressions.
 
-use crate::check::{self, Reference};
-use crate::cost::{self, Cost};
-use crate::env::Env;
-use crate::eval::{self, Plan, Variables};
-use crate::syntax::{self, Issues};
-use crate::types::Type;
-use crate::value::{Result, Value};
+use crate::{
+    check::{self, Reference},
+    cost::{self, Cost},
+    env::Env,
+    eval::{self, Plan, Variables},
+    syntax::{self, Issues},
+    types::Type,
+    value::{Result, Value},
+};
 
 impl Env {
     /// Compiles an expression.

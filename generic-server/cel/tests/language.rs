@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use apimachinery::{array, object};
 use cel::{Decl, Env, Type, Value, from_json};
-use machinery::{array, object};
 
 fn env() -> Env {
     Env::new().variable_of("self", Type::Dyn)
@@ -11,7 +11,7 @@ fn env() -> Env {
 
 fn self_value() -> Value {
     let json = object! {
-        "s" => "héllo", "i" => 7, "f" => 2.5, "b" => true, "n" => machinery::Value::Null,
+        "s" => "héllo", "i" => 7, "f" => 2.5, "b" => true, "n" => apimachinery::Value::Null,
         "l" => array![1, 2, 3], "m" => object! { "a" => 1, "b" => 2 }, "o" => object! { "p" => object! { "q" => "deep" } },
     };
     from_json(&json, &Arc::new(Decl::dynamic())).expect("any JSON is a value")

@@ -30,6 +30,8 @@ mod retry_after;
 mod shuffle_shard;
 mod timing;
 
+use std::time::Duration;
+
 pub use allocation::{Bounds, allocate};
 pub use demand::{Demand, Integrator, SeatDemand};
 pub use estimate::{ListRequest, Stored, estimate_list, estimate_mutation};
@@ -39,8 +41,6 @@ pub use metrics::{FlowMetrics, Metrics};
 pub use queue::Ticket;
 pub use queue_set::{Arrival, Execution, Grant, QueueSet, Rejection};
 pub use shuffle_shard::{Dealer, flow_hash};
-
-use std::time::Duration;
 
 /// Time, in nanoseconds since some moment that is the same for all of one level.
 pub type Nanos = u64;

@@ -6,6 +6,7 @@
 
 mod buckets;
 pub mod families;
+pub mod summary;
 
 use std::{
     collections::BTreeMap,
@@ -33,6 +34,22 @@ const CARRIES: char = '\u{1}';
 /// Histograms that are made from now on have native buckets, too (the gate NativeHistograms).
 pub fn enable_native() {
     NATIVE.store(true, Relaxed);
+}
+
+/// Upstream's bucket bounds for request and storage latencies, in seconds.
+pub const LATENCY_BUCKETS: [f64; 23] = [
+    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0,
+    45.0, 60.0,
+];
+
+/// Registers a new metric family and returns it.
+///
+/// # Panics
+/// If its name or labels are invalid, or the name is taken.
+pub fn register<C: Collector + Clone + 'static>(registry: &prometheus::Registry, collector: Result<C>) -> C {
+    let collector = collector.expect("constant names and labels are valid");
+    registry.register(Box::new(collector.clone())).expect("each name is registered once");
+    collector
 }
 
 /// Histograms of one name, by the values of their labels.

@@ -1,6 +1,6 @@
 //! Reads responses of webhooks: a document of one kind, in JSON or YAML, whatever its Content-Type says.
 
-use machinery::{
+use apimachinery::{
     Value,
     config::{DocumentError, Unregistered, read_document},
     meta::{GvkRef, go_text::WrongType},

@@ -2,9 +2,8 @@
 
 use std::{error::Error, fmt, io, time::Duration};
 
+use apimachinery::{codec::json, meta::go_text};
 use http::{Response, header};
-
-use machinery::{codec::json, meta::go_text};
 
 /// Why a call has failed, in upstream's words, and what that means for another one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use apimachinery::meta::go_text::quote;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use machinery::meta::go_text::quote;
 use tokio::time::Instant;
 
 use super::{HttpsClient, failure, full, redirect, webhook::Call};

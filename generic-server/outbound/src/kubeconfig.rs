@@ -7,13 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use machinery::{
+use apimachinery::{
     Value,
     codec::{json, yaml},
     meta::{go_text::no_type_in, go_url::GoUrl},
 };
-
+use base64::{Engine, engine::general_purpose::STANDARD};
 pub use error::{KubeconfigError, KubeconfigFault};
 
 /// What the current context of a kubeconfig file says.

@@ -1,7 +1,7 @@
 //! Answers that send the client to another place, followed as Go's HTTP client does.
 
+use apimachinery::meta::{go_text::quote, go_url::GoUrl};
 use http::{Method, Response, StatusCode, header};
-use machinery::meta::{go_text::quote, go_url::GoUrl};
 
 /// So many requests are made in all.
 const MAX_REQUESTS: usize = 10;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machinery::{Str, Value, codec::json};
+use apimachinery::{Str, Value, codec::json};
 use storage::cache::Cache;
 
 use crate::egress::Egress;
@@ -192,7 +192,7 @@ fn from_any(items: &[Value], any: usize) -> impl Iterator<Item = &Value> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

@@ -5,15 +5,15 @@ use std::{
     time::Duration,
 };
 
+use apimachinery::{
+    Str, Value,
+    meta::{duration::GoDuration, go_text},
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, header, uri::Scheme};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
-use machinery::{
-    Str, Value,
-    meta::{duration::GoDuration, go_text},
-};
 use tokio::time::Instant;
 use traces::Dial;
 

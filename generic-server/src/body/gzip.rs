@@ -76,8 +76,7 @@ mod tests {
     use futures_util::FutureExt;
     use http_body_util::BodyExt;
 
-    use super::super::Body;
-    use super::*;
+    use super::{super::Body, *};
 
     fn unpacked(packed: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();

@@ -1,7 +1,8 @@
-use super::*;
 use futures_util::{FutureExt, StreamExt, stream};
 use http_body::Body as _;
 use http_body_util::BodyExt;
+
+use super::*;
 
 /// The sizes of the frames that a body makes, without waiting.
 fn frames(mut body: Body) -> Vec<usize> {

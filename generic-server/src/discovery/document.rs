@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 
+use apimachinery::{Value, codec::json};
 use aws_lc_rs::digest;
 use bytes::Bytes;
-use machinery::{Value, codec::json};
 
 /// A discovery document. Its JSON is made when it is first asked for.
 #[derive(Debug)]

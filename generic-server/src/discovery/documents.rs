@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use apimachinery::{Str, Value, array, codec::json, object};
 use imbl::OrdMap;
-use machinery::{Str, Value, array, codec::json, object};
 
 use super::{
     Document, Freshness, Group, Version,

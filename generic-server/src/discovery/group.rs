@@ -2,10 +2,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use machinery::Str;
+use apimachinery::Str;
+use registry::resource::Resource;
 
 use super::{Resources, compare_versions, priority};
-use crate::resource::Resource;
 
 /// A group as one server, or all of them together, serve it.
 #[derive(Clone, Debug, PartialEq)]
@@ -125,7 +125,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{Value, object};
+    use apimachinery::{Value, object};
 
     use super::*;
 

@@ -4,8 +4,8 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use apimachinery::{Str, Value};
 use aws_lc_rs::digest::{self, Digest};
-use machinery::{Str, Value};
 
 use super::document::etag;
 use crate::body::Piece;
@@ -125,7 +125,7 @@ impl Listing {
     /// The document.
     pub fn value(&self) -> Value {
         let text: Vec<u8> = self.json().iter().flat_map(|piece| piece.text()).collect();
-        machinery::codec::json::decode(&text).expect("this server has written it")
+        apimachinery::codec::json::decode(&text).expect("this server has written it")
     }
 }
 
@@ -166,6 +166,6 @@ mod tests {
 
     #[test]
     fn none_are_an_empty_list() {
-        assert_eq!(listing(&[], None).value().get("items"), Some(&machinery::array![]));
+        assert_eq!(listing(&[], None).value().get("items"), Some(&apimachinery::array![]));
     }
 }

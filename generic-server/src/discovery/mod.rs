@@ -11,10 +11,10 @@ mod listing;
 mod priority;
 mod resources;
 
-pub use crate::resource::compare_versions;
 pub use document::Document;
 pub use documents::{Documents, in_old_version};
 pub use group::{Freshness, Group, Version, groups_of, merge};
 pub use listing::Listing;
 pub use priority::{Priority, priority};
+pub use registry::resource::compare_versions;
 pub use resources::Resources;

@@ -1,13 +1,12 @@
 //! The resources of one group version, as the two kinds of discovery documents list them.
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     meta::GroupVersionKind,
     object,
     request::{Verb, Verbs},
 };
-
-use crate::resource::{Resource, Subresource};
+use registry::resource::{Resource, Subresource};
 
 /// The order in which custom resources list their verbs.
 const CUSTOM: [Verb; 8] =
@@ -227,7 +226,7 @@ fn lowered(entry: &Value, name: &str, namespaced: bool) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::SystemTime};
 
+use apimachinery::meta::{TimeForm, Timestamp, status::Status};
 use async_trait::async_trait;
 use http::StatusCode;
-use machinery::meta::{TimeForm, Timestamp, status::Status};
 
 use super::FlowControl;
 use crate::{

@@ -10,16 +10,18 @@ use ::flowcontrol::{
     Arriving, Describe, FlowMetrics, Level, LevelConfig, Levels, ListRequest, Rejected, Seat, Work, estimate_list,
     estimate_mutation, flow_hash,
 };
+use apimachinery::{
+    Str, Value,
+    request::{RequestInfo, Verb},
+};
 use arc_swap::ArcSwap;
 use audit::Layer;
-use http::{HeaderMap, HeaderName, HeaderValue};
-use machinery::{Str, Value};
-
-use crate::{request::Request, table::ResourceTable};
 use auth::User;
 pub use dumps::Dumps;
-use machinery::request::{RequestInfo, Verb};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use rule::Rule;
+
+use crate::{request::Request, table::ResourceTable};
 
 const FLOW_SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const PRIORITY_LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
@@ -204,7 +206,7 @@ impl FlowControl {
 #[cfg(test)]
 mod tests {
     use ::flowcontrol::{LimitResponse, Metrics};
-    use machinery::{array, meta::GvrRef, object, request::resource_info};
+    use apimachinery::{array, meta::GvrRef, object, request::resource_info};
 
     use super::*;
 

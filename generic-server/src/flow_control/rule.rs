@@ -1,7 +1,6 @@
 //! The rules of one flow schema.
 
-use machinery::{Str, Value, request::RequestInfo};
-
+use apimachinery::{Str, Value, request::RequestInfo};
 use auth::User;
 
 /// Who, and which requests of theirs.

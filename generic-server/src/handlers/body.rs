@@ -1,21 +1,23 @@
 //! Reading bodies, and documents in them.
 
+use apimachinery::{
+    Value,
+    codec::{Media, cbor, json},
+    meta::{GvkRef, status::Status},
+};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use machinery::{
-    Value,
-    codec::{cbor, json},
-    meta::{GvkRef, status::Status},
+use registry::{
+    decode::{Expected, NO_SCALE, decode_object, report},
+    options::FieldValidation,
+    resource::Resource,
 };
 
 use super::patch::PatchType;
-use crate::options::FieldValidation;
 use crate::{
-    decode::{Expected, NO_SCALE, decode_object, report},
-    negotiate::Media,
+    negotiate::{readable_media, request_media},
     request::{Request, RequestBody},
-    resource::Resource,
 };
 
 /// The largest body that a write may have, in bytes.
@@ -121,8 +123,8 @@ pub(super) fn record_patch(request: &Request, bytes: &Bytes, kind: PatchType) {
 
 /// The encoding of a request's body.
 pub(super) fn media_of(request: &Request) -> Result<Media, Status> {
-    let readable = Media::readable(&request.extensions);
-    Media::of_content_type(request.header("content-type"), readable)
+    let readable = readable_media(&request.extensions);
+    request_media(request.header("content-type"), readable)
         .ok_or_else(|| Status::unsupported_media_type(&readable.iter().map(|m| m.name()).collect::<Vec<_>>()))
 }
 

@@ -2,14 +2,13 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use apimachinery::{Value, meta::status::Status, request::Verb};
 use async_trait::async_trait;
 use http::StatusCode;
-use machinery::{Value, meta::status::Status, request::Verb};
+use registry::{features::Features, resource::Resource};
 
 use super::{list_options::ListOptions, transform::View};
-use crate::{
-    endpoint::Endpoint, features::Features, request::Request, resource::Resource, response::Response, table::TableEntry,
-};
+use crate::{endpoint::Endpoint, request::Request, response::Response, table::TableEntry};
 
 /// Where the objects of a virtual resource come from. They are few, and have kind and apiVersion.
 #[async_trait]

@@ -3,18 +3,15 @@
 
 use std::sync::Arc;
 
+use apimachinery::meta::status::Status;
 use futures_util::TryStreamExt;
-use machinery::meta::status::Status;
+use registry::{Lister, VersionForm, resource::Resource};
 use storage::cache::{CacheEntry, EventType, FoundBy, Object, ReadAt, Snapshot, WatchEvent};
 
 use super::{
     list::{Page, go_on_after},
     list_options::{ListOptions, Selection},
     transform::{ListMeta, View},
-};
-use crate::{
-    registry::{Lister, VersionForm},
-    resource::Resource,
 };
 
 /// The page that the options ask for, of a snapshot.

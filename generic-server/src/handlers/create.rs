@@ -1,17 +1,20 @@
 //! POST to a collection.
 
-use machinery::meta::status::Status;
+use apimachinery::meta::status::Status;
+use registry::{
+    Write,
+    decode::check_namespace,
+    options::{WriteKind, WriteOptions},
+};
 
 use super::{Target, body, transform::View};
-use crate::decode::check_namespace;
-use crate::options::{WriteKind, WriteOptions};
-use crate::{registry::Write, response::Response};
+use crate::response::Response;
 
 /// Answers the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let row = &target.entry.row;
     let view = View::of_request(&target.request, &target.entry)?;
-    let options = WriteOptions::read(&target.request, WriteKind::Create)?;
+    let options = target.request.write_options(WriteKind::Create)?;
     let kind = row.gvk();
     let object = body::read_object(&mut target.request, row, kind, options.field_validation, warnings).await?;
     let info = &target.request.info;

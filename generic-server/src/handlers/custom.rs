@@ -1,7 +1,7 @@
 //! The routes of custom resources. Upstream decides on them request by request, and refuses otherwise than the routes of
 //! built-in resources do.
 
-use machinery::{
+use apimachinery::{
     meta::{gvk::GroupResource, names, status::Status},
     request::{Verb, Verbs},
 };

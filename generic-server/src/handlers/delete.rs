@@ -1,14 +1,11 @@
 //! DELETE of one object.
 
+use apimachinery::{Value, meta::status::Status, object};
 use http::StatusCode;
-use machinery::{Value, meta::status::Status, object};
+use registry::{Deleted, Write, options::WriteOptions};
 
 use super::{Target, delete_options::read_options, permission, transform::View};
-use crate::options::WriteOptions;
-use crate::{
-    registry::{Deleted, Write},
-    response::{Response, document},
-};
+use crate::response::{Response, document};
 
 /// Answers the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
@@ -58,7 +55,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
             document(StatusCode::OK, &status, view.accepted().whole())
         }
         Deleted::Gone(bytes) => {
-            let uid = machinery::codec::scan::text(&bytes, &["metadata", "uid"]).unwrap_or_default();
+            let uid = apimachinery::codec::scan::text(&bytes, &["metadata", "uid"]).unwrap_or_default();
             let mut details = object! { "name" => &info.name, "kind" => &target.entry.row.plural, "uid" => &*uid };
             if !info.group.is_empty() {
                 details.set(&["group"], &info.group);

@@ -1,11 +1,14 @@
 //! DELETE of a collection: its objects as they are now, one by one.
 
+use apimachinery::meta::{field_error::FieldError, status::Status};
 use futures_util::{StreamExt, stream};
-use machinery::meta::{field_error::FieldError, status::Status};
+use registry::{
+    Write,
+    options::{IGNORE_READ_ERROR, WriteOptions, refuse},
+};
 
 use super::{Target, delete_options::read_options, list::read_page, list_options::ListOptions, transform::View};
-use crate::options::{IGNORE_READ_ERROR, WriteOptions, refuse};
-use crate::{registry::Write, response::Response};
+use crate::response::Response;
 
 /// Answers the request: the list of what was deleted.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {

@@ -1,17 +1,18 @@
 //! The body of a delete. Clients send it as a kind of whatever group version they deal with: a typed client of Go's names the
 //! resource's, a dynamic one `v1`, one of metadata `meta.k8s.io/v1`.
 
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Value,
-    codec::{cbor, json, protobuf, yaml},
+    codec::{Media, cbor, json, protobuf, yaml},
     meta::{GroupVersion, GvkRef, go_text::no_type_in, status::Status},
-    schema::{self, Schema, builtin},
+    schema,
+    schema::{Schema, builtin},
 };
+use bytes::Bytes;
+use registry::{RegistrySettings, options::DeleteOptions};
 
 use super::body;
-use crate::options::DeleteOptions;
-use crate::{negotiate::Media, registry::RegistrySettings, request::Request};
+use crate::request::Request;
 
 /// The kind that is expected, and what a body is that does not say.
 const KIND: &str = "DeleteOptions";
@@ -22,7 +23,7 @@ const SCHEME: &str = "pkg/apis/meta/internalversion/scheme/register.go:27";
 pub(super) async fn read_options(request: &mut Request, settings: &RegistrySettings) -> Result<DeleteOptions, Status> {
     let bytes = body::read_body(request).await?;
     if bytes.is_empty() {
-        return DeleteOptions::read(request, None, settings.deletes_unreadable);
+        return DeleteOptions::read(&request.query, None, settings.deletes_unreadable);
     }
     let media = body::media_of(request)?;
     let value = decode(&bytes, media).map_err(Status::bad_request)?;
@@ -33,7 +34,7 @@ pub(super) async fn read_options(request: &mut Request, settings: &RegistrySetti
         document.set(&["apiVersion"], "meta.k8s.io/__internal");
         document
     });
-    DeleteOptions::read(request, Some(value), settings.deletes_unreadable)
+    DeleteOptions::read(&request.query, Some(value), settings.deletes_unreadable)
 }
 
 /// The options in a body, or what the decoder says of it.
@@ -46,14 +47,14 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
             // Here a group version that is none counts as not said.
             let version = GroupVersion::parse(envelope.api_version).unwrap_or_default();
             if envelope.kind == "Table" && is_known(&version, envelope.kind) {
-                return Err(crate::decode::no_message("v1.Table"));
+                return Err(registry::decode::no_message("v1.Table"));
             }
             check_kind(&version, envelope.kind)?;
             let id = builtin::by_gvk(GvkRef::new("", "v1", KIND)).expect("the table has DeleteOptions");
             return protobuf::decode_raw(id, envelope.raw).map_err(|e| e.to_string());
         }
         Media::Cbor => {
-            let (api_version, kind) = crate::decode::cbor_type(bytes)?;
+            let (api_version, kind) = registry::decode::cbor_type(bytes)?;
             check_kind(&GroupVersion::parse(&api_version).unwrap_or_default(), &kind)?;
             cbor::decode_as(options_schema(), bytes).map_err(|e| e.to_string())?.0
         }
@@ -62,8 +63,8 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
         return Err(no_type_in(&value));
     }
     let text = matches!(media, Media::Json).then_some(&**bytes);
-    let api_version = crate::decode::type_text(&value, "apiVersion", text)?;
-    let kind = crate::decode::type_text(&value, "kind", text)?;
+    let api_version = registry::decode::type_text(&value, "apiVersion", text)?;
+    let kind = registry::decode::type_text(&value, "kind", text)?;
     check_kind(&GroupVersion::parse(&api_version).map_err(|e| e.to_string())?, &kind)?;
     schema::decode(options_schema(), value).map(|(value, _)| value).map_err(|e| e.to_string())
 }

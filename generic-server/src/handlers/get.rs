@@ -2,15 +2,15 @@
 
 use std::pin::pin;
 
+use apimachinery::meta::status::Status;
 use audit::Layer;
 use http::StatusCode;
-use machinery::meta::status::Status;
 use storage::cache::ReadAt;
 
 use super::{
     Target,
     list_options::{parse_resource_version, parse_revision},
-    past, span, transform,
+    point_in_time, span, transform,
 };
 use crate::{offload, response::Response};
 
@@ -21,8 +21,8 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
         return Err(Status::bad_request(text));
     }
     let view = transform::View::of_request(&target.request, &target.entry)?;
-    let at = match past::moment(&target.request)? {
-        Some(moment) => ReadAt::Exact(Box::pin(past::revision(&target.registry, moment)).await?),
+    let at = match point_in_time::moment(&target.request)? {
+        Some(moment) => ReadAt::Exact(Box::pin(point_in_time::revision(&target.registry, moment)).await?),
         None => version(&target)?,
     };
     let info = &target.request.info;

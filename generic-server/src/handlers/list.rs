@@ -2,20 +2,20 @@
 
 use std::{pin::pin, sync::Arc};
 
+use apimachinery::meta::status::Status;
 use audit::Layer;
-use machinery::meta::status::Status;
+use registry::{Registry, read_error};
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
 use super::{
     Target,
-    continuation::Continuation,
+    continue_token::Continuation,
     converted,
     list_options::ListOptions,
-    past, span,
+    point_in_time, span,
     transform::{ListMeta, View},
 };
-use crate::registry::read_error;
-use crate::{registry::Registry, response::Response};
+use crate::response::Response;
 
 /// Answers the request.
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
@@ -51,7 +51,7 @@ pub(super) async fn read_page(
     options: &ListOptions,
 ) -> Result<Page, Status> {
     let at = match options.at.filter(|_| options.continuation.is_none()) {
-        Some(moment) => ReadAt::Exact(past::revision(registry, moment).await?),
+        Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
         None => options.read_at()?,
     };
     let snapshot = match registry.cache().read(at).await {

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{
         field_error::FieldError,
@@ -14,13 +14,14 @@ use machinery::{
         status::Status,
     },
 };
+use registry::{features::Features, metadata, options::parse_int, resource::Resource};
 use storage::{
     Revision,
     cache::{Fields, Filter, Labels, Object, ReadAt, Term},
 };
 
-use super::{continuation::Continuation, past, shard::Shard};
-use crate::{features::Features, options::parse_int, registry::metadata, request::Request, resource::Resource};
+use super::{continue_token::Continuation, point_in_time, shard::Shard};
+use crate::request::Request;
 
 /// The options of a list, a watch or a deletion of a collection.
 pub(super) struct ListOptions {
@@ -206,7 +207,7 @@ impl ListOptions {
             selection: Arc::new(Selection { labels, fields, shard: shard(request, features)? }),
             resource_version: version,
             version_match,
-            at: past::moment(request)?,
+            at: point_in_time::moment(request)?,
             limit: usize::try_from(limit).unwrap_or(0),
             continuation: None,
             bookmarks: query.flag("allowWatchBookmarks"),
@@ -252,7 +253,7 @@ pub(super) fn parse_resource_version(text: &str) -> Result<Revision, Status> {
 
 /// A resourceVersion, or the field error for what is none.
 pub(super) fn parse_revision(text: &str) -> Result<Revision, FieldError> {
-    metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why))
+    registry::metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why))
 }
 
 fn validate(

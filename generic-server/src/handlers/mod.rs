@@ -2,7 +2,7 @@
 
 mod body;
 pub mod computed;
-mod continuation;
+mod continue_token;
 mod converted;
 mod create;
 mod custom;
@@ -12,9 +12,9 @@ mod delete_options;
 mod get;
 mod list;
 mod list_options;
-mod past;
 mod patch;
 mod permission;
+mod point_in_time;
 pub mod scale;
 mod scale_fields;
 mod scale_view;
@@ -30,27 +30,19 @@ mod websocket;
 
 use std::{pin::pin, sync::Arc};
 
-use http::Method;
-use machinery::{
+use apimachinery::{
     Str,
     codec::scan,
     meta::{gvk::GroupResource, names, status::Status},
+    request::{Route, Verb},
 };
-
-pub use crate::decode::{check_namespace, conform};
 pub use body::{read_body, read_object};
+use http::Method;
+pub use registry::decode::{check_namespace, conform};
+use registry::{Registry, Written, features::Features, resource::SubresourceKind};
 pub(crate) use serialization::Serialization;
 
-use crate::{
-    features::Features,
-    offload,
-    registry::{Registry, Written},
-    request::Request,
-    resource::SubresourceKind,
-    response::{self, Response},
-    table::TableEntry,
-};
-use machinery::request::{Route, Verb};
+use crate::{offload, request::Request, response, response::Response, table::TableEntry};
 
 /// A request for a stored resource, with what every handler needs of it.
 pub struct Target {
@@ -203,7 +195,7 @@ async fn serve_object(target: Target) -> Result<Response, Status> {
         Verb::Get => get::serve(target).await,
         Verb::List => Box::pin(list::serve(target)).await,
         Verb::Watch => {
-            past::refuse(&target.request)?;
+            point_in_time::refuse(&target.request)?;
             Box::pin(watch::serve(target)).await
         }
         _ => Box::pin(serve_write(target)).await,
@@ -212,7 +204,7 @@ async fn serve_object(target: Target) -> Result<Response, Status> {
 
 async fn serve_write(mut target: Target) -> Result<Response, Status> {
     let mut warnings = Vec::new();
-    past::refuse(&target.request)?;
+    point_in_time::refuse(&target.request)?;
     let answer = match target.request.info.verb {
         Verb::Create => create::serve(&mut target, &mut warnings).await,
         Verb::Update => update::serve(&mut target, &mut warnings).await,

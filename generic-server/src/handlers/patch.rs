@@ -1,10 +1,8 @@
 //! PATCH of an object, or of its status: JSON Patch, JSON Merge Patch, Strategic Merge Patch.
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Value,
-    codec::json,
+    codec::{Media, json},
     meta::{
         GvkRef,
         field_error::FieldError,
@@ -15,17 +13,17 @@ use machinery::{
     patch::{PatchError, go_format, json_patch, merge, strategic},
     schema::Schema,
 };
+use async_trait::async_trait;
+use bytes::Bytes;
+use registry::{
+    Change, Write,
+    decode::{check_name, check_namespace},
+    options::{FieldValidation, WriteKind, WriteOptions},
+    resource::Resource,
+};
 
 use super::{Target, body, permission::Permitted, transform::View};
-use crate::decode::{check_name, check_namespace};
-use crate::options::{FieldValidation, WriteKind, WriteOptions};
-use crate::{
-    negotiate::Media,
-    registry::{Change, Write},
-    request::Request,
-    resource::Resource,
-    response::Response,
-};
+use crate::{request::Request, response::Response};
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +77,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let view = View::of_request(&target.request, &target.entry)?;
     let write_kind = if kind.applied().is_some() { WriteKind::Apply } else { WriteKind::Patch };
     let bytes = body::read_body(&mut target.request).await?;
-    let options = WriteOptions::read(&target.request, write_kind)?;
+    let options = target.request.write_options(write_kind)?;
     body::record_patch(&target.request, &bytes, kind);
     let info = &target.request.info;
     let mut write = Write {
@@ -94,7 +92,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let written = if let Some(media) = kind.applied() {
         let change = {
             let place = (info.namespace.as_str(), info.name.as_str(), info.subresource.as_str());
-            crate::registry::field_manager::Apply::read(row, &target.registry, place, (&bytes, media), &options)?
+            registry::field_manager::Apply::read(row, &target.registry, place, (&bytes, media), &options)?
         };
         target.registry.update(&mut write, &info.name, &Permitted::new(&change, &target.request)).await?
     } else {
@@ -159,7 +157,7 @@ impl Document {
         warnings: &mut Vec<String>,
     ) -> Result<Value, Status> {
         let mut problems = self.oddities.clone();
-        let object = crate::decode::conform(row, kind, patched.clone(), &mut problems)
+        let object = registry::decode::conform(row, kind, patched.clone(), &mut problems)
             .map_err(|why| self.invalid(&patched, why.to_string()))?;
         self.judge(&patched, problems, warnings)?;
         Ok(object)
@@ -192,8 +190,8 @@ impl Document {
 
     /// The refusal of a patch that makes another kind of the object.
     fn other_kind(&self, wanted: GvkRef<'_>, found: GvkRef<'_>, patched: &Value) -> Status {
-        let why = crate::decode::other_kind(wanted, found, || crate::decode::check_readable(found, patched));
-        self.invalid(patched, why.unwrap_or_else(|| crate::decode::unconverted(wanted, found)))
+        let why = registry::decode::other_kind(wanted, found, || registry::decode::check_readable(found, patched));
+        self.invalid(patched, why.unwrap_or_else(|| registry::decode::unconverted(wanted, found)))
     }
 
     /// The refusal of what the patch would make of the object.
@@ -227,7 +225,7 @@ impl Patch<'_> {
             return Ok(patched);
         }
         let invalid = |why: String| Err(self.document.invalid(&patched, why));
-        if let Some(why) = crate::decode::no_text_in(&patched) {
+        if let Some(why) = registry::decode::no_text_in(&patched) {
             return invalid(why);
         }
         let text = |key: &str| patched.str_at(&[key]).unwrap_or_default();
@@ -293,7 +291,7 @@ impl Patch<'_> {
         if row.built_in
             && version.is_empty()
             && self.document.kind != PatchType::Strategic
-            && crate::decode::no_text_in(patched).is_none()
+            && registry::decode::no_text_in(patched).is_none()
         {
             return unknown(&["apiVersion", "kind"]);
         }

@@ -1,16 +1,16 @@
 //! Authorizes what the verb of a request does not show: a PUT or an apply that makes an object, a
 //! DELETE of what cannot be read.
 
-use async_trait::async_trait;
-use machinery::{
+use apimachinery::{
     Value,
     meta::{gvk::GroupResource, status::Status},
+    request::{RequestInfo, Verb},
 };
+use async_trait::async_trait;
+use auth::{Attributes, Authorizer, User, authorize_info};
+use registry::Change;
 
-use crate::{registry::Change, request::Request};
-use auth::authorize_info;
-use auth::{Attributes, Authorizer, User};
-use machinery::request::{RequestInfo, Verb};
+use crate::request::Request;
 
 /// A change by somebody who may make objects only if the authorizer says so.
 pub(super) struct Permitted<'a> {

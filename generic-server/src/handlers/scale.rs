@@ -1,12 +1,19 @@
 //! The scale subresource: how many replicas an object wants, in a document that is the same for all kinds.
 
-use async_trait::async_trait;
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{field_error::FieldError, gvk::GroupKind, selector::LabelSelector, status::Status},
     object,
     request::Verb,
     schema::{Schema, Shape, builtin},
+};
+use async_trait::async_trait;
+use registry::{
+    Change, Write,
+    decode::{check_name, check_namespace, repeated_keys},
+    field_manager,
+    options::{FieldValidation, WriteKind, WriteOptions},
+    resource::{Resource, SubresourceKind},
 };
 use storage::cache::ReadAt;
 
@@ -17,16 +24,7 @@ use super::{
     scale_view::ScaleView,
     warned,
 };
-use crate::decode::{check_name, check_namespace};
-use crate::{
-    decode::repeated_keys,
-    options::{FieldValidation, WriteKind, WriteOptions},
-};
-use crate::{
-    registry::{Change, Write, field_manager},
-    resource::{Resource, SubresourceKind},
-    response::Response,
-};
+use crate::response::Response;
 
 /// Where the parts of a scale stand in an object.
 struct Paths {
@@ -136,7 +134,7 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
         Some(_) => WriteKind::Patch,
         None => WriteKind::Update,
     };
-    let options = WriteOptions::read(&target.request, write_kind)?;
+    let options = target.request.write_options(write_kind)?;
     let change = if let Some(patch) = patch {
         read_patch(target, patch, options.field_validation, warnings).await?
     } else {
@@ -182,7 +180,7 @@ async fn read_patch(
     let Some(media) = kind.applied() else {
         return Document::read(kind, &bytes, validation).map(NewScale::Patched);
     };
-    let (config, repeated) = field_manager::read_applied(&bytes, media, validation)?;
+    let (config, repeated) = registry::field_manager::read_applied(&bytes, media, validation)?;
     if let (Some(repeated), FieldValidation::Warn) = (repeated, validation) {
         warnings.extend(repeated_keys(&repeated));
     }
@@ -260,7 +258,7 @@ impl SetReplicas<'_> {
     /// Decodes an applied configuration, once it is merged.
     fn decoded(&self, merged: Value, warnings: &mut Vec<String>) -> Result<Value, Status> {
         let mut problems = Vec::new();
-        let scale = crate::decode::conform(self.row, SCALE, merged, &mut problems).map_err(Status::unknown_error)?;
+        let scale = registry::decode::conform(self.row, SCALE, merged, &mut problems).map_err(Status::unknown_error)?;
         match self.fields.options.field_validation {
             FieldValidation::Warn => warnings.extend(problems),
             FieldValidation::Strict if !problems.is_empty() => {

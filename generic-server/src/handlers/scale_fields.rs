@@ -1,14 +1,18 @@
 //! The field managers of a scale: those who own the replicas of its object, under the scale's own path.
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GvkRef, TimeForm, Timestamp, status::Status},
-    patch::apply::{self, OneVersion, ResetFields, Scale},
+    patch::{
+        apply,
+        apply::{OneVersion, ResetFields, Scale},
+    },
     schema::{Schema, builtin},
 };
-
-use crate::options::WriteOptions;
-use crate::resource::{Resource, SubresourceKind};
+use registry::{
+    options::WriteOptions,
+    resource::{Resource, SubresourceKind},
+};
 
 /// The kind of a scale.
 pub(super) const SCALE: GvkRef<'static> = GvkRef::new("autoscaling", "v1", "Scale");

@@ -1,10 +1,11 @@
 //! The forms that scales are sent in. A scale is a built-in type, whatever is scaled.
 
+use apimachinery::{Value, meta::status::Status};
 use http::StatusCode;
-use machinery::{Value, meta::status::Status};
+use registry::printer;
 
 use super::{Target, transform::View};
-use crate::{negotiate::Offer, printer, response::Response};
+use crate::{negotiate::Offer, response::Response};
 
 /// How a request wants to see a scale.
 pub(super) struct ScaleView(View);

@@ -1,8 +1,8 @@
 //! The span of an answer being written.
 
+use apimachinery::Str;
 use http::header;
 use http_body::Body as _;
-use machinery::Str;
 
 use crate::{
     request::{Request, audit_id_cut, protocol},

@@ -2,11 +2,11 @@
 //! the objects whose uid has a hash in a range, so that several clients share a collection. With the feature
 //! ShardedListAndWatch.
 
+use apimachinery::{Str, Value, codec::json::scan};
 use cel::syntax::{
     ast::{Call, Expr, ExprKind, Literal, operator},
     parse,
 };
-use machinery::{Str, Value, codec::json::scan};
 use storage::cache::Object;
 
 /// One more than the greatest hash.

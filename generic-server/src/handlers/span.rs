@@ -1,16 +1,16 @@
 //! The spans of handlers, with upstream's names and attributes.
 
-use http::header;
-use machinery::{
+use apimachinery::{
     meta::gvk::GroupResource,
     request::{Query, Verb},
 };
+use http::header;
+use registry::resource::{Resource, SubresourceKind};
 use traces::Span;
 
 use crate::{
     metrics::verb_of,
     request::{Request, audit_id_cut, client_address, protocol},
-    resource::{Resource, SubresourceKind},
 };
 
 /// User agents are cut to so many bytes, and marked.

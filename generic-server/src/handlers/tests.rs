@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use apimachinery::{
+    Value,
+    codec::{cbor, json},
+    object,
+};
 use auth::Mode;
 use bytes::Bytes;
 use http::{
@@ -9,18 +14,15 @@ use http::{
     header::{CONTENT_TYPE, WARNING},
 };
 use http_body_util::BodyExt;
-use machinery::{
-    Value,
-    codec::{cbor, json},
-    object,
+use registry::{
+    Backing, Listers, Registries, RegistrySettings,
+    admission::{Admission, Chain},
 };
 use storage::Memory;
 
 use crate::{
-    admission::{Admission, Chain},
     handlers,
     negotiate::ServesCbor,
-    registry::{Backing, Listers, Registries, RegistrySettings},
     request::{Request, RequestBody, RequestParts},
     response,
     table::{Endpoints, TableEntry, entries},

@@ -3,31 +3,33 @@
 mod list_body;
 mod posted;
 
-pub use posted::{posted, streamed};
-
 use std::sync::Arc;
 
+use apimachinery::{
+    Map, Value,
+    codec::{Media, cbor, json, protobuf, scan},
+    meta::{field_error::FieldError, status::Status, time},
+    object,
+};
 use audit::{Layer, Recorder};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use http::StatusCode;
-use machinery::{
-    Map, Value,
-    codec::{cbor, json, protobuf, scan},
-    meta::{field_error::FieldError, status::Status, time},
-    object,
+pub use posted::{posted, streamed};
+use registry::{
+    Lister, VersionForm, Written,
+    decode::package_of,
+    resource::{Column, Printer, Resource},
 };
 use storage::cache::{FormId, Object};
 
 use crate::{
     body::Body,
-    decode::package_of,
-    negotiate::{Accepted, Form, Media, Offer},
+    negotiate::{Accepted, Form, Offer},
     recorded::Shown,
-    registry::{Lister, VersionForm, Written},
     request::Request,
-    resource::{Column, Printer, Resource},
-    response::{self, Response, encode},
+    response,
+    response::{Response, encode},
     table::TableEntry,
 };
 

@@ -6,15 +6,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
-use futures_util::stream;
-use http::StatusCode;
-use machinery::{
+use apimachinery::{
     Str, Value,
-    codec::json,
+    codec::{Media, json},
     meta::{field_error::FieldError, status::Status},
     object, schema,
 };
+use bytes::Bytes;
+use futures_util::stream;
+use http::StatusCode;
+use registry::{Lister, read_error};
 use storage::cache::{CacheError, EventType, ReadAt, Scope, Start, WatchEvent, WatchOptions, Watcher};
 use streaming::websocket::is_websocket;
 
@@ -25,17 +26,16 @@ use super::{
     transform::View,
     websocket,
 };
-use crate::registry::read_error;
 use crate::{
     body::Body,
     metrics::Metrics,
-    negotiate::{Form, Media},
+    negotiate::{Form, readable_media},
     offload,
-    registry::Lister,
     request::Request,
-    response::{self, Response},
-    serve::Lifecycle,
+    response,
+    response::Response,
     table::TableEntry,
+    transport::Lifecycle,
 };
 
 /// Answers the request.
@@ -43,7 +43,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let begun = Instant::now();
     let view = View::of_request(&target.request, &target.entry)?.compact();
     if view.media() == Media::Yaml {
-        let streams = Media::readable(&target.request.extensions).iter().filter_map(|media| media.stream_name());
+        let streams = readable_media(&target.request.extensions).iter().filter_map(|media| media.stream_name());
         return Err(Status::not_acceptable(&streams.collect::<Vec<_>>()));
     }
     let features = &target.registry.settings().features;

@@ -1,15 +1,18 @@
 //! Watches over WebSockets: each event is a message.
 
+use apimachinery::{
+    codec::Media,
+    meta::{go_url::GoUrl, status::Status},
+};
 use bytes::{Buf as _, Bytes};
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt as _;
-use machinery::meta::{go_url::GoUrl, status::Status};
 use streaming::{
     reader::{self, Encoding, Pieces},
     websocket::{Handshake, Refusal, asked_protocols},
 };
 
-use crate::{body::Body, negotiate::Media, proxy::upgrade::switch, request::Request, response::Response};
+use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response};
 
 /// Sends the events of a watch, each a piece of the body, as messages: text where they are JSON, and else binary.
 pub(super) fn watch(request: &mut Request, events: Body, media: Media) -> Result<Response, Status> {

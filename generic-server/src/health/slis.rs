@@ -1,8 +1,8 @@
 //! `/metrics/slis`: how often checks succeed.
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use http::StatusCode;
-use machinery::meta::status::Status;
 use prometheus::{Encoder as _, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder};
 
 use crate::{

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use auth::{Decision, Verdict};
+use histograms::register;
 use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets,
 };
-
-use super::register;
 
 /// What authorization counts, and what certificates of clients tell.
 pub(crate) struct AccessMetrics {

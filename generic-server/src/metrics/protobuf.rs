@@ -2,11 +2,11 @@
 //!
 //! Differs: nothing tells when a counter was made.
 
+use apimachinery::codec::protobuf::wire::{BYTES, FIXED64, VARINT, key, put_bytes, put_varint};
 use histograms::{Buckets, ZERO_THRESHOLD, labels_of};
-use machinery::codec::protobuf::wire::{BYTES, FIXED64, VARINT, key, put_bytes, put_varint};
 use prometheus::proto::{self, Metric, MetricFamily, MetricType};
 
-use super::shown::Natives;
+use super::filter::Natives;
 
 /// The families, with the native buckets that there are.
 pub(super) fn encode(families: &[MetricFamily], natives: &Natives) -> Vec<u8> {

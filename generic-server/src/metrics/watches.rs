@@ -2,11 +2,9 @@
 
 use std::time::Instant;
 
-use histograms::{Histogram, HistogramVec};
+use histograms::{Histogram, HistogramVec, register};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
-
-use super::register;
-use crate::resource::Resource;
+use registry::resource::Resource;
 
 /// The events of watches, by resource.
 pub(crate) struct WatchMetrics {

@@ -146,7 +146,7 @@ fn the_query_says_more_than_the_agent() {
 #[test]
 fn content_types_name_encodings() {
     let check = |header: &str, expect: Option<Media>| {
-        assert_eq!(Media::of_content_type(Some(header), &Media::ALL), expect, "{header}");
+        assert_eq!(request_media(Some(header), ALL_MEDIA), expect, "{header}");
     };
     check("", Some(Media::Json));
     check("application/json; charset=utf-8", Some(Media::Json));

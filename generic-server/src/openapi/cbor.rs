@@ -1,6 +1,6 @@
 //! The media types that are there where the server has CBOR (the gate CBORServingAndStorage).
 
-use machinery::Value;
+use apimachinery::Value;
 
 /// The media types beside which those of CBOR stand, and these.
 const BESIDE: [(&str, &str); 3] = [
@@ -37,7 +37,7 @@ fn add_to(part: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{codec::json, object};
+    use apimachinery::{codec::json, object};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machinery::{Value, codec::json, schema::openapi::Flavor};
+use apimachinery::{Value, codec::json, schema::openapi::Flavor};
 
 use super::gnostic;
 use crate::{Piece, PieceWriter};

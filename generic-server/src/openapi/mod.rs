@@ -5,7 +5,7 @@
 //! document is one of the rows and their schemas, so that the index needs no document at all.
 
 pub(crate) mod cbor;
-pub(crate) mod frame;
+pub(crate) mod envelope;
 mod gnostic;
 pub(crate) mod members;
 mod parameters;
@@ -16,5 +16,5 @@ mod shared;
 pub(crate) mod v2;
 pub(crate) mod v3;
 
-pub use frame::Described;
+pub use envelope::Described;
 pub use row::{Published, RowParts};

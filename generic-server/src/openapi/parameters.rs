@@ -1,8 +1,7 @@
 //! The parameters of operations.
 
-use machinery::{Value, object};
-
-use crate::docs;
+use apimachinery::{Value, object};
+use registry::docs;
 
 /// A parameter: its name, the type of its value, and what it is for where the documentation of types does not say so.
 type Row = (&'static str, &'static str, &'static str);

@@ -1,14 +1,14 @@
 //! Paths and operations of rows.
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     meta::{GroupVersionKind, GvkRef},
     object,
     request::Verb,
 };
+use registry::resource::{Resource, Subresource};
 
 use super::{parameters, schemas::Schemas};
-use crate::resource::{Resource, Subresource};
 
 const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";

@@ -5,13 +5,14 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use aws_lc_rs::digest::{self, Digest};
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Str,
     codec::json,
     schema::{TypeId, builtin, openapi::Flavor},
 };
+use aws_lc_rs::digest::{self, Digest};
+use bytes::Bytes;
+use registry::{docs, resource::Resource};
 
 use super::{
     members::{Encoding, Members, Part, Parts},
@@ -19,8 +20,6 @@ use super::{
     schemas::Schemas,
     v2,
 };
-use crate::docs;
-use crate::resource::Resource;
 
 /// Finds the text of the `openAPIV3Schema` of a custom resource's version.
 pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;

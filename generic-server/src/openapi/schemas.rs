@@ -2,19 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GroupVersion, GvkRef},
     object,
     schema::{
-        TypeId, builtin,
-        openapi::{self, CustomKind, Flavor, Telling},
+        TypeId, builtin, openapi,
+        openapi::{CustomKind, Flavor, Telling},
     },
 };
+use registry::{
+    docs,
+    resource::{REGISTERED, Resource},
+};
 
-use super::{frame::Described, members::Members};
-use crate::docs;
-use crate::resource::{REGISTERED, Resource};
+use super::{envelope::Described, members::Members};
 
 /// Group versions that the servers beside the main one have registered, and those of what only others are asked.
 const ELSEWHERE: &[(&str, &[&str])] = &[

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use apimachinery::{Value, codec::json, object};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE};
-use machinery::{Value, codec::json, object};
 
 /// The members of a parameter in the order in which upstream writes them, which the hash is of.
 const MEMBERS: [&str; 7] = ["uniqueItems", "type", "description", "name", "in", "required", "schema"];
@@ -66,7 +66,7 @@ fn fnv1(bytes: &[u8]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

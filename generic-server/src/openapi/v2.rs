@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use machinery::{Map, Str, Value, array, object, schema::openapi::Flavor};
+use apimachinery::{Map, Str, Value, array, object, schema::openapi::Flavor};
+use registry::resource::Resource;
 
-use super::{cbor, frame::Described, members::Members, paths::Paths, schemas::Schemas, shared::SharedParameters, v3};
-use crate::resource::Resource;
+use super::{
+    cbor, envelope::Described, members::Members, paths::Paths, schemas::Schemas, shared::SharedParameters, v3,
+};
 
 /// The paths of all built-in rows, and of what is nobody's, written group by group; and the definitions that they refer to.
 /// And the parameters that they share.

@@ -1,12 +1,12 @@
 //! What the built-in documents of OpenAPI v3 have: one a group version, one a group, and those of the paths that are nobody's resources.
 
-use machinery::{Map, Str, Value, array, object, schema::openapi::Flavor};
+use apimachinery::{Map, Str, Value, array, object, schema::openapi::Flavor};
+use registry::resource::Resource;
 
 use super::{
     paths::{Paths, capital, group_id},
     schemas::Schemas,
 };
-use crate::resource::Resource;
 
 /// Paths, and the definitions that they refer to.
 pub(crate) type Content = (Value, Schemas);
@@ -148,7 +148,7 @@ fn version_info(flavor: Flavor) -> Value {
         if flavor == Flavor::V3 && ALWAYS.contains(&member) {
             schema.set(&["default"], "");
         }
-        if let Some(text) = crate::docs::of_member(NAME, member) {
+        if let Some(text) = registry::docs::of_member(NAME, member) {
             schema.set(&["description"], text);
         }
         properties.insert(member, schema);
@@ -158,7 +158,7 @@ fn version_info(flavor: Flavor) -> Value {
         "required" => ALWAYS.to_vec(),
         "properties" => properties,
     };
-    if let Some(text) = crate::docs::of_type(NAME) {
+    if let Some(text) = registry::docs::of_type(NAME) {
         out.set(&["description"], text);
     }
     out
@@ -166,7 +166,7 @@ fn version_info(flavor: Flavor) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use machinery::schema::builtin;
+    use apimachinery::schema::builtin;
 
     use super::*;
 

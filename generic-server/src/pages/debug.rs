@@ -1,8 +1,8 @@
 //! Below `/debug`: how much is logged, which can be changed while the server runs, and the index of profiles.
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
-use machinery::meta::status::Status;
 
 use crate::{
     body::Body,
@@ -79,8 +79,8 @@ impl Endpoint for Profiles {
                 let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
                 response::text(StatusCode::OK, words.join("\0"))
             }
-            "/debug/pprof/heap" => super::profile::heap().await,
-            "/debug/pprof/profile" => super::profile::cpu(request.query.get("seconds")).await,
+            "/debug/pprof/heap" => super::pprof::heap().await,
+            "/debug/pprof/profile" => super::pprof::cpu(request.query.get("seconds")).await,
             path if path.starts_with("/debug/pprof/") => response::text(StatusCode::NOT_FOUND, "Unknown profile\n"),
             _ => page_not_found(),
         })

@@ -10,14 +10,9 @@ use std::{
     sync::Arc,
 };
 
-use arc_swap::ArcSwap;
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::stream;
-use http::{Method, StatusCode};
-use machinery::{
+use apimachinery::{
     Str, Value,
-    codec::json::{self, scan},
+    codec::{json, json::scan},
     meta::{
         GvrRef, Status,
         time::{TimeForm, Timestamp},
@@ -26,6 +21,13 @@ use machinery::{
     patch::apply::FieldSet,
     request::resource_info,
 };
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
+use auth::authorize_info;
+use bytes::Bytes;
+use futures_util::stream;
+use http::{Method, StatusCode};
+use registry::Lister;
 use storage::{
     Error, Revision, Store as _,
     cache::{CacheEntry, ReadAt},
@@ -37,12 +39,11 @@ use crate::{
     body::{Body, BodyError},
     endpoint::Endpoint,
     offload,
-    registry::Lister,
     request::Request,
-    response::{self, Response},
+    response,
+    response::Response,
     table::ResourceTable,
 };
-use auth::authorize_info;
 
 /// The endpoint.
 pub struct Differences {

@@ -5,22 +5,24 @@ use std::{
     sync::Arc,
 };
 
+use apimachinery::{
+    Str,
+    codec::Media,
+    meta::{GroupVersion, status::Status},
+};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
-use machinery::{
-    Str,
-    meta::{GroupVersion, status::Status},
-};
 
 use super::discovery_metrics::{Event, count};
-use crate::discovery::{Document, Documents, Group, Listing, in_old_version, merge};
 use crate::{
     body::Body,
+    discovery::{Document, Documents, Group, Listing, in_old_version, merge},
     endpoint::{Endpoint, VersionEndpoints},
-    negotiate::{Accepted, Form, Media, Offer, asks_for_one_server},
+    negotiate::{Accepted, Form, Offer, asks_for_one_server},
     request::Request,
-    response::{self, Response},
+    response,
+    response::Response,
     table::ResourceTable,
 };
 

@@ -37,6 +37,6 @@ pub(super) fn count(event: Event) {
 /// Has them shown among these metrics.
 pub fn register_discovery(registry: &Registry) {
     for family in &*FAMILIES {
-        crate::metrics::register(registry, Ok(family.clone()));
+        histograms::register(registry, Ok(family.clone()));
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use apimachinery::{Map, Str, Value, meta::status::Status, object};
 use async_trait::async_trait;
-use machinery::{Map, Str, Value, meta::status::Status, object};
 
 use super::{heading, page};
 use crate::{endpoint::Endpoint, request::Request, response::Response};

@@ -17,14 +17,15 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use async_trait::async_trait;
-use http::{Method, StatusCode};
-use machinery::{
+use apimachinery::{
     codec::json,
     meta::{GvrRef, Status},
     object,
     request::resource_info,
 };
+use async_trait::async_trait;
+use auth::authorize_info;
+use http::{Method, StatusCode};
 use storage::embedded::Embedded;
 use tokio::task::spawn_blocking;
 
@@ -35,7 +36,6 @@ use crate::{
     request::Request,
     response::{self, Response},
 };
-use auth::authorize_info;
 
 const PATH: &str = "/debug/storage/fork";
 /// How the files are called, and their folder in the data folder.

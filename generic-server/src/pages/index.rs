@@ -2,19 +2,20 @@
 
 use std::sync::Weak;
 
+use apimachinery::{Map, Str, Value, codec::Media, meta::status::Status, object};
 use async_trait::async_trait;
+use histograms::register;
 use http::{Method, StatusCode};
-use machinery::{Map, Str, Value, meta::status::Status, object};
-
 use prometheus::{IntGaugeVec, Opts};
+use registry::features::{Minor, Versions};
 
 use crate::{
     endpoint::Endpoint,
-    features::{Minor, Versions},
-    metrics::{Metrics, register},
-    negotiate::{Accepted, Media, Offer},
+    metrics::Metrics,
+    negotiate::{Accepted, Offer},
     request::Request,
-    response::{self, Response},
+    response,
+    response::Response,
     server::GenericServer,
 };
 
@@ -33,7 +34,7 @@ impl Index {
 impl Endpoint for Index {
     async fn serve(&self, _request: Request) -> Result<Response, Status> {
         let paths: Value = self.paths().into_iter().map(Value::from).collect();
-        let text = machinery::codec::json::encode_pretty(&object! { "paths" => paths });
+        let text = apimachinery::codec::json::encode_pretty(&object! { "paths" => paths });
         Ok(response::bytes(StatusCode::OK, Media::Json.name(), text.into()))
     }
 }

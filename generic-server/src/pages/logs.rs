@@ -6,9 +6,9 @@ use std::{
     time::SystemTime,
 };
 
+use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
-use machinery::meta::status::Status;
 use tokio::{
     fs::File,
     io::{AsyncReadExt as _, AsyncSeekExt as _},

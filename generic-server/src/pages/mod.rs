@@ -11,17 +11,19 @@ mod forks;
 mod index;
 mod logs;
 mod openapi;
-mod profile;
+mod pprof;
 mod snapshots;
 mod socket;
 mod statusz;
 
+use apimachinery::{Value, codec::Media, meta::status::Status};
 pub use debug::{Profiles, SetVerbosity, Verbosity, VerbosityError};
 pub use differences::Differences;
 pub use discovery::{Discovery, DiscoveryPaths, NoRemotes, RemoteGroups};
 pub use discovery_metrics::register_discovery;
 pub use flagz::Flagz;
 pub use forks::Forks;
+use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
 pub use index::{Build, Index, NothingHere, Version};
 pub use logs::Logs;
 pub use openapi::OpenApi;
@@ -29,13 +31,11 @@ pub use snapshots::Snapshots;
 pub use socket::DebugSocket;
 pub use statusz::Statusz;
 
-use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
-use machinery::{Value, meta::status::Status};
-
 use crate::{
-    negotiate::{Accepted, Form, Media},
+    negotiate::{Accepted, Form},
     request::Request,
-    response::{self, Response},
+    response,
+    response::Response,
 };
 
 /// What the component calls itself.

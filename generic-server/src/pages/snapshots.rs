@@ -12,17 +12,18 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use futures_util::stream;
-use http::{Method, StatusCode};
-use http_body_util::BodyExt;
-use machinery::{
+use apimachinery::{
     codec::json,
     meta::{GvrRef, Status},
     object,
     request::resource_info,
 };
+use async_trait::async_trait;
+use auth::authorize_info;
+use bytes::Bytes;
+use futures_util::stream;
+use http::{Method, StatusCode};
+use http_body_util::BodyExt;
 use storage::{
     Error,
     embedded::{Embedded, Snapshot, restore_into},
@@ -42,7 +43,6 @@ use crate::{
     request::Request,
     response::{self, Response},
 };
-use auth::authorize_info;
 
 /// How temporary folders in the data folder are called.
 const PREFIX: &str = "snapshot-";

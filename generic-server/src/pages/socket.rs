@@ -9,11 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use apimachinery::meta::status::Status;
 use auth::{Mode, User};
 use http::StatusCode;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use machinery::meta::status::Status;
 use tokio::{
     net::{UnixListener, UnixStream},
     sync::Semaphore,

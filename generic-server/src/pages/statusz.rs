@@ -2,21 +2,16 @@
 
 use std::{sync::Arc, time::SystemTime};
 
-use async_trait::async_trait;
-use machinery::{
+use apimachinery::{
     Value,
     meta::{TimeForm, Timestamp, status::Status},
     object,
 };
+use async_trait::async_trait;
+use registry::features::{Minor, Versions};
 
 use super::{heading, page};
-use crate::{
-    endpoint::Endpoint,
-    features::{Minor, Versions},
-    pages::Index,
-    request::Request,
-    response::Response,
-};
+use crate::{endpoint::Endpoint, pages::Index, request::Request, response::Response};
 
 /// The page.
 pub struct Statusz {

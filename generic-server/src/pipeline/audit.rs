@@ -6,13 +6,9 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-use audit::{Attributes, Auditor, Document, Layer, Recorder, Stage};
-use auth::User;
-use bytes::Bytes;
-use http::{StatusCode, header};
-use machinery::{
+use apimachinery::{
     Str,
-    codec::{cbor, json, protobuf, yaml},
+    codec::{Media, cbor, json, protobuf, yaml},
     meta::{
         go_text::quote,
         go_url::GoUrl,
@@ -20,12 +16,17 @@ use machinery::{
     },
     request::Verb,
 };
+use audit::{Attributes, Auditor, Document, Layer, Recorder, Stage};
+use auth::User;
+use bytes::Bytes;
+use http::{StatusCode, header};
 
 use crate::{
-    negotiate::{Accepted, Media},
+    negotiate::Accepted,
     recorded::{Completion, OfTunnel, SentStatus, Shown, managed_fields},
     request::{Request, source_ips},
-    response::{self, Response},
+    response,
+    response::Response,
 };
 
 /// How the recorder of a request begins: it gathers what comes before the policy is asked.

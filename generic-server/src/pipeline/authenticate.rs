@@ -3,11 +3,16 @@
 
 use std::{collections::HashSet, sync::Arc, time::Instant};
 
-use http::header::AUTHORIZATION;
-use machinery::{
+use apimachinery::{
     Str,
     meta::{Timestamp, status::Status},
 };
+use auth::User;
+use authn::{
+    CertificateError, ClientCertificates, RequestHeader, TokenAuthenticators, TokenOwner, UnknownToken, websocket,
+    websocket::WebSocketTokenError,
+};
+use http::header::AUTHORIZATION;
 
 use super::{
     authentication_metrics::{Attempt, AuthenticationMetrics},
@@ -16,11 +21,7 @@ use super::{
 use crate::{
     metrics::Metrics,
     request::Request,
-    serve::{Peer, PeerInfo},
-};
-use auth::{
-    CertificateError, ClientCertificates, RequestHeader, TokenAuthenticators, TokenOwner, UnknownToken, User,
-    websocket::{self, WebSocketTokenError},
+    transport::{Peer, PeerInfo},
 };
 
 /// How requests are authenticated.

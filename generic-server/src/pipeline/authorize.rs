@@ -1,16 +1,18 @@
 //! Step: may they?
 
-use audit::Recorder;
-use http::StatusCode;
-use machinery::{
+use apimachinery::{
     Str,
     meta::{go_text::quote, status::Status},
 };
+use audit::Recorder;
+use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
+use http::StatusCode;
 
 use super::deadline;
-use crate::request::Request;
-use crate::response::{self, Response};
-use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
+use crate::{
+    request::Request,
+    response::{self, Response},
+};
 
 /// Asks the authorizer about the request, as long as the request may take.
 ///

@@ -1,11 +1,10 @@
 //! Step on the way back: large answers are compressed for clients that take gzip.
 
+use apimachinery::request::Verb;
 use http::{HeaderValue, header};
 use http_body::Body as _;
 
-use crate::response::Response;
-use crate::{body::Body, request::Request};
-use machinery::request::Verb;
+use crate::{body::Body, request::Request, response::Response};
 
 /// Smaller answers are sent as they are: compressing them costs more than it saves (upstream: the same).
 const THRESHOLD: u64 = 128 * 1024;

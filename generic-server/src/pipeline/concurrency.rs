@@ -6,20 +6,20 @@ use std::{
     time::{Duration, Instant},
 };
 
+use apimachinery::request::Verb;
 use arc_swap::ArcSwap;
+use auth::User;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER};
 use tokio::sync::Semaphore;
 
-use crate::response::{self, Response};
 use crate::{
     flow_control::{Flow, FlowControl, is_mutating},
     metrics::Metrics,
     request::Request,
+    response::{self, Response},
     table::ResourceTable,
 };
-use auth::User;
-use machinery::request::Verb;
 
 /// Nobody waits longer for a turn.
 const MAX_WAIT: Duration = Duration::from_secs(60);

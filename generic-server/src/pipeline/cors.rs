@@ -3,8 +3,7 @@
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use regex_automata::meta::Regex;
 
-use crate::response::Response;
-use crate::{body::Body, request::Request};
+use crate::{body::Body, request::Request, response::Response};
 
 /// What is no regular expression, of those that name origins; what the parser says.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,14 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::FutureExt as _;
-use machinery::{
+use apimachinery::{
     meta::{duration::GoDuration, status::Status},
     request::Verb,
 };
+use futures_util::FutureExt as _;
 
-use crate::request::Request;
-use crate::response::Response;
+use crate::{request::Request, response::Response};
 
 /// Subresources whose requests last as long as they last.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];

@@ -23,30 +23,34 @@ use std::{
 };
 
 use ::audit::{Auditor, Layer, Recorder};
+use apimachinery::{
+    Str,
+    codec::Media,
+    meta::status::Status,
+    request::{Query, strict_percent_decode},
+};
+use auth::{Authorizer, Decision, User, header_text};
+pub use authenticate::{Anonymous, Authentication};
+pub use authentication_metrics::AuthenticationMetrics;
+use authn::TokenNotes;
+pub use concurrency::Concurrency;
+pub use cors::{Cors, OriginError};
 use http::{HeaderName, HeaderValue, header::CONNECTION};
 use hyper::body::Incoming;
-use machinery::{Str, meta::status::Status};
+pub use impersonate::Impersonation;
 use tokio_util::sync::CancellationToken;
 use traces::Tracer;
 use tracing::Instrument;
 
-pub use authenticate::{Anonymous, Authentication};
-pub use authentication_metrics::AuthenticationMetrics;
-pub use concurrency::Concurrency;
-pub use cors::{Cors, OriginError};
-pub use impersonate::Impersonation;
-
-use crate::response::{self, NO_CACHE, Response};
 use crate::{
     body::Body,
     metrics::{Laps, Metrics, Step, Turn, step_took},
-    negotiate::{Media, ServesCbor},
+    negotiate::ServesCbor,
     request::{Request, RequestBody, RequestParts, Rest, mend_headers, waits_to_send},
-    serve::{Lasting, Lifecycle, Peer},
+    response::{self, NO_CACHE, Response},
     server::GenericServer,
+    transport::{Lasting, Lifecycle, Peer},
 };
-use auth::{Authorizer, Decision, TokenNotes, User, header_text};
-use machinery::request::{Query, strict_percent_decode};
 
 /// The way into the chain.
 pub struct Pipeline {
@@ -108,7 +112,7 @@ impl Pipeline {
         };
         let path = String::from_utf8_lossy(&path);
         let query = Query::parse(parts.uri.query().unwrap_or(""));
-        let mut info = machinery::request::resolve(parts.method.as_str(), &path, &query);
+        let mut info = apimachinery::request::resolve(parts.method.as_str(), &path, &query);
         if !self.authorizes_selectors {
             info.forget_selectors();
         }

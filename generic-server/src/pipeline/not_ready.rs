@@ -3,11 +3,7 @@
 use http::{HeaderValue, StatusCode, header};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    request::Request,
-    response::{self, Response},
-    serve::Peer,
-};
+use crate::{request::Request, response, response::Response, transport::Peer};
 
 /// Paths that begin so say how the server is, and are answered at any time.
 const EXEMPT: [&str; 4] = ["/readyz", "/livez", "/healthz", "/metrics"];

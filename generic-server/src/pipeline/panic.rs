@@ -2,8 +2,8 @@
 
 use std::{future::Future, panic::AssertUnwindSafe};
 
+use apimachinery::meta::status::Status;
 use futures_util::FutureExt;
-use machinery::meta::status::Status;
 
 /// Runs the request; an error is the text of a panic.
 pub(super) async fn catch<T>(run: impl Future<Output = T>) -> Result<T, String> {

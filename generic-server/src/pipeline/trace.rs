@@ -11,15 +11,15 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+use apimachinery::request::RequestInfo;
 use http::{Method, header};
-use machinery::request::RequestInfo;
 use traces::{Attributes, Context, Instrument, Nested, Parent, Remote, Span, Tracer};
 
 use crate::{
     handlers::Serialization,
     request::{Request, audit_id_cut, protocol},
     response::Response,
-    serve::Peer,
+    transport::Peer,
 };
 
 /// The part of upstream's server that makes the spans of steps, in its own spelling.

@@ -1,9 +1,10 @@
 //! Connections that change their protocol: those of clients, and those to other servers.
 
+use apimachinery::meta::status::Status;
 use http::{HeaderMap, Method, StatusCode, Uri};
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use machinery::meta::status::Status;
+use outbound::HttpsClient;
 
 use super::{ForwardError, send};
 use crate::{
@@ -12,7 +13,6 @@ use crate::{
     request::Request,
     response::Response,
 };
-use outbound::HttpsClient;
 
 /// A connection that speaks another protocol by now.
 pub type Switched = TokioIo<Upgraded>;

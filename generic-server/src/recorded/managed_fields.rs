@@ -1,13 +1,13 @@
 //! Objects without their managed fields: `omitManagedFields`.
 
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Value,
-    codec::json::{
-        self,
-        scan::{self, Step},
+    codec::{
+        json,
+        json::{scan, scan::Step},
     },
 };
+use bytes::Bytes;
 
 /// What stands before and behind the managed fields in the compact JSON of an object; `None` if it has none.
 pub(crate) fn cut(object: &Bytes) -> Option<(Bytes, Bytes)> {

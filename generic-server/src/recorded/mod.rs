@@ -4,9 +4,9 @@ pub(crate) mod managed_fields;
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use apimachinery::meta::status::Status;
 use audit::{Recorder, Stage};
 use bytes::Bytes;
-use machinery::meta::status::Status;
 
 use crate::negotiate::Accepted;
 

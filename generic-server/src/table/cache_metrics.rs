@@ -8,10 +8,10 @@ use prometheus::{
     core::{Collector, Desc},
     proto::{LabelPair, Metric, MetricFamily, MetricType},
 };
+use registry::Lister;
 use storage::cache::{FoundBy, Metrics, Waits};
 
 use super::ResourceTable;
-use crate::registry::Lister;
 
 /// What the caches of the resources in these tables have seen.
 pub struct CacheMetrics {
@@ -162,7 +162,7 @@ impl CacheMetrics {
 
     /// The listers of all resources whose caches run, each once, and what the caches say.
     fn read(&self) -> Vec<(Arc<Lister>, Metrics)> {
-        let mut seen: HashSet<(machinery::Str, machinery::Str)> = HashSet::new();
+        let mut seen: HashSet<(apimachinery::Str, apimachinery::Str)> = HashSet::new();
         let mut all = Vec::new();
         for table in &self.tables {
             for registry in table.load().entries().filter_map(|entry| entry.registry.as_ref()) {

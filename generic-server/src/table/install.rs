@@ -2,14 +2,11 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use machinery::{Str, meta::GroupResource};
+use apimachinery::{Str, meta::GroupResource};
+use registry::{Registries, Registry, RegistrySettings, resource::Resource};
 
 use super::TableEntry;
-use crate::{
-    endpoint::Endpoint,
-    registry::{Registries, Registry, RegistrySettings},
-    resource::Resource,
-};
+use crate::endpoint::Endpoint;
 
 /// Endpoints of virtual resources and of subresources with rules of their own, by `resource` or
 /// `resource/subresource`.

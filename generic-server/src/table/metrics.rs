@@ -2,13 +2,14 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use apimachinery::Str;
 use arc_swap::ArcSwap;
-use machinery::Str;
+use histograms::register;
 use prometheus::{GaugeVec, Opts, Registry as Prometheus};
 use storage::Store;
 
 use super::ResourceTable;
-use crate::{metrics::register, tasks::Task};
+use crate::tasks::Task;
 
 /// The value of a resource whose objects could not be counted, as upstream has it.
 const FAILED: f64 = -1.0;

@@ -11,21 +11,20 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use imbl::{OrdMap, ordmap::DiffItem};
-use machinery::{Str, meta::GvrRef};
-
-use crate::{
-    discovery::{self, Group},
-    endpoint::{AfterWrite, Endpoint},
-    openapi::RowParts,
-    registry::Registry,
-    resource::Resource,
-};
-
+use apimachinery::{Str, meta::GvrRef};
 pub use cache_metrics::CacheMetrics;
+use imbl::{OrdMap, ordmap::DiffItem};
 pub use install::{Endpoints, entries};
 pub use metrics::StorageMetrics;
+use registry::{Registry, resource::Resource};
 pub use store_metrics::StoreMetrics;
+
+use crate::{
+    discovery,
+    discovery::Group,
+    endpoint::{AfterWrite, Endpoint},
+    openapi::RowParts,
+};
 
 /// A row, and who serves it.
 pub struct TableEntry {

@@ -3,10 +3,9 @@
 
 mod supervisor;
 
-pub use supervisor::{Tasks, TasksError};
-
 use std::{future::Future, pin::Pin};
 
+pub use supervisor::{Tasks, TasksError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -280,7 +280,7 @@ fn is_valid(
 }
 
 fn time(seconds: i64) -> String {
-    machinery::meta::Timestamp::new(seconds, 0).text(machinery::meta::TimeForm::Seconds)
+    apimachinery::meta::Timestamp::new(seconds, 0).text(apimachinery::meta::TimeForm::Seconds)
 }
 
 fn is_for(certificate: &Certificate, purpose: Purpose<'_>) -> bool {

@@ -89,7 +89,7 @@ pub(crate) fn text(text: &str) -> Vec<u8> {
 
 /// A time, in seconds since 1970.
 pub(crate) fn time(seconds: i64) -> Vec<u8> {
-    let text = machinery::meta::Timestamp::new(seconds, 0).text(machinery::meta::TimeForm::Seconds);
+    let text = apimachinery::meta::Timestamp::new(seconds, 0).text(apimachinery::meta::TimeForm::Seconds);
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
     match text.get(..4).and_then(|year| year.parse::<u32>().ok()) {
         Some(1950..=2049) => value(UTC_TIME, format!("{}Z", &digits[2..]).as_bytes()),

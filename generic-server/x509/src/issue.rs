@@ -166,7 +166,7 @@ fn alternative_names(request: &CertificateRequest) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::pem;
+    use apimachinery::codec::pem;
     use rcgen::{
         BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyPair, KeyUsagePurpose, SanType,
     };

@@ -168,7 +168,7 @@ fn text(value: &Any<'_>) -> Result<Option<String>, X509Error> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::pem;
+    use apimachinery::codec::pem;
 
     use super::*;
 

@@ -2,8 +2,7 @@
 
 use std::{collections::HashSet, ops::Range};
 
-use generic_server::resource::Resource;
-use machinery::{
+use apimachinery::{
     Map, Str, Value, array,
     codec::json,
     meta::GvkRef,
@@ -11,6 +10,7 @@ use machinery::{
     patch::{apply, json_patch, merge, strategic},
     schema::{Schema, Shape, builtin, structural},
 };
+use registry::resource::Resource;
 
 use crate::{
     documents::{Items, LARGEST, document, fitting},

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     codec::json,
     schema::{Object, Schema, Shape, StringFormat},
@@ -75,7 +75,7 @@ fn members(object: &Object, items: Items, i: usize, depth: usize) -> Map {
     let known_by = |name: &str| matches!(name, "name" | "key" | "ip" | "path" | "uid" | "type" | "topologyKey");
     let names = object.fields.iter().any(|f| f.required || (known_by(&f.name) && is_text(&f.schema)));
     let first = object.fields.iter().find(|f| is_text(&f.schema)).map(|f| &f.name);
-    let wanted = |field: &&machinery::schema::Field| {
+    let wanted = |field: &&apimachinery::schema::Field| {
         let scalar = !matches!(field.schema.resolve().shape, Shape::Object(_) | Shape::List(_) | Shape::Map(_));
         field.required
             || (known_by(&field.name) && is_text(&field.schema))

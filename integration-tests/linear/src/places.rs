@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use machinery::{
+use apimachinery::{
     Str,
     schema::{Schema, Shape, TypeId},
 };

@@ -1,14 +1,7 @@
 //! What a write does with a document, without its waiting: decoding, defaulting, conversion, rules of creations and of
 //! updates, warnings, fields' managers, patches, and the answer in all encodings.
 
-use auth::User;
-use generic_server::{
-    features::Features,
-    handlers::conform,
-    resource::{Converter, Resource, WriteContext},
-    response,
-};
-use machinery::{
+use apimachinery::{
     Value,
     codec::{json, protobuf, yaml},
     meta::{
@@ -16,8 +9,15 @@ use machinery::{
         validation::{validate_common_update, validate_kube_finalizers, validate_object_meta},
     },
     patch::{apply, merge, strategic},
-    schema::{self, Schema},
+    schema,
+    schema::Schema,
     value::Path,
+};
+use auth::User;
+use generic_server::{handlers::conform, response};
+use registry::{
+    features::Features,
+    resource::{Converter, Resource, WriteContext},
 };
 
 /// Handles a document of a row as a creation, as updates (of one that is a little different, and of the one of `before`),

@@ -10,14 +10,15 @@ use std::{
 use serde_json::Value;
 
 /// The crates, from the bottom up. Each depends on crates of lower layers alone.
-const LAYERS: [&[&str]; 10] = [
+const LAYERS: [&[&str]; 11] = [
     &["histograms", "profiles"],
-    &["machinery", "flowcontrol", "traces"],
+    &["apimachinery", "flowcontrol", "traces"],
     &["audit", "cel", "storage", "streaming", "x509"],
     &["outbound", "etcd-server"],
     &["auth"],
+    &["authn", "authz", "registry"],
     &["generic-server"],
-    &["policies"],
+    &["admission"],
     &["kube-core", "apiextensions", "aggregator"],
     &["controllers"],
     &["kube-apiserver", "integration-tests", "linear"],

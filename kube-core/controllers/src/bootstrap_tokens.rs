@@ -2,19 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use machinery::{
+use apimachinery::{
     Value,
     json::scan,
     meta::{GrRef, Meta, TimeForm, Timestamp, status::Status},
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use storage::cache::Object;
 
 use crate::{
     client::Deletion,
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 
@@ -57,7 +58,7 @@ fn seconds_left(secret: &Value, now: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

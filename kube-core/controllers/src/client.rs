@@ -8,6 +8,12 @@ use std::{
     time::Duration,
 };
 
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::{GroupResource, status::Status},
+    object,
+};
 use auth::User;
 use bytes::Bytes;
 use generic_server::{Body, pipeline::Pipeline};
@@ -16,15 +22,8 @@ use http::{
     header::{ACCEPT, CONTENT_TYPE, RETRY_AFTER, USER_AGENT},
 };
 use http_body_util::BodyExt;
-use machinery::{
-    Str, Value,
-    codec::json,
-    meta::{GroupResource, status::Status},
-    object,
-};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync;
-
 pub(crate) use watch::Watch;
 
 /// Fields are managed under kube-controller-manager's name, so that both take over from each other without conflicts.

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{GvrRef, TimeForm, Timestamp},
     object,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use generic_server::registry::Lister;
+use registry::Lister;
 use storage::cache::{Cache, CacheEntry, Everything, Follower, Object, Scope, Snapshot};
 
 /// So many changes are handed over before others get their turn.

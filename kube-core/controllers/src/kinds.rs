@@ -5,16 +5,14 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use arc_swap::ArcSwap;
-use generic_server::{
-    registry::Lister,
-    table::{ResourceTable, TableEntry},
-};
-use machinery::{
+use apimachinery::{
     Str,
     meta::{GrRef, GroupKind, GroupResource, GvrRef},
     request::{Verb, Verbs},
 };
+use arc_swap::ArcSwap;
+use generic_server::table::{ResourceTable, TableEntry};
+use registry::Lister;
 
 use crate::client::segment;
 
@@ -167,7 +165,7 @@ impl Kinds {
 
     /// A version that a resource is served in, stored or not.
     pub(crate) fn version_of(&self, group: &str, plural: &str) -> Option<Str> {
-        let is_it = |row: &generic_server::resource::Resource| row.group == group && row.plural == plural;
+        let is_it = |row: &registry::resource::Resource| row.group == group && row.plural == plural;
         self.tables.iter().find_map(|table| {
             let table = table.load();
             let mut entries = table.entries();

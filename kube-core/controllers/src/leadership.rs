@@ -4,11 +4,10 @@ mod lease;
 
 use std::{sync::Arc, time::Duration};
 
-use generic_server::{
-    registry::Lister,
-    tasks::{Task, TaskContext, TaskResult},
-};
-use machinery::{Str, meta::Timestamp};
+use apimachinery::{Str, meta::Timestamp};
+use generic_server::tasks::{Task, TaskContext, TaskResult};
+use lease::{Lease, Seen};
+use registry::Lister;
 use storage::cache::{Everything, Scope};
 use tokio::{
     sync::watch,
@@ -16,7 +15,6 @@ use tokio::{
 };
 
 use crate::client::{Client, Door};
-use lease::{Lease, Seen};
 
 const NAMESPACE: &str = "kube-system";
 const MANAGER: &str = "kube-controller-manager";
@@ -197,14 +195,14 @@ fn set(role: &watch::Sender<Role>, next: Role) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 
     const CLOCK: i64 = 1_000;
 
     fn lease(holder: &str, revision: u64) -> Lease {
-        let renewed = Timestamp::new(CLOCK, 0).text(machinery::meta::TimeForm::Micros);
+        let renewed = Timestamp::new(CLOCK, 0).text(apimachinery::meta::TimeForm::Micros);
         let value = object! {
             "spec" => object! { "holderIdentity" => holder, "leaseDurationSeconds" => 15, "renewTime" => renewed },
         };

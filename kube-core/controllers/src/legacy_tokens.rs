@@ -7,14 +7,14 @@ use std::{
     time::Duration,
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GvrRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
 use storage::cache::{CacheEntry, ReadAt};
 
-use crate::{client::Deletion, objects::Key, ready::Ready, shared::Shared};
+use crate::{client::Deletion, context::Shared, objects::Key, ready::Ready};
 
 /// How long a token may not be used (`--legacy-service-account-token-clean-up-period`).
 const PERIOD: i64 = 365 * DAY;
@@ -183,7 +183,7 @@ fn collect(value: &Value, names: &mut HashSet<Str>) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

@@ -15,12 +15,12 @@ mod authorities;
 mod bootstrap_tokens;
 mod certificates;
 mod client;
+mod context;
 mod disruption;
 mod endpoints;
 mod events;
 mod families;
 mod follow;
-mod frame;
 mod garbage;
 mod kinds;
 mod leadership;
@@ -35,9 +35,9 @@ mod remote;
 mod resource_quota;
 mod role_aggregation;
 mod root_ca;
+mod runner;
 mod selection;
 mod service_accounts;
-mod shared;
 mod storage_versions;
 mod ttl_after_finished;
 mod volume_protection;
@@ -45,23 +45,18 @@ mod workqueue;
 
 use std::sync::Arc;
 
+use apimachinery::Str;
 use arc_swap::ArcSwap;
-use generic_server::{
-    registry::{Lister, Listers},
-    table::ResourceTable,
-    tasks::Task,
-};
-use machinery::Str;
-
 pub use authorities::{Authorities, AuthorityError, AuthorityFiles};
 pub use client::Door;
-pub use names::names;
-pub use selection::{Selection, UnknownController};
-
+use context::Shared;
 use families::Families;
+use generic_server::{table::ResourceTable, tasks::Task};
 use kinds::Kinds;
 use leadership::Election;
-use shared::Shared;
+pub use names::names;
+use registry::{Lister, Listers};
+pub use selection::{Selection, UnknownController};
 
 /// What controllers are built of.
 pub struct Options<'a> {
@@ -116,7 +111,7 @@ pub fn build(options: Options<'_>) -> Vec<Task> {
             root_ca: options.root_ca.clone(),
             authorities: authorities.clone(),
         };
-        tasks.push(frame::task(controller, Arc::new(shared), leadership.clone()));
+        tasks.push(runner::task(controller, Arc::new(shared), leadership.clone()));
     }
     tasks
 }

@@ -3,9 +3,9 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use crate::{
-    bootstrap_tokens, certificates, disruption, endpoints, garbage, legacy_tokens, migrations, namespace, ready::Ready,
-    resource_quota, role_aggregation, root_ca, service_accounts, shared::Shared, storage_versions, ttl_after_finished,
-    volume_protection,
+    bootstrap_tokens, certificates, context::Shared, disruption, endpoints, garbage, legacy_tokens, migrations,
+    namespace, ready::Ready, resource_quota, role_aggregation, root_ca, service_accounts, storage_versions,
+    ttl_after_finished, volume_protection,
 };
 
 /// The work of a controller, which goes on until it is dropped or its caches stop.

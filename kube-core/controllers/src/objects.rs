@@ -2,7 +2,7 @@
 
 use std::{future::Future, sync::Arc};
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GrRef, GvrRef, Meta, MetaMut, status::Status},
 };
@@ -10,10 +10,10 @@ use storage::cache::Object;
 
 use crate::{
     client::Client,
+    context::Shared,
     follow::follow,
     kinds::collection,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use machinery::{Str, Value, json::scan, meta::status::Status};
+use apimachinery::{Str, Value, json::scan, meta::status::Status};
 use storage::cache::Object;
 
 use crate::{
     client::segment,
+    context::Shared,
     follow::follow,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 

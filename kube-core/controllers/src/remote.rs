@@ -1,6 +1,6 @@
 //! What other servers have behind the aggregator, by the discovery of the whole chain.
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GvrRef, status::Status},
     request::{Verb, Verbs},
@@ -127,7 +127,7 @@ fn resource_of(group: &str, version: &str, resource: &Value) -> Resource {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

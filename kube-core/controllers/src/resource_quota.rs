@@ -10,21 +10,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kube_core::admission::Recount;
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     json::scan,
     meta::{GrRef, GroupResource, status::Status},
 };
+use kube_core::admission::Recount;
 use storage::cache::{CacheEntry, Object, ReadAt};
 use tokio::{sync::Notify, task::JoinSet};
 
 use crate::{
+    context::Shared,
     follow::follow,
     kinds::StoredKind,
-    objects::{self, Key},
+    objects,
+    objects::Key,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 

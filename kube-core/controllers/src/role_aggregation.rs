@@ -5,9 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use bytes::Bytes;
-use http::Method;
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     json::scan,
@@ -15,13 +13,15 @@ use machinery::{
     object,
     value::Content,
 };
+use bytes::Bytes;
+use http::Method;
 use storage::cache::{CacheEntry, Object};
 
 use crate::{
     client::{Client, segment},
+    context::Shared,
     follow::follow,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -109,7 +109,7 @@ impl Rules {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

@@ -2,13 +2,9 @@
 
 use std::sync::Arc;
 
-use machinery::{Value, object};
+use apimachinery::{Value, object};
 
-use crate::{
-    per_namespace::{self, Wanted},
-    ready::Ready,
-    shared::Shared,
-};
+use crate::{context::Shared, per_namespace, per_namespace::Wanted, ready::Ready};
 
 const NAME: &str = "kube-root-ca.crt";
 const DESCRIPTION: &str = "kubernetes.io/description";

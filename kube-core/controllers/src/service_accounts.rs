@@ -2,13 +2,9 @@
 
 use std::sync::Arc;
 
-use machinery::object;
+use apimachinery::object;
 
-use crate::{
-    per_namespace::{self, Wanted},
-    ready::Ready,
-    shared::Shared,
-};
+use crate::{context::Shared, per_namespace, per_namespace::Wanted, ready::Ready};
 
 /// Makes it where it is missing.
 pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {

@@ -2,21 +2,21 @@
 
 use std::sync::Arc;
 
-use generic_server::registry::Lister;
-use kube_core::apiserverinternal::of_servers;
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GrRef, Meta, status::Status},
 };
+use kube_core::groups::apiserverinternal::of_servers;
+use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
     client::Deletion,
+    context::Shared,
     follow::follow,
     kinds::StoredKind,
     objects::written,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use machinery::{
+use apimachinery::{
     Value,
     json::scan,
     meta::{GrRef, Meta, TimeForm, Timestamp, status::Status},
@@ -11,9 +11,10 @@ use storage::cache::Object;
 
 use crate::{
     client::Deletion,
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 
@@ -62,7 +63,7 @@ fn seconds_left(job: &Value, now: i64) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, Meta, status::Status},
@@ -14,10 +14,11 @@ use machinery::{
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
+    context::Shared,
     follow::follow,
-    objects::{self, Each, Key},
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -163,7 +164,7 @@ fn claims_of(pod: &Value) -> Vec<Str> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

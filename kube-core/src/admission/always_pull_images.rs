@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{field_error::FieldError, status::Status},
 };
+use async_trait::async_trait;
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{aggregated, writes_pod};
 
@@ -102,7 +102,7 @@ fn faults(pod: &Value) -> Vec<FieldError> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -1,11 +1,11 @@
 //! LimitPodHardAntiAffinityTopology: a pod keeps others off its node, and off no more than that.
 
-use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Steps};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, status::Status},
 };
+use async_trait::async_trait;
+use registry::admission::{Admission, Attributes, Steps};
 
 use super::{resource_of, writes_pod};
 

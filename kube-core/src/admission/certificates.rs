@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use auth::{Authorizer, User};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{Value, meta::status::Status};
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
-use crate::{
+use crate::groups::{
     certificates::{may, parse_request},
     rbac::same_but_for_owners,
 };

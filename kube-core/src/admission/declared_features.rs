@@ -2,14 +2,14 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{go_text::quote, status::Status},
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
 };
 
 /// The plugin.
@@ -68,7 +68,7 @@ fn needed(new: &Value, old: &Value) -> Vec<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

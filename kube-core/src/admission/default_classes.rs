@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, Value, meta::status::Status};
 use async_trait::async_trait;
-use generic_server::{
+use registry::{
+    Lister,
     admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
 };
-use machinery::{Str, Value, meta::status::Status};
 
 /// A plugin for one kind of object and its classes.
 pub(super) struct DefaultClass {

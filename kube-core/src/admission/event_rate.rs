@@ -6,12 +6,12 @@ use std::{
     time::Instant,
 };
 
-use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{field_error::FieldError, status::Status},
 };
+use async_trait::async_trait;
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{PluginConfigError, aggregated};
 
@@ -186,7 +186,7 @@ impl Buckets {
 mod tests {
     use std::time::Duration;
 
-    use machinery::codec::yaml;
+    use apimachinery::codec::yaml;
 
     use super::*;
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
+use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Steps};
-use machinery::{Value, meta::status::Status, object};
+use registry::admission::{Admission, Attributes, Steps};
 
 use super::writes_pod;
 use crate::validation::is_extended_resource;
@@ -62,7 +62,7 @@ fn wanted(name: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

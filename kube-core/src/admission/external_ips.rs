@@ -1,8 +1,8 @@
 //! DenyServiceExternalIPs: services get no external addresses that they do not have already.
 
+use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{Value, meta::status::Status};
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 /// The plugin.
 pub(super) struct DenyExternalIps;
@@ -33,7 +33,7 @@ fn adds_none(new: &Value, old: Option<&Value>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{Str, object};
+    use apimachinery::{Str, object};
 
     use super::*;
 

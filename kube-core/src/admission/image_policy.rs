@@ -2,22 +2,20 @@
 
 use std::{fmt, path::Path, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
-use auth::authz::ExpiringCache;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    audit::Level,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     meta::{duration::GoDuration, status::Status},
     object,
 };
+use async_trait::async_trait;
+use authz::ExpiringCache;
+use generic_server::audit::Level;
 use outbound::{
     AnswerError, Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, MemberType, ReviewKind, check_members,
     read_review_by,
 };
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::PluginConfigError;
 

@@ -35,18 +35,12 @@ mod topology_labels;
 
 use std::{collections::HashSet, sync::Arc};
 
-use auth::Authorizer;
-use generic_server::{
-    admission::{Admission, AlwaysAdmit, Attributes, Operation, OwnChain},
-    features::Features,
-    registry::{Lister, Listers, Registry},
-};
-use machinery::{
+use admission::Tables;
+use apimachinery::{
     Value,
     meta::{GroupResource, status::Status},
 };
-use policies::Tables;
-
+use auth::Authorizer;
 pub use event_rate::EventLimit;
 pub use image_policy::ImagePolicySettings;
 pub use namespace_lifecycle::NamespaceLifecycle;
@@ -55,6 +49,11 @@ pub use plugin_config::PluginConfigError;
 pub use pod_security::PodSecuritySettings;
 pub(crate) use priority::system_classes;
 pub use quota::{LimitedResource, Recount};
+use registry::{
+    Lister, Listers, Registry,
+    admission::{Admission, AlwaysAdmit, Attributes, Operation, OwnChain},
+    features::Features,
+};
 pub use toleration_limits::TolerationSettings;
 
 /// What the plugins are set up with.

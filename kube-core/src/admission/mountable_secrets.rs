@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use machinery::{Value, meta::Meta};
+use apimachinery::{Value, meta::Meta};
 
 const ANNOTATION: &str = "kubernetes.io/enforce-mountable-secrets";
 
@@ -100,7 +100,7 @@ fn present<'a>(value: &'a Value, member: &str) -> Option<&'a Value> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -6,18 +6,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::scan,
     meta::status::{Cause, Status},
 };
-use storage::cache::{Object, ReadAt};
-
-use generic_server::{
+use async_trait::async_trait;
+use registry::{
+    Lister,
     admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
 };
+use storage::cache::{Object, ReadAt};
 
 /// The namespaces that the server itself needs.
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
-use generic_server::{
+use registry::{
+    Lister, Registry,
     admission::{Admission, Attributes, Operation, Steps},
-    registry::{Lister, Registry},
 };
-use machinery::{Value, meta::status::Status, object};
 
 /// NamespaceAutoProvision: they are made.
 pub(super) struct AutoProvision(pub(super) Arc<Registry>);

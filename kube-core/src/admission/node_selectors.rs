@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, field_error::FieldError, names, status::Status},
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Steps},
 };
 
 use super::{PluginConfigError, creates, resource_of};
@@ -148,9 +148,9 @@ mod tests {
 
     #[test]
     fn a_configuration_is_a_map_of_texts() {
-        let config = machinery::codec::yaml::decode(b"podNodeSelectorPluginConfig: {a: 'x=y'}").expect("YAML");
+        let config = apimachinery::codec::yaml::decode(b"podNodeSelectorPluginConfig: {a: 'x=y'}").expect("YAML");
         assert_eq!(read(&config).expect("a map").get("a").map(Str::as_str), Some("x=y"));
-        let config = machinery::codec::yaml::decode(b"podNodeSelectorPluginConfig: {a: [x]}").expect("YAML");
+        let config = apimachinery::codec::yaml::decode(b"podNodeSelectorPluginConfig: {a: [x]}").expect("YAML");
         assert!(read(&config).is_err());
     }
 }

@@ -3,15 +3,15 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use async_trait::async_trait;
-use auth::Authorizer;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::request::{RequestInfo, resource_info};
-use machinery::{
+use admission::Tables;
+use apimachinery::{
     Str, Value,
     meta::{GvkRef, GvrRef, go_text::quote, status::Status},
+    request::{RequestInfo, resource_info},
 };
-use policies::Tables;
+use async_trait::async_trait;
+use auth::Authorizer;
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 /// The plugin.
 pub(super) struct Owners {
@@ -121,7 +121,7 @@ fn newly_blocking<'a>(new: &'a [Value], old: &[Value]) -> Vec<&'a Value> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

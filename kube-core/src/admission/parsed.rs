@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use generic_server::registry::Lister;
-use machinery::{Value, meta::status::Status};
+use apimachinery::{Value, meta::status::Status};
+use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
 
 /// What was read, by key, with the revision that was.

@@ -1,6 +1,6 @@
 //! Errors of admission plugin configurations.
 
-use machinery::meta::{GoDuration, field_error::FieldError};
+use apimachinery::meta::{GoDuration, field_error::FieldError};
 use outbound::KubeconfigError;
 
 /// Why a plugin cannot be configured by what a file says to it. Shown, it is what upstream says where upstream has words.

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, go_text::quote, status::Status},
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
 };
 
 const GROUP: &str = "scheduling.k8s.io";

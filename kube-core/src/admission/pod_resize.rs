@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, Quantity, status::Status},
 };
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
+};
 
-use crate::core::pods::requests;
+use crate::groups::core::pods::requests;
 
 /// The plugin.
 pub(super) struct PodResize {
@@ -68,7 +68,7 @@ fn fits(pod: &Value, node: &Value) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

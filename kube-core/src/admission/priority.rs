@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, Value, meta::status::Status, object};
 use async_trait::async_trait;
-use generic_server::{
+use generic_server::tasks::Task;
+use registry::{
+    Lister, Registry,
     admission::{Admission, Attributes, Operation, Steps},
-    registry::{Lister, Registry},
-    tasks::Task,
 };
-use machinery::{Str, Value, meta::status::Status, object};
 
 use super::creates;
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Quantity, status::Status},
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Steps},
 };
 
 use super::{creates, toleration_coverage::merged};
@@ -65,11 +65,11 @@ const MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass'
 impl RuntimeClass {
     async fn class_of(&self, a: &Attributes<'_>, pod: &Value) -> Result<Option<Value>, Status> {
         let Some(name) = pod.str_at(&["spec", "runtimeClassName"]) else { return Ok(None) };
-        if let Some(why) = machinery::meta::names::unaskable_name(name) {
+        if let Some(why) = apimachinery::meta::names::unaskable_name(name) {
             return Err(Status::unknown_error(why));
         }
         let Some(class) = self.classes.find("", name).await? else {
-            let shown = machinery::meta::go_text::quote(name);
+            let shown = apimachinery::meta::go_text::quote(name);
             return Err(a.forbidden(pod, format!("pod rejected: RuntimeClass {shown} not found")));
         };
         self.classes.decode(class.bytes()).map(Some)
@@ -120,7 +120,7 @@ fn schedule(scheduling: &Value, pod: &mut Value) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

@@ -3,15 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value, array,
     meta::{Meta, go_text::quote, names, status::Status},
     object,
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
 };
 
 use super::{creates, is_mirror, mountable_secrets};
@@ -188,7 +188,7 @@ fn mount_token(pod: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -1,11 +1,11 @@
 //! StorageObjectInUseProtection: claims, volumes and classes of their attributes are not deleted from under their users.
 
-use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{MetaMut, status::Status},
 };
+use async_trait::async_trait;
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::creates;
 

@@ -1,8 +1,8 @@
 //! TaintNodesByCondition: a new node is not ready.
 
+use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Steps};
-use machinery::{Value, meta::status::Status, object};
+use registry::admission::{Admission, Attributes, Steps};
 
 use super::creates;
 

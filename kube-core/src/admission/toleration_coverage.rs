@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use machinery::Value;
+use apimachinery::Value;
 
 /// A list of tolerations that answers whether one of them covers another, without looking at each.
 #[derive(Default)]
@@ -128,7 +128,7 @@ pub(super) fn merged(all: Vec<Value>) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

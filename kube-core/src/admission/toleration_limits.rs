@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     codec::json,
     meta::{Meta, status::Status},
     object,
+};
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
 };
 
 use super::{
@@ -19,7 +19,7 @@ use super::{
     toleration_coverage::{Coverage, Others, merged},
     writes_pod,
 };
-use crate::core::pods::qos_class;
+use crate::groups::core::pods::qos_class;
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";

@@ -1,8 +1,8 @@
 //! DefaultTolerationSeconds: pods stay for a while on nodes that are in trouble.
 
+use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
-use generic_server::admission::{Admission, Attributes, Operation, Steps};
-use machinery::{Value, meta::status::Status, object};
+use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::PluginSettings;
 

@@ -6,14 +6,14 @@
 
 mod related;
 
+use apimachinery::{Str, request::RequestInfo};
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
-use generic_server::{features::Features, registry::Listers};
-use machinery::{Str, request::RequestInfo};
+use registry::{Listers, features::Features};
 pub(crate) use related::references_of;
 use related::{Kind, Sources};
 
-use crate::rbac::{Rule, node_rules};
+use crate::groups::rbac::{Rule, node_rules};
 
 const PREFIX: &str = "system:node:";
 const NODES: &str = "system:nodes";
@@ -231,8 +231,8 @@ impl Authorizer for NodeAuthorizer {
 
 #[cfg(test)]
 mod tests {
-    use generic_server::registry::{Backing, RegistrySettings};
-    use machinery::{meta::GvrRef, request::resource_info};
+    use apimachinery::{meta::GvrRef, request::resource_info};
+    use registry::{Backing, RegistrySettings};
     use storage::Memory;
 
     use super::*;

@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use generic_server::registry::{Lister, Listers};
-use machinery::{Str, Value};
+use apimachinery::{Str, Value};
+use registry::{Lister, Listers};
 use storage::cache::{CacheEntry, Snapshot};
 
 /// Kinds of objects that may belong to a node.
@@ -281,7 +281,7 @@ pub(crate) fn references_of(pod: &Value) -> Names {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

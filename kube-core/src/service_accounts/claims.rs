@@ -1,6 +1,6 @@
 //! Claims of service account tokens: for whom it is, for how long, and by what it is bound.
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, Timestamp},
     object,
@@ -226,7 +226,7 @@ impl Validity {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use apimachinery::{
+    Str,
+    codec::json,
+    meta::{Details, status::Status},
+    object,
+};
 use async_trait::async_trait;
 use generic_server::{
     Body,
@@ -10,12 +16,6 @@ use generic_server::{
     response::{self, Response},
 };
 use http::{HeaderValue, Method, StatusCode, header};
-use machinery::{
-    Str,
-    codec::json,
-    meta::{Details, status::Status},
-    object,
-};
 
 use super::TokenSettings;
 

@@ -6,15 +6,13 @@ use std::{
     time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH},
 };
 
+use apimachinery::{Value, codec::json, meta::go_text::quote};
 use arc_swap::ArcSwap;
-use auth::{
-    flight::{Budget, Flight},
-    jwt::{Token, VerifyingKey},
-};
+use auth::single_flight::{Budget, Flight};
+use authn::jwt::{Token, VerifyingKey};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use machinery::{Value, codec::json, meta::go_text::quote};
 use prost::Message;
 use tokio::{net::UnixStream, time::Instant};
 use tonic::{

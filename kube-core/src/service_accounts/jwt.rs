@@ -1,7 +1,7 @@
 //! Tokens of service accounts: how their signatures are made and checked.
 
-use auth::jwt::{Token, assemble};
-use machinery::{Value, object};
+use apimachinery::{Value, object};
+use authn::jwt::{Token, assemble};
 
 use super::keys::{Keys, Signer};
 

@@ -2,8 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use auth::{TokenError, jwt::Token};
-use machinery::Value;
+use apimachinery::Value;
+use authn::{TokenError, jwt::Token};
 use tokio::sync::SetOnce;
 
 use super::{

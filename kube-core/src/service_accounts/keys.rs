@@ -5,7 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use auth::jwt::{Algorithm, VerifyingKey, VerifyingKeyError};
+use apimachinery::{Str, Value, object};
+use authn::jwt::{Algorithm, VerifyingKey, VerifyingKeyError};
 use aws_lc_rs::{
     digest,
     encoding::{AsDer, PublicKeyX509Der},
@@ -13,7 +14,6 @@ use aws_lc_rs::{
     signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair as _, RsaKeyPair},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use machinery::{Str, Value, object};
 use rustls_pki_types::pem::{self, PemObject as _, SectionKind};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 

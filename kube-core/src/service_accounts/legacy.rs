@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
-use auth::{TokenNotes, User, service_account_of_name};
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use generic_server::registry::Registry;
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     meta::{Meta, TimeForm, Timestamp, status::Status},
 };
+use auth::{User, service_account_of_name};
+use authn::TokenNotes;
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use registry::Registry;
 
 use super::{
     claims::text,
@@ -154,7 +155,7 @@ fn date(seconds: i64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

@@ -5,12 +5,12 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use generic_server::registry::{Lister, Listers};
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::{json, scan},
     meta::{TimeForm, Timestamp},
 };
+use registry::{Lister, Listers};
 use storage::cache::{Object, ReadAt};
 
 use super::claims::LEEWAY;

@@ -17,17 +17,15 @@ mod verify;
 
 use std::sync::Arc;
 
-use machinery::Str;
-
+use apimachinery::Str;
+pub(crate) use discovery::endpoints as discovery_endpoints;
 pub use external::{ExternalSigner, SignerError};
 pub use key_source::KeySource;
 pub use keys::{KeyFault, KeyFileError, Keys};
 pub use lookup::Lookup;
-pub use verify::Verifier;
-
-pub(crate) use discovery::endpoints as discovery_endpoints;
 pub(crate) use request::TokenRequests;
 pub(crate) use tracking::task as track;
+pub use verify::Verifier;
 
 /// How tokens are made and checked.
 #[derive(Clone)]

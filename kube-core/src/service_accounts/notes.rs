@@ -1,7 +1,7 @@
 //! What is told of a token's use, besides whose it is.
 
-use auth::TokenNotes;
-use machinery::Str;
+use apimachinery::Str;
+use authn::TokenNotes;
 use prometheus::{IntCounter, Registry};
 
 /// What there is to tell.

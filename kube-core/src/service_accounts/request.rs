@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{endpoint::Endpoint, registry::Registry, request::Request, response::Response};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{FieldError, GroupKind, GroupResource, GvkRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
+use async_trait::async_trait;
+use generic_server::{endpoint::Endpoint, request::Request, response::Response};
+use registry::Registry;
 use storage::cache::ReadAt;
 
 use super::{TokenSettings, claims::NewToken, lookup::Lookup};
 use crate::{
     defaults::{part, pointer},
-    posted::Posted,
+    subresources::create_only::Posted,
 };
 
 const KIND: GvkRef<'static> = GvkRef::new("authentication.k8s.io", "v1", "TokenRequest");

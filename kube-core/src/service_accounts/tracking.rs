@@ -4,15 +4,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use generic_server::{
-    registry::Registry,
-    tasks::{Task, TaskContext, TaskResult},
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{TimeForm, Timestamp},
     object,
 };
+use generic_server::tasks::{Task, TaskContext, TaskResult};
+use registry::Registry;
 use storage::cache::{Everything, Scope};
 use tokio::time::Instant;
 

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, PoisonError, RwLock},
 };
 
+use apimachinery::Str;
 use auth::User;
 use aws_lc_rs::digest;
-use machinery::Str;
 
 use super::{claims::Validity, legacy::Legacy, lookup::Bound, notes::Noted};
 

@@ -2,10 +2,11 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use apimachinery::{Str, meta::Timestamp};
 use async_trait::async_trait;
-use auth::{TokenAuthenticator, TokenError, TokenNotes, TokenOwner, User, jwt::Token};
-use generic_server::registry::Registry;
-use machinery::{Str, meta::Timestamp};
+use auth::User;
+use authn::{TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
+use registry::Registry;
 
 use super::{
     TokenSettings,

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use machinery::meta::ip::{self, IpRules};
+use apimachinery::meta::{ip, ip::IpRules};
 
 use super::{Errors, Field};
 
@@ -33,6 +33,6 @@ impl Field<'_> {
 
     /// The texts of the list.
     pub(crate) fn texts(&self) -> Vec<&str> {
-        self.items().iter().filter_map(machinery::Value::as_str).collect()
+        self.items().iter().filter_map(apimachinery::Value::as_str).collect()
     }
 }

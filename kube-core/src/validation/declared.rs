@@ -4,8 +4,8 @@
 
 use std::collections::HashSet;
 
-use generic_server::resource::WriteContext;
-use machinery::{Value, meta::field_error::FieldError};
+use apimachinery::{Value, meta::field_error::FieldError};
+use registry::resource::WriteContext;
 
 use super::{Errors, Field, shown_of};
 
@@ -223,9 +223,9 @@ fn is_zero(value: &Value) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::{codec::json, meta::names};
     use auth::User;
-    use generic_server::features::Features;
-    use machinery::{codec::json, meta::names};
+    use registry::features::Features;
 
     use super::*;
 

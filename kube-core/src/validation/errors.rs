@@ -1,7 +1,7 @@
 //! The list of errors that validation has found.
 
-use generic_server::features::Features;
-use machinery::meta::field_error::FieldError;
+use apimachinery::meta::field_error::FieldError;
+use registry::features::Features;
 
 /// Findings, in the order in which clients see them; and the features that rules on the way depend on.
 #[derive(Default)]

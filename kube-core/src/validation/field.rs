@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::field_error::{BadValue, FieldError},
     value::Path,
@@ -276,7 +276,7 @@ impl fmt::Display for Field<'_> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{meta::names, object};
+    use apimachinery::{meta::names, object};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! How each kind's rules of updates look at the metadata, where they do not look at what changed alone.
 
-use generic_server::resource::SecondLook;
+use registry::resource::SecondLook;
 
 /// Kinds by `group/Kind`.
 const LOOKS: &[(SecondLook, &[&str])] = &[

@@ -10,19 +10,18 @@ mod field;
 mod metadata;
 mod rules;
 
-mod amounts;
 pub(crate) mod declared;
-mod go;
+mod go_format;
+mod quantities;
 mod selector;
 
-pub(crate) use machinery::value::{Content, Seen, repeated};
-
-pub(crate) use amounts::{
+pub(crate) use apimachinery::value::{Content, Seen, repeated};
+pub(crate) use errors::Errors;
+pub(crate) use field::Field;
+pub(crate) use go_format::{Go, Member, not_an_int64, shown, shown_of, shown_selector};
+pub(crate) use metadata::second_look;
+pub(crate) use quantities::{
     amount, container_resource_name, is_extended_resource, is_huge_pages, is_native, is_quota_resource,
     may_be_overcommitted, quota_resource_name, resource_amount, resource_name,
 };
-pub(crate) use errors::Errors;
-pub(crate) use field::Field;
-pub(crate) use go::{Go, Member, not_an_int64, shown, shown_of, shown_selector};
-pub(crate) use metadata::second_look;
 pub(crate) use selector::{MISMATCH, selects};

@@ -1,6 +1,6 @@
 //! Plain rules that many kinds share, beside those of [`Field`] itself.
 
-use machinery::{Value, meta::field_error::FieldError};
+use apimachinery::{Value, meta::field_error::FieldError};
 
 use super::{Errors, Field};
 

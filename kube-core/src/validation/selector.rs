@@ -1,6 +1,6 @@
 //! Label selectors.
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::selector::{LabelSelector, LabelSelectorRules, validate_label_selector, validate_labels},
 };

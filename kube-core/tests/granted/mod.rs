@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use generic_server::{
+use apimachinery::Value;
+use kube_core::groups::rbac::Rbac;
+use registry::{
+    Backing, Listers, Registries, Registry, RegistrySettings, StoredForm,
     admission::{Admission, Chain},
-    registry::{Backing, Listers, Registries, Registry, RegistrySettings, StoredForm},
     resource::Resource,
 };
-use kube_core::rbac::Rbac;
-use machinery::Value;
 use storage::{Expect, Memory, Store};
 
 /// The authorizer, and the registries that it reads: of cluster roles, their bindings, roles, their bindings.
@@ -48,7 +48,7 @@ impl Granted {
 /// A role of a namespace, or a cluster role, that allows verbs on resources of one group.
 pub(crate) fn role(namespace: Option<&str>, name: &str, verbs: &[&str], group: &str, resources: &[&str]) -> Value {
     let texts = |texts: &[&str]| texts.iter().map(|text| Value::from(*text)).collect::<Vec<_>>();
-    let rule = machinery::object! {
+    let rule = apimachinery::object! {
         "verbs" => texts(verbs), "apiGroups" => texts(&[group]), "resources" => texts(resources),
     };
     let kind = if namespace.is_some() { "Role" } else { "ClusterRole" };
@@ -64,7 +64,7 @@ pub(crate) fn binding(namespace: Option<&str>, name: &str, role: &str, subject: 
     let kind = if namespace.is_some() { "RoleBinding" } else { "ClusterRoleBinding" };
     let mut binding = object(kind, namespace, name);
     let reference = |kind: &str, name: &str| {
-        machinery::object! { "apiGroup" => GROUP, "kind" => kind, "name" => name }
+        apimachinery::object! { "apiGroup" => GROUP, "kind" => kind, "name" => name }
     };
     binding.set(&["roleRef"], reference(role_kind, role_name));
     binding.set(&["subjects"], vec![reference(subject_kind, subject_name)]);
@@ -72,9 +72,9 @@ pub(crate) fn binding(namespace: Option<&str>, name: &str, role: &str, subject: 
 }
 
 fn object(kind: &str, namespace: Option<&str>, name: &str) -> Value {
-    let mut metadata = machinery::object! { "name" => name };
+    let mut metadata = apimachinery::object! { "name" => name };
     if let Some(namespace) = namespace {
         metadata.set(&["namespace"], namespace);
     }
-    machinery::object! { "apiVersion" => format!("{GROUP}/v1"), "kind" => kind, "metadata" => metadata }
+    apimachinery::object! { "apiVersion" => format!("{GROUP}/v1"), "kind" => kind, "metadata" => metadata }
 }

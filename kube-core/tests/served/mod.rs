@@ -2,19 +2,22 @@
 
 use std::sync::Arc;
 
+use apimachinery::Value;
 use auth::Mode;
 use bytes::Bytes;
 use generic_server::{
-    admission::{Admission, Chain},
     handlers,
-    registry::{Backing, Listers, Registries, RegistrySettings, StoredForm},
     request::{Request, RequestParts},
-    response::{self, Response},
+    response,
+    response::Response,
     table::{Endpoints, TableEntry, entries},
 };
 use http::{HeaderMap, HeaderValue, Method, Uri};
 use http_body_util::BodyExt;
-use machinery::Value;
+use registry::{
+    Backing, Listers, Registries, RegistrySettings, StoredForm,
+    admission::{Admission, Chain},
+};
 use storage::{Expect, Memory, Store};
 
 /// What serves the kind.

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::field_error::FieldError,
     schema::{Schema, Shape, structural},

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{field_error::FieldError, names, webhook::validate_client_config},
     value::Path,

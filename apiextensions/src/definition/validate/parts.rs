@@ -1,6 +1,6 @@
 //! What the versions of a definition have in common, as upstream's internal form hoists it.
 
-use machinery::{Value, schema::structural};
+use apimachinery::{Value, schema::structural};
 
 use crate::definition::view::Definition;
 
@@ -50,7 +50,8 @@ impl<'a> Parts<'a> {
 
     fn version_text(&self, version: &Value) -> String {
         let flag = |key: &str| version.get(key).and_then(Value::as_bool).unwrap_or(false);
-        let warning = version.get("deprecationWarning").map_or_else(|| "null".to_owned(), machinery::json::encode_text);
+        let warning =
+            version.get("deprecationWarning").map_or_else(|| "null".to_owned(), apimachinery::json::encode_text);
         let schema = self.own(version, "schema").map_or_else(
             || "null".to_owned(),
             |schema| {
@@ -59,7 +60,7 @@ impl<'a> Parts<'a> {
                 format!("{{\"OpenAPIV3Schema\":{inner}}}")
             },
         );
-        let name = machinery::json::encode_text(version.get("name").unwrap_or(&Value::from("")));
+        let name = apimachinery::json::encode_text(version.get("name").unwrap_or(&Value::from("")));
         format!(
             "{{\"Name\":{name},\"Served\":{},\"Storage\":{},\"Deprecated\":{},\"DeprecationWarning\":{warning},\
              \"Schema\":{schema},\"Subresources\":{},\"AdditionalPrinterColumns\":{},\"SelectableFields\":{}}}",
@@ -116,7 +117,7 @@ fn list_text(list: &Value, item: fn(&Value) -> String) -> String {
 }
 
 fn text(value: &Value, key: &str) -> String {
-    machinery::json::encode_text(value.get(key).filter(|v| !v.is_null()).unwrap_or(&Value::from("")))
+    apimachinery::json::encode_text(value.get(key).filter(|v| !v.is_null()).unwrap_or(&Value::from("")))
 }
 
 fn subresources_text(value: &Value) -> String {
@@ -125,7 +126,7 @@ fn subresources_text(value: &Value) -> String {
         || "null".to_owned(),
         |scale| {
             let selector =
-                scale.get("labelSelectorPath").map_or_else(|| "null".to_owned(), machinery::json::encode_text);
+                scale.get("labelSelectorPath").map_or_else(|| "null".to_owned(), apimachinery::json::encode_text);
             format!(
                 "{{\"SpecReplicasPath\":{},\"StatusReplicasPath\":{},\"LabelSelectorPath\":{selector}}}",
                 text(scale, "specReplicasPath"),

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use machinery::{Str, Value, meta::field_error::FieldError, value::Path};
+use apimachinery::{Str, Value, meta::field_error::FieldError, value::Path};
 
 use super::well_formed;
 use crate::definition::view::Definition;
@@ -117,7 +117,7 @@ pub(super) fn approval(new: &Value, old: Option<&Value>) -> Option<FieldError> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! Validation of definitions, by example.
 
-use machinery::{Value, codec::json};
+use apimachinery::{Value, codec::json};
 
 use super::{create, update};
 
@@ -15,7 +15,7 @@ fn definition(spec: &str, schema: &str) -> Value {
     json::decode(text.as_bytes()).expect("JSON")
 }
 
-fn texts(errors: Vec<machinery::meta::field_error::FieldError>) -> Vec<String> {
+fn texts(errors: Vec<apimachinery::meta::field_error::FieldError>) -> Vec<String> {
     errors.iter().map(ToString::to_string).collect()
 }
 

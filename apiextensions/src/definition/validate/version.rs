@@ -1,19 +1,20 @@
 //! The versions of a definition, and what they have in common.
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{field_error::FieldError, go_text},
     schema::{
-        Schema,
-        structural::{self, CheckOptions, Checked},
+        Schema, structural,
+        structural::{CheckOptions, Checked},
     },
     value::Path,
 };
 
 use super::{Rules, columns, parts::Parts};
 use crate::{
+    cel_validation as cel_rules,
+    cel_validation::RuleTree,
     definition::view::{Definition, Version},
-    rules::{self as cel_rules, RuleTree},
 };
 
 /// What is wrong with a version's deprecation.

@@ -17,10 +17,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
+pub use super::rotate::LogFile;
 use super::{MAX_WAITING, batch::Sink, rotate::Rotating};
 use crate::{ack::Ack, metrics::Metrics};
-
-pub use super::rotate::LogFile;
 
 const PLUGIN: &str = "log";
 
@@ -396,9 +395,9 @@ fn write_whole(file: &mut dyn Write, lines: &[&Bytes], is_torn: &mut bool) -> io
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     use prometheus::Registry;
+
+    use super::*;
 
     fn log(folder: &std::path::Path, max_bytes: Option<u64>) -> Log {
         let path = folder.join("audit.log");

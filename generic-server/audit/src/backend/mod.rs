@@ -9,9 +9,9 @@ mod webhook;
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
-
+use batch::Batches;
 pub use batch::Batching;
+use bytes::Bytes;
 pub use log::{Format, Log, LogFile};
 pub use webhook::{Deliver, DeliveryError, Webhook};
 
@@ -21,7 +21,6 @@ use crate::{
     level::Level,
     metrics::Metrics,
 };
-use batch::Batches;
 
 /// How much may wait for one backend.
 pub(crate) const MAX_WAITING: usize = 64 << 20;

@@ -10,9 +10,9 @@ use std::{
     thread,
 };
 
+use apimachinery::meta::time::{TimeForm, Timestamp};
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
-use machinery::meta::time::{TimeForm, Timestamp};
 
 /// A file, and what becomes of it.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,8 +2,7 @@
 
 use std::{io::Write as _, net::IpAddr};
 
-use bytes::{BufMut, Bytes, BytesMut};
-use machinery::{
+use apimachinery::{
     Str,
     codec::json,
     meta::{
@@ -11,6 +10,7 @@ use machinery::{
         time::{TimeForm, Timestamp},
     },
 };
+use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{Document, Event, Failure, ObjectReference, User};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use machinery::{
+use apimachinery::{
     Str,
     meta::{go_text::quote, time::Timestamp},
 };
@@ -54,7 +54,7 @@ fn quoted(texts: &[Str]) -> String {
 
 /// RFC 3339 with as many digits of the fraction as it has.
 fn time(time: Timestamp) -> String {
-    let mut text = time.text(machinery::meta::time::TimeForm::Seconds);
+    let mut text = time.text(apimachinery::meta::time::TimeForm::Seconds);
     if time.nanos() > 0 {
         text.pop();
         let digits = format!("{:09}", time.nanos());

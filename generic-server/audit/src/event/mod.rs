@@ -7,11 +7,11 @@ mod tests;
 
 use std::{borrow::Cow, net::IpAddr, sync::Arc};
 
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Str,
     meta::{status::Status, time::Timestamp},
 };
+use bytes::Bytes;
 
 use crate::level::Level;
 

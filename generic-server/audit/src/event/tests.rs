@@ -67,7 +67,7 @@ fn a_status_is_shown_by_its_own_words_and_the_code_that_was_sent() {
         let event = Event { status: Some(Arc::new(status)), code, ..event() };
         parsed(&event, Bodies::Whole)["responseStatus"].clone()
     };
-    let status = Status::not_found(&machinery::meta::gvk::GroupResource::new("", "pods"), "p");
+    let status = Status::not_found(&apimachinery::meta::gvk::GroupResource::new("", "pods"), "p");
     let expect = json!({
         "metadata": {}, "status": "Failure", "message": "pods \"p\" not found", "reason": "NotFound",
         "details": {"name": "p", "kind": "pods"}, "code": 404,

@@ -4,11 +4,10 @@ mod read;
 #[cfg(test)]
 mod tests;
 
-use machinery::Str;
+use apimachinery::Str;
+pub use read::{DecodingFault, PolicyError, ReadPolicy};
 
 use crate::{event::Stage, level::Level};
-
-pub use read::{DecodingFault, PolicyError, ReadPolicy};
 
 /// A set of stages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

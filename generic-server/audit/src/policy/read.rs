@@ -1,12 +1,13 @@
 //! Reading a policy: YAML or JSON, decoded as upstream does (strictly, and if only that fails, leniently with a warning),
 //! and validated with upstream's messages.
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::{json, yaml},
     config::{DocumentError, Unregistered, type_text},
     meta::{
-        field_error::{self, BadValue, FieldError},
+        field_error,
+        field_error::{BadValue, FieldError},
         go_text::{NotAnObject, WrongType},
         names,
     },

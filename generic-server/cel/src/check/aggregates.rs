@@ -1,9 +1,13 @@
 //! Lists, maps and structs, by what they are made of.
 
 use super::{Checker, unify::general};
-use crate::syntax::Offset;
-use crate::syntax::ast::{Expr, Item, MapEntry, Struct};
-use crate::types::Type;
+use crate::{
+    syntax::{
+        Offset,
+        ast::{Expr, Item, MapEntry, Struct},
+    },
+    types::Type,
+};
 
 impl Checker<'_> {
     /// The type of two items that stand in one list or map; `dyn` if they have none in common.

@@ -1,10 +1,14 @@
 //! Calls of functions and operators: which overloads fit.
 
 use super::{Checker, Reference};
-use crate::library::Overload;
-use crate::syntax::Offset;
-use crate::syntax::ast::{Call, Expr, ExprKind, Literal, operator};
-use crate::types::Type;
+use crate::{
+    library::Overload,
+    syntax::{
+        Offset,
+        ast::{Call, Expr, ExprKind, Literal, operator},
+    },
+    types::Type,
+};
 
 impl Checker<'_> {
     pub(super) fn call(&mut self, expr: &mut Expr) -> Type {

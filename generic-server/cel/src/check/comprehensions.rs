@@ -1,8 +1,10 @@
 //! Comprehensions, which macros are made into: what goes over a list or a map.
 
 use super::Checker;
-use crate::syntax::ast::{Expr, Fold};
-use crate::types::Type;
+use crate::{
+    syntax::ast::{Expr, Fold},
+    types::Type,
+};
 
 impl Checker<'_> {
     pub(super) fn fold(&mut self, fold: &mut Fold) -> Type {

@@ -1,15 +1,18 @@
 //! Literals that cannot work, found before anything is evaluated: durations, timestamps, patterns, forms, and lists and maps of
 //! several types.
 
-use machinery::meta::GoDuration;
-use machinery::schema::pattern::Regex;
+use apimachinery::{meta::GoDuration, schema::pattern::Regex};
 
 use super::Checked;
-use crate::library::format_string;
-use crate::syntax::Issue;
-use crate::syntax::ast::{Call, Expr, ExprKind, Literal};
-use crate::types::Type;
-use crate::value::time;
+use crate::{
+    library::format_string,
+    syntax::{
+        Issue,
+        ast::{Call, Expr, ExprKind, Literal},
+    },
+    types::Type,
+    value::time,
+};
 
 pub(super) fn check(checked: &Checked, issues: &mut Vec<Issue>) {
     Walk { checked, issues }.walk(&checked.expr, false);

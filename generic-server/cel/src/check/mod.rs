@@ -7,14 +7,18 @@ mod literals;
 mod names;
 mod unify;
 
-use machinery::Str;
-
-use crate::env::Env;
-use crate::library::Overload;
-use crate::syntax::ast::{Expr, ExprKind, Literal};
-use crate::syntax::{Issue, Issues, Offset, Parsed};
-use crate::types::Type;
+use apimachinery::Str;
 use unify::Known;
+
+use crate::{
+    env::Env,
+    library::Overload,
+    syntax::{
+        Issue, Issues, Offset, Parsed,
+        ast::{Expr, ExprKind, Literal},
+    },
+    types::Type,
+};
 
 /// A tree whose names and types are known.
 #[derive(Clone, Debug)]

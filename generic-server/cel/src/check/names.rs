@@ -1,9 +1,13 @@
 //! What names mean, and chains of them: variables, types, fields.
 
 use super::{Checker, Reference};
-use crate::syntax::Offset;
-use crate::syntax::ast::{Expr, ExprKind, Select};
-use crate::types::Type;
+use crate::{
+    syntax::{
+        Offset,
+        ast::{Expr, ExprKind, Select},
+    },
+    types::Type,
+};
 
 impl Checker<'_> {
     pub(super) fn lookup(&self, name: &str) -> Option<(Type, Reference)> {

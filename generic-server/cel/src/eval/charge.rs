@@ -1,9 +1,11 @@
 //! What calls cost when they are made. Differs: work that upstream does not do (copying of lists), or does without counting it
 //! (comparing what lists hold), is counted, so that no expression can take long.
 
-use crate::cost::{CHARACTER, PATTERN_CHARACTER, compares_sizes};
-use crate::syntax::ast::operator;
-use crate::value::Value;
+use crate::{
+    cost::{CHARACTER, PATTERN_CHARACTER, compares_sizes},
+    syntax::ast::operator,
+    value::Value,
+};
 
 fn size(value: &Value) -> u64 {
     value.size().unwrap_or(1)

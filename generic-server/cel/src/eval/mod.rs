@@ -3,16 +3,17 @@
 mod charge;
 mod plan;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use machinery::Str;
-
-use crate::cost::{LIST, MAP, STRUCT};
-use crate::library::{optional, regex, standard};
-use crate::value::{Error, Key, Result, Value};
+use apimachinery::Str;
 pub(crate) use plan::Plan;
 use plan::{Calling, Folding, Matching};
+
+use crate::{
+    cost::{LIST, MAP, STRUCT},
+    library::{optional, regex, standard},
+    value::{Error, Key, Result, Value},
+};
 
 /// The values of an environment's variables.
 pub trait Variables {

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use machinery::Str;
-use machinery::schema::pattern::Regex;
+use apimachinery::{Str, schema::pattern::Regex};
 
-use crate::check::{Checked, Reference};
-use crate::library::Overload;
-use crate::syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator};
-use crate::value::Value;
+use crate::{
+    check::{Checked, Reference},
+    library::Overload,
+    syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator},
+    value::Value,
+};
 
 /// A step of an evaluation.
 #[derive(Clone, Debug)]

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Opaque, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Opaque, Result, Value},
+};
 
 const AUTHORIZER: &str = "kubernetes.authorization.Authorizer";
 const PATH: &str = "kubernetes.authorization.PathCheck";

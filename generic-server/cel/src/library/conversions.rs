@@ -1,11 +1,15 @@
 //! Conversions between the language's own types: `int("1")`, `string(1)`.
 
-use machinery::meta::{GoDuration, go_text};
+use apimachinery::meta::{GoDuration, go_text};
 
-use super::standard::{overflow, unsigned_overflow};
-use super::{Call, Library, args};
-use crate::types::Type;
-use crate::value::{Error, Result, Value, time};
+use super::{
+    Call, Library, args,
+    standard::{overflow, unsigned_overflow},
+};
+use crate::{
+    types::Type,
+    value::{Error, Result, Value, time},
+};
 
 pub(super) fn add(library: &mut Library) {
     use Type::{Bool, Bytes, Double, Duration, Int, String, Timestamp, Uint};
@@ -168,7 +172,7 @@ fn to_uint(args: &[Value]) -> Result {
 fn to_timestamp(args: &[Value]) -> Result {
     args!(args, value => match value {
         Value::Timestamp(t) => Ok(Value::Timestamp(*t)),
-        Value::Int(seconds) => time::shifted(machinery::meta::Timestamp::new(0, 0), i128::from(*seconds) * 1_000_000_000),
+        Value::Int(seconds) => time::shifted(apimachinery::meta::Timestamp::new(0, 0), i128::from(*seconds) * 1_000_000_000),
         Value::String(s) => time::parse(s).map(Value::Timestamp).ok_or_else(|| no_conversion(value, "google.protobuf.Timestamp")),
         _ => Err(Error::no_overload()),
     })

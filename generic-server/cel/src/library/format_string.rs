@@ -1,9 +1,10 @@
 //! `'%s: %d'.format([…])`, with numbers written as in American English.
 
-use super::conversions::plain_text;
-use super::strings::quote;
-use crate::types::Type;
-use crate::value::{Error, Key, Result, Value, time};
+use super::{conversions::plain_text, strings::quote};
+use crate::{
+    types::Type,
+    value::{Error, Key, Result, Value, time},
+};
 
 /// Digits of a fraction that are written where no number is given.
 const DIGITS: usize = 6;
@@ -241,7 +242,7 @@ fn sample(of: &Type) -> Option<Value> {
         Type::String => Value::string(""),
         Type::Bytes => Value::Bytes([].into()),
         Type::Duration => Value::Duration(0),
-        Type::Timestamp => Value::Timestamp(machinery::meta::Timestamp::new(0, 0)),
+        Type::Timestamp => Value::Timestamp(apimachinery::meta::Timestamp::new(0, 0)),
         _ => return None,
     })
 }

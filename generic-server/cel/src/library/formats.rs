@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use machinery::meta::names;
-use machinery::schema::has_format;
+use apimachinery::{meta::names, schema::has_format};
 
-use super::standard::leaked;
-use super::urls::fault;
-use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Opaque, Value};
+use super::{Library, args, standard::leaked, urls::fault};
+use crate::{
+    types::Type,
+    value::{Error, Opaque, Value},
+};
 
 const TYPE: &str = "kubernetes.NamedFormat";
 

@@ -3,8 +3,7 @@
 use std::sync::LazyLock;
 
 use super::{Function, Overload, args};
-use crate::types::Type;
-use crate::value::Value;
+use crate::{types::Type, value::Value};
 
 /// The functions, which only expressions that make JSON patches have.
 pub(crate) fn functions() -> [(&'static str, &'static Function); 1] {

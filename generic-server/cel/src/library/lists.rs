@@ -2,12 +2,13 @@
 
 use std::cmp::Ordering;
 
-use machinery::Str;
+use apimachinery::Str;
 
-use super::standard::leaked;
-use super::{A, Library, args};
-use crate::types::Type;
-use crate::value::{Error, Result, Value};
+use super::{A, Library, args, standard::leaked};
+use crate::{
+    types::Type,
+    value::{Error, Result, Value},
+};
 
 const T: Type = Type::Param("T");
 /// The longest list that `lists.range` makes.

@@ -17,11 +17,12 @@ mod strings;
 pub(crate) mod time;
 mod urls;
 
-use std::collections::HashMap;
-use std::sync::LazyLock;
+use std::{collections::HashMap, sync::LazyLock};
 
-use crate::types::Type;
-use crate::value::{Result, Value};
+use crate::{
+    types::Type,
+    value::{Result, Value},
+};
 
 /// A function by its name.
 #[derive(Debug, Default)]

@@ -1,14 +1,17 @@
 //! `ip()` and `cidr()`.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::Arc;
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    sync::Arc,
+};
 
-use machinery::meta::go_text::quote;
-use machinery::meta::netip;
+use apimachinery::meta::{go_text::quote, netip};
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Opaque, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Opaque, Result, Value},
+};
 
 const IP: &str = "net.IP";
 const CIDR: &str = "net.CIDR";

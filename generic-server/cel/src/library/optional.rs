@@ -1,10 +1,11 @@
 //! Values that may be missing (cel-go's optional types).
 
-use super::standard::index;
-use super::{Library, args};
-use crate::syntax::ast::operator;
-use crate::types::Type;
-use crate::value::{Error, Key, Result, Value};
+use super::{Library, args, standard::index};
+use crate::{
+    syntax::ast::operator,
+    types::Type,
+    value::{Error, Key, Result, Value},
+};
 
 const K: Type = Type::Param("K");
 const V: Type = Type::Param("V");
@@ -100,7 +101,7 @@ fn is_zero(value: &Value) -> bool {
         Value::Uint(u) => *u == 0,
         Value::Double(d) => *d == 0.0,
         Value::Duration(d) => *d == 0,
-        Value::Timestamp(t) => *t == machinery::meta::Timestamp::ZERO,
+        Value::Timestamp(t) => *t == apimachinery::meta::Timestamp::ZERO,
         Value::Optional(o) => o.is_none(),
         Value::Type(_) | Value::Opaque(_) => false,
         other => other.size() == Some(0),

@@ -1,14 +1,14 @@
 //! `quantity()`: the quantities of resources.
 
-use std::cmp::Ordering;
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
-use machinery::meta::Quantity;
-use machinery::meta::quantity::Format;
+use apimachinery::meta::{Quantity, quantity::Format};
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Opaque, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Opaque, Result, Value},
+};
 
 const TYPE: &str = "kubernetes.Quantity";
 

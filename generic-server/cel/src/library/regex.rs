@@ -1,10 +1,12 @@
 //! `find` and `findAll`.
 
-use machinery::schema::pattern::Regex;
+use apimachinery::schema::pattern::Regex;
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Result, Value},
+};
 
 pub(super) fn add(library: &mut Library) {
     use Type::{Int, String};

@@ -1,13 +1,14 @@
 //! `semver()`: semantic versions, read as strictly as upstream reads them.
 
-use std::cmp::Ordering;
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
-use machinery::meta::semver::Version;
+use apimachinery::meta::semver::Version;
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Opaque, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Opaque, Result, Value},
+};
 
 const TYPE: &str = "kubernetes.Semver";
 

@@ -1,9 +1,10 @@
 //! Lists as sets (cel-go's sets library).
 
-use super::lists::items;
-use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Result, Value};
+use super::{Library, args, lists::items};
+use crate::{
+    types::Type,
+    value::{Result, Value},
+};
 
 const T: Type = Type::Param("T");
 

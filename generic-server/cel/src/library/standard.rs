@@ -1,15 +1,15 @@
 //! What the language defines: operators, containers, sizes, text.
 
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
-use machinery::schema::pattern::Regex;
+use apimachinery::schema::pattern::Regex;
 
 use super::{A, Library, args};
-use crate::syntax::ast::operator;
-use crate::types::Type;
-use crate::value::{Error, Key, Result, Value, time};
+use crate::{
+    syntax::ast::operator,
+    types::Type,
+    value::{Error, Key, Result, Value, time},
+};
 
 const B: Type = Type::Param("B");
 

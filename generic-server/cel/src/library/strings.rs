@@ -1,9 +1,10 @@
 //! The extended functions of strings (cel-go's strings library, version 2). Positions count code points.
 
-use super::format_string::format;
-use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Result, Value};
+use super::{Library, args, format_string::format};
+use crate::{
+    types::Type,
+    value::{Error, Result, Value},
+};
 
 pub(super) fn add(library: &mut Library) {
     use Type::{Int, String};

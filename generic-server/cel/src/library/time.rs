@@ -1,13 +1,16 @@
 //! Points in time and spans of time.
 
-use jiff::Timestamp as Instant;
-use jiff::tz::{Offset, TimeZone};
-use machinery::meta::Timestamp;
+use apimachinery::meta::Timestamp;
+use jiff::{
+    Timestamp as Instant,
+    tz::{Offset, TimeZone},
+};
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::time::overflow;
-use crate::value::{Error, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Result, Value, time::overflow},
+};
 
 const SECOND: i128 = 1_000_000_000;
 

@@ -1,15 +1,17 @@
 //! `url()` and what can be asked of it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use machinery::Str;
-use machinery::meta::go_text::quote;
-use machinery::meta::go_url::GoUrl;
+use apimachinery::{
+    Str,
+    meta::{go_text::quote, go_url::GoUrl},
+};
 
 use super::{Library, args};
-use crate::types::Type;
-use crate::value::{Error, Key, Opaque, Result, Value};
+use crate::{
+    types::Type,
+    value::{Error, Key, Opaque, Result, Value},
+};
 
 const TYPE: &str = "kubernetes.URL";
 

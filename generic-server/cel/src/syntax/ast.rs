@@ -1,6 +1,6 @@
 //! The tree of an expression, macros already expanded.
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::source::Offset;
 

@@ -1,10 +1,12 @@
 //! Macros: calls that are rewritten while they are read. Their nodes stand where the call stands.
 
-use machinery::Str;
+use apimachinery::Str;
 
-use super::ast::{Expr, ExprKind, Fold, Item, Literal, MapEntry, Select, operator};
-use super::parse::Parser;
-use super::source::Offset;
+use super::{
+    ast::{Expr, ExprKind, Fold, Item, Literal, MapEntry, Select, operator},
+    parse::Parser,
+    source::Offset,
+};
 
 /// The accumulator's name; no expression can write it.
 const ACCU: &str = "@result";

@@ -4,11 +4,13 @@
 mod operands;
 mod operators;
 
-use machinery::Str;
+use apimachinery::Str;
 
-use super::ast::{Call, Expr, ExprKind, Literal};
-use super::source::{Issue, Issues, Offset};
-use super::token::{Token, TokenKind, tokens};
+use super::{
+    ast::{Call, Expr, ExprKind, Literal},
+    source::{Issue, Issues, Offset},
+    token::{Token, TokenKind, tokens},
+};
 
 /// Code points that an expression may have.
 const LONGEST: usize = 100_000;

@@ -1,6 +1,6 @@
 //! Text to tokens.
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::source::{Issue, Offset};
 

@@ -1,10 +1,11 @@
 //! What expressions know of data: the shape that a schema promises, and how large a value of it can be.
 
-use std::borrow::Cow;
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
-use machinery::schema::{ListType, Schema, Shape};
-use machinery::{Str, Value};
+use apimachinery::{
+    Str, Value,
+    schema::{ListType, Schema, Shape},
+};
 
 use super::Type;
 use crate::syntax::is_reserved;

@@ -2,11 +2,9 @@
 
 pub(crate) mod decl;
 
-use std::fmt;
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
-use machinery::Str;
-
+use apimachinery::Str;
 use decl::Decl;
 
 /// A type.

@@ -1,18 +1,18 @@
 //! Lists, maps and objects of documents, seen through their declaration. Nothing is converted before it is looked at.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-use std::sync::Arc;
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use machinery::codec::json::encode_into;
-use machinery::schema::ListType;
-use machinery::{Str, Value as Json};
+use apimachinery::{Str, Value as Json, codec::json::encode_into, schema::ListType};
+use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::{Error, Result, Value, time};
-use crate::types::Type;
-use crate::types::decl::{Decl, DeclKind, unescape};
+use crate::types::{
+    Type,
+    decl::{Decl, DeclKind, unescape},
+};
 
 /// A list or an object of a document.
 #[derive(Clone, Debug)]

@@ -3,17 +3,12 @@
 pub(crate) mod data;
 pub(crate) mod time;
 
-use std::any::Any;
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
+use std::{any::Any, cmp::Ordering, collections::BTreeMap, fmt, sync::Arc};
 
-use machinery::Str;
-use machinery::meta::Timestamp;
+use apimachinery::{Str, meta::Timestamp};
+use data::Data;
 
 use crate::types::Type;
-use data::Data;
 
 /// A value. Cloning is cheap.
 #[derive(Clone, Debug)]

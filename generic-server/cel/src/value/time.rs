@@ -1,6 +1,6 @@
 //! Points in time and spans of time, as text and as numbers.
 
-use machinery::meta::{GoDuration, TimeForm, Timestamp};
+use apimachinery::meta::{GoDuration, TimeForm, Timestamp};
 
 use super::{Error, Result, Value};
 

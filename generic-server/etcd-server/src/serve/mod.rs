@@ -18,6 +18,7 @@ use hyper_util::{
     },
 };
 use storage::embedded::EmbeddedOptions;
+pub use tls::TlsFiles;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
@@ -26,8 +27,6 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, body::Body, codegen::Service as _};
-
-pub use tls::TlsFiles;
 
 use crate::{
     compaction::{self, Retention},

@@ -11,17 +11,16 @@ mod watch;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
-use futures_util::Stream;
-use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
-use tonic::Status;
-
 pub(crate) use cluster::Cluster;
 pub(crate) use election::Election;
+use futures_util::Stream;
 pub(crate) use kv::Kv;
 pub(crate) use lease::Lease;
 pub(crate) use lock::Lock;
 pub(crate) use maintenance::Maintenance;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tonic::Status;
 pub(crate) use watch::Watch;
 
 use crate::{database::Database, metrics::Metrics};

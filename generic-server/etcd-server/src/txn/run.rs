@@ -4,7 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Request, answer::Outcome, answer::Reading, compare::holds, select::select};
+use super::{
+    Request,
+    answer::{Outcome, Reading},
+    compare::holds,
+    select::select,
+};
 use crate::{
     error::Refusal,
     key::{KeyRange, store_key},

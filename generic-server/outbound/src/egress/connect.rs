@@ -2,7 +2,7 @@
 
 use std::io;
 
-use machinery::meta::go_text::quote;
+use apimachinery::meta::go_text::quote;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::timeout,

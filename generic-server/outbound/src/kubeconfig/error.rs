@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use machinery::{codec::yaml::YamlError, json::JsonError, meta::go_text::quote};
+use apimachinery::{codec::yaml::YamlError, json::JsonError, meta::go_text::quote};
 
 use crate::tls::ClientError;
 

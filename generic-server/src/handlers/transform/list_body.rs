@@ -12,24 +12,26 @@ mod writer;
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
-use futures_util::{StreamExt, stream};
-use http::StatusCode;
-use machinery::{
+use apimachinery::{
     Value,
+    codec::Media,
     meta::{status::Status, time},
     object,
 };
+use bytes::{Buf, Bytes};
+use futures_util::{StreamExt, stream};
+use http::StatusCode;
+use registry::Lister;
 use storage::cache::Object;
 
 use self::{items::Source, layout::Layout, pieces::Pieces, writer::Writer};
 use super::{ListMeta, View};
 use crate::{
     body::Body,
-    negotiate::{Form, Media},
+    negotiate::Form,
     recorded::{Shown, managed_fields},
-    registry::Lister,
-    response::{self, Response},
+    response,
+    response::Response,
 };
 
 /// Encoded objects are kept beside them for lists whose objects are no larger together: a page, not everything.

@@ -1,13 +1,14 @@
 //! The forms of what is stored nowhere: of documents that are posted, and of streams.
 
+use apimachinery::{Value, codec::json, meta::status::Status};
 use http::StatusCode;
-use machinery::{Value, codec::json, meta::status::Status};
+use registry::decode::package_of;
 
 use super::{decode, metadata_document, not_a_list};
 use crate::{
-    decode::package_of,
     negotiate::{Accepted, Form},
-    response::{self, Response},
+    response,
+    response::Response,
 };
 
 /// A document that was posted and is stored nowhere, in the form that was agreed on. A Status has no other form.
@@ -46,7 +47,7 @@ pub fn streamed(accepted: Accepted) -> Result<(), Status> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

@@ -6,10 +6,13 @@ pub(super) mod v3;
 
 use std::convert::Infallible;
 
-use machinery::{
+use apimachinery::{
     Value,
     codec::{
-        protobuf::wire::{self, BYTES, FIXED64, VARINT, key, put_bytes, put_varint},
+        protobuf::{
+            wire,
+            wire::{BYTES, FIXED64, VARINT, key, put_bytes, put_varint},
+        },
         yaml,
     },
     schema::openapi::Flavor,
@@ -178,7 +181,7 @@ fn put_named(out: &mut Vec<u8>, number: u32, of: &Type, name: &str, value: &Valu
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The fields of gnostic's `OpenAPIv3.proto`, as far as Kubernetes' documents have them.
 
-use machinery::Value;
+use apimachinery::Value;
 
 use super::{
     Type::{self, Any, Choice, Flag, Integer, List, Message, Named, Number, Text},

@@ -5,25 +5,25 @@ use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
 
-use bytes::Bytes;
-use imbl::OrdMap;
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     object,
     schema::{TypeId, openapi::Flavor},
 };
+use bytes::Bytes;
+use imbl::OrdMap;
 
-use crate::openapi::{
-    cbor,
-    frame::{Described, Frame},
-    members::{Encoding, Members, Part, Parts},
-    row::{Added, Published, hash_with},
-    schemas::Schemas,
-    v2, v3,
-};
 use crate::{
     body::Piece,
+    openapi::{
+        cbor,
+        envelope::{Described, Frame},
+        members::{Encoding, Members, Part, Parts},
+        row::{Added, Published, hash_with},
+        schemas::Schemas,
+        v2, v3,
+    },
     table::{ResourceTable, TableEntry},
 };
 

@@ -7,16 +7,16 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use apimachinery::{meta::Status, schema::openapi::Flavor};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use machinery::{meta::Status, schema::openapi::Flavor};
 
 use self::documents::{Document, Documents, Shared};
-use crate::openapi::{Described, members::Encoding, row::Published};
 use crate::{
     body::{Body, Piece},
     endpoint::Endpoint,
+    openapi::{Described, members::Encoding, row::Published},
     request::Request,
     response::Response,
     table::{ResourceTable, TableEntry},

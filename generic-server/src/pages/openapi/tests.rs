@@ -2,11 +2,7 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use http_body_util::BodyExt as _;
-use machinery::{
+use apimachinery::{
     Str, Value, array,
     codec::json,
     meta::{GroupVersion, GroupVersionKind},
@@ -14,18 +10,24 @@ use machinery::{
     request::Verbs,
     schema::{Schema, Shape},
 };
+use arc_swap::ArcSwap;
+use auth::Mode;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use http_body_util::BodyExt as _;
+use registry::{
+    features::{BINARY, Minor},
+    resource::{Availability, Resource, SelectableField, Strategy, Subresource, SubresourceKind, UnknownField},
+};
 
 use super::{OpenApi, V2, negotiate};
-use crate::features::{BINARY, Minor};
-use crate::openapi::{members::Encoding, paths::group_id};
 use crate::{
     endpoint::Endpoint as _,
+    openapi::{members::Encoding, paths::group_id},
     request::{Request, RequestParts},
-    resource::{Availability, Resource, SelectableField, Strategy, Subresource, SubresourceKind, UnknownField},
     response::Response,
     table::{ResourceTable, TableEntry},
 };
-use auth::Mode;
 
 struct NoRules;
 
@@ -58,7 +60,7 @@ fn clocks() -> Resource {
         storage_version: GroupVersion::new("time.example.dev", "v1"),
         conversion: None,
         strategy: Arc::new(NoRules),
-        printer: crate::printer::metadata().printer(),
+        printer: registry::printer::metadata().printer(),
         selectable_fields: vec![SelectableField::new("spec.hour")],
         unknown_field: UnknownField::Unsupported,
         deprecation: None,

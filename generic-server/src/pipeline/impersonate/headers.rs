@@ -2,14 +2,13 @@
 
 use std::fmt::Write;
 
-use http::{HeaderMap, HeaderName};
-use machinery::{
+use apimachinery::{
     Str,
     meta::{go_text::quote, status::Status},
     request::strict_percent_decode,
 };
-
 use auth::User;
+use http::{HeaderMap, HeaderName};
 
 const USER: &str = "impersonate-user";
 const UID: &str = "impersonate-uid";

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use histograms::register;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 
 use super::mode::Mode;
-use crate::metrics::register;
 
 /// Attempts, and the authorizer's answers that they took.
 pub(super) struct ImpersonationMetrics {

@@ -13,8 +13,9 @@ mod recent;
 
 use std::{sync::Arc, time::Instant};
 
+use apimachinery::{meta::status::Status, request::RequestInfo};
 use audit::Layer;
-use machinery::{meta::status::Status, request::RequestInfo};
+use auth::{Authorizer, User};
 
 use self::{
     headers::Form,
@@ -23,7 +24,6 @@ use self::{
     recent::Recent,
 };
 use crate::{metrics::Step, request::Request};
-use auth::{Authorizer, User};
 
 /// How impersonation is judged.
 pub struct Impersonation {

@@ -2,15 +2,14 @@
 
 use std::{future::Future, pin::Pin, time::Instant};
 
-use machinery::{
+use apimachinery::{
     Str,
     meta::{GvrRef, domains::domain_prefixed_path, go_text::quote, status::Status},
+    request::{RequestInfo, Verb, resource_info},
 };
+use auth::{Attributes, Authorizer, User, node_of_name, refusal_of, service_account_of_name};
 
 use super::metrics::ImpersonationMetrics;
-use auth::refusal_of;
-use auth::{Attributes, Authorizer, User, node_of_name, service_account_of_name};
-use machinery::request::{RequestInfo, Verb, resource_info};
 
 const AUTHENTICATION: &str = "authentication.k8s.io";
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";

@@ -2,14 +2,14 @@
 
 use std::sync::Mutex;
 
-use async_trait::async_trait;
-use machinery::{
+use apimachinery::{
     Str,
     request::{Query, RequestInfo, resolve},
 };
+use async_trait::async_trait;
+use auth::{Attributes, Decision};
 
 use super::*;
-use auth::{Attributes, Decision};
 
 /// Allows what it was told, and notes what it is asked: `verb resource[/subresource] [namespace/]name`.
 struct Allow {

@@ -8,7 +8,7 @@ use std::{
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    forms::FormId,
+    encodings::FormId,
     index::Term,
     object::{CacheEntry, Object},
     sync::Mutex,

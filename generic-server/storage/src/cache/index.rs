@@ -9,8 +9,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use apimachinery::Str;
 use imbl::OrdSet;
-use machinery::Str;
 
 use super::object::Object;
 

@@ -10,19 +10,19 @@
 //! window. Readers never block the writer beyond a few pointer copies, and the writer never waits for a reader: a watcher
 //! that falls out of the window ends.
 
-mod asking;
 mod change;
+mod encodings;
 mod follow;
-mod forms;
 mod index;
-mod keeper;
 mod metrics;
 mod object;
+mod packed_strings;
+mod progress_requests;
 mod reader;
+mod reflector;
 mod snapshot;
 mod sync;
-mod texts;
-mod wait;
+mod wakers;
 mod watcher;
 mod window;
 mod writer;
@@ -34,19 +34,19 @@ mod interleavings;
 #[cfg(not(feature = "shuttle"))]
 mod tests;
 
+use std::time::Duration;
+
 pub use change::{Change, EventType, Everything, Filter, WatchEvent};
+pub use encodings::FormId;
 pub use follow::{Followed, Follower};
-pub use forms::FormId;
 pub use index::Term;
 pub use metrics::{FoundBy, Metrics, Waits};
 pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object};
+pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};
 pub use snapshot::Snapshot;
-pub use texts::{Fields, Labels};
 pub use watcher::{Scope, Start, WatchEnd, WatchOptions, Watcher};
 pub use window::WindowLimits;
-
-use std::time::Duration;
 
 /// How a cache behaves; the defaults are for production.
 #[derive(Clone, Debug)]

@@ -12,8 +12,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    forms::Forms,
-    texts::{Fields, Labels},
+    encodings::Forms,
+    packed_strings::{Fields, Labels},
 };
 use crate::Revision;
 

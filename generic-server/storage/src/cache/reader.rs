@@ -15,10 +15,11 @@ use tokio::{
 
 use super::{
     CacheOptions, FoundBy, Metrics,
-    asking::Asking,
-    forms::FormId,
-    keeper::{self, list},
+    encodings::FormId,
     object::{CacheEntry, Decode, Object},
+    progress_requests::Asking,
+    reflector,
+    reflector::list,
     snapshot::{Snapshot, Tree},
     sync::Mutex,
     writer::{Phase, Shared},
@@ -111,7 +112,7 @@ impl Cache {
     /// serves. Must be called within a tokio runtime.
     pub fn start(store: Arc<dyn Store>, prefix: String, decode: Arc<dyn Decode>, options: CacheOptions) -> Arc<Cache> {
         let shared = Arc::new(Shared::new(prefix, decode, options));
-        let keeper = tokio::spawn(keeper::run(store.clone(), shared.clone())).abort_handle();
+        let keeper = tokio::spawn(reflector::run(store.clone(), shared.clone())).abort_handle();
         Arc::new(Cache {
             shared,
             store,

@@ -4,11 +4,10 @@
 #[cfg(not(feature = "shuttle"))]
 use std::sync as imp;
 
-#[cfg(feature = "shuttle")]
-use shuttle::sync as imp;
-
 pub(super) use imp::atomic::{AtomicU64, AtomicUsize, Ordering};
 use imp::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
+#[cfg(feature = "shuttle")]
+use shuttle::sync as imp;
 
 /// A mutex that a panic elsewhere does not poison: what it guards is consistent between any two statements.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
+use apimachinery::Str;
 use futures_util::Stream;
-use machinery::Str;
 use tokio::time::{Instant, Sleep};
 
 use super::{

@@ -11,13 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::{
     change::Change,
     object::CacheEntry,
     sync::{AtomicUsize, Ordering, RwLock},
-    wait::WaitList,
+    wakers::WaitList,
 };
 use crate::Revision;
 

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use super::{
     CacheOptions,
     change::Change,
-    forms::FormBudget,
+    encodings::FormBudget,
     metrics::Counters,
     object::{Broken, CacheEntry, Decode, DecodeError, Object},
     snapshot::{Snapshot, Tree},

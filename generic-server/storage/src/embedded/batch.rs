@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::{
     format::Lifetime,
     index::{Found, Index},
-    pending::Entry,
+    memtable::Entry,
     read::Past,
 };
 use crate::{Error, Event, Expect, Revision};

@@ -14,12 +14,12 @@ use redb::{Database, Durability, Table};
 
 use super::{
     Shared,
-    copy::Copied,
+    data_dir::{DATABASE, in_table, read_state},
+    defragment::Copied,
     disk::{failed, panic_text, sound},
-    folder::{DATABASE, in_table, read_state},
     format::{LOG, STATE, STATE_APPLIED, STATE_FLOOR, STATE_OLDEST, SUM, VALUES, encode_value},
     journal::SEGMENT,
-    pending::Entries,
+    memtable::Entries,
     request::Request,
     snapshot::Freeze,
     trouble::Part,

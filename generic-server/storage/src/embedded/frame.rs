@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{format::Record, pending::Entry};
+use super::{format::Record, memtable::Entry};
 use crate::Revision;
 
 /// Frames begin at multiples of this: what disks and file systems write as one.

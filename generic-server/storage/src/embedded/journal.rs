@@ -12,8 +12,9 @@ use redb::StorageBackend;
 use super::{
     disk::io_failed,
     files::FileSystem,
-    frame::{self, BLOCK, Frame, Head},
-    pending::Entry,
+    frame,
+    frame::{BLOCK, Frame, Head},
+    memtable::Entry,
 };
 use crate::{Error, Revision};
 

@@ -7,27 +7,27 @@
 mod batch;
 mod checkpoint;
 mod clock;
-mod copy;
+mod data_dir;
+mod defragment;
 mod disk;
+mod disk_space;
 mod files;
-mod folder;
 mod format;
 mod frame;
 mod frozen;
 mod index;
 mod journal;
+mod memtable;
+mod multi_key;
 mod overlay;
-mod pending;
 mod queue;
 mod read;
 mod recover;
 mod replay;
 mod request;
 mod restore;
-mod room;
 mod snapshot;
 mod times;
-mod together;
 mod trouble;
 mod writer;
 
@@ -50,10 +50,10 @@ use self::{
     batch::{Change, Write},
     checkpoint::Checkpoints,
     clock::Clock,
+    data_dir::{DATABASE, Folder, Opened, read_state},
     disk::{Unsynced, close, failed, open_database},
-    folder::{DATABASE, Folder, Opened, read_state},
     index::Index,
-    pending::Pending,
+    memtable::Pending,
     queue::Queue,
     request::Request,
     trouble::{Part, Troubles},
@@ -61,10 +61,10 @@ use self::{
 };
 pub use self::{
     files::{FileSystem, LocalFiles, UnsyncedFiles},
+    multi_key::LogPart,
     restore::{Restored, restore_into},
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
-    together::LogPart,
 };
 use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
 
@@ -443,7 +443,7 @@ impl Store for Embedded {
         match self.shared.troubles.worst() {
             None => Ok(()),
             // Room may have come back, though nobody has written since.
-            Some((Part::Room, _)) => room::check(&self.shared, limits::MAX_VALUE as u64),
+            Some((Part::Room, _)) => disk_space::check(&self.shared, limits::MAX_VALUE as u64),
             Some((_, error)) => Err(error),
         }
     }
@@ -456,7 +456,7 @@ impl Store for Embedded {
 
     async fn size(&self) -> Result<u64, Error> {
         self.shared.open()?;
-        Ok(room::on_disk(&self.shared))
+        Ok(disk_space::on_disk(&self.shared))
     }
 
     async fn close(&self) {

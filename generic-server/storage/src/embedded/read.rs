@@ -7,11 +7,11 @@ use redb::ReadTransaction;
 
 use super::{
     Shared,
+    data_dir::in_table,
     disk::{failed, sound},
-    folder::in_table,
     format::{LOG, Record, VALUES, decode_value},
     index::{Found, Index},
-    pending::{Entry, Pending},
+    memtable::{Entry, Pending},
 };
 use crate::{Error, Event, KeyValue, Range, RangeResult, Revision};
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{
     frame::{Frame, Head},
     journal::{SEGMENTS, heads, walk},
-    pending::Entry,
+    memtable::Entry,
 };
 use crate::{Error, Revision};
 

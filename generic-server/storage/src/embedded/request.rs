@@ -4,11 +4,11 @@ use tokio::sync::oneshot;
 
 use super::{
     batch::{Change, Write, Writes},
-    copy::Copied,
+    defragment::Copied,
+    multi_key,
     queue::Weigh,
     restore::{Content, Restored},
     snapshot::Freeze,
-    together,
 };
 use crate::{Error, Revision, watchers::Watcher};
 
@@ -42,7 +42,7 @@ impl Weigh for Request {
     fn bytes(&self) -> usize {
         match self {
             Request::Write(write) => write.key.len() + put_size(write),
-            Request::WriteWhole { writes, .. } => together::size(writes),
+            Request::WriteWhole { writes, .. } => multi_key::size(writes),
             _ => 0,
         }
     }
@@ -55,6 +55,6 @@ pub(super) fn put_size(write: &Write) -> usize {
             value.len().max(1) + then.iter().map(|(value, _)| value.len()).sum::<usize>()
         }
         Change::Delete { .. } => 0,
-        Change::All(writes) => together::size(writes),
+        Change::All(writes) => multi_key::size(writes),
     }
 }

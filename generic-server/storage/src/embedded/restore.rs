@@ -10,14 +10,14 @@ use super::{
     Embedded,
     batch::{Batch, Planned},
     blocking,
+    data_dir::{in_table, load},
     disk::{failed, sound},
-    folder::{in_table, load},
+    disk_space,
     format::{LOG, Lifetime, Record, value_sum},
     index::{Found, Index},
-    pending::{Entries, Entry},
+    memtable::{Entries, Entry},
     read::{Values, View},
     request::Request,
-    room,
     snapshot::{open_snapshot, verify},
     writer::Writer,
 };
@@ -58,7 +58,7 @@ impl Writer {
             return Ok(restored);
         }
         let stored = batch.planned.iter().map(|planned| planned.entry.record().stored()).sum();
-        room::check(&self.shared, stored)?;
+        disk_space::check(&self.shared, stored)?;
         let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
         self.commit_whole(entries)?;
         self.publish(&batch);

@@ -21,15 +21,15 @@ use tokio::sync::oneshot;
 
 use super::{
     Embedded, EmbeddedOptions, Shared, blocking,
+    data_dir::{COPY, DATABASE, Folder, Opened, load},
     disk::{failed, io_failed, open_database, sound},
-    files::{self, FileSystem, parent},
-    folder::{COPY, DATABASE, Folder, Opened, load},
+    disk_space, files,
+    files::{FileSystem, parent},
     format::VERSION,
     frozen::Frozen,
     journal::Files,
     overlay::Overlay,
     request::Request,
-    room,
 };
 use crate::{Error, Revision};
 
@@ -273,7 +273,7 @@ impl Embedded {
     fn check_room(&self, file: &Path) -> Result<(), Error> {
         let shared = &self.shared;
         shared.open()?;
-        room::check_file(&*shared.folder.files, parent(file), room::on_disk(shared))
+        disk_space::check_file(&*shared.folder.files, parent(file), disk_space::on_disk(shared))
     }
 }
 
@@ -373,7 +373,7 @@ impl Folder {
         match files.share(snapshot, copy).map_err(told)? {
             true => files.open(copy).and_then(|copy| copy.set_len(end.pages)).map_err(told)?,
             false => {
-                room::check_file(files, &self.dir, end.pages)?;
+                disk_space::check_file(files, &self.dir, end.pages)?;
                 copy_pages(&*from, end.pages, &*files.create(copy).map_err(told)?).map_err(told)?;
             }
         }

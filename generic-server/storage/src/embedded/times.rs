@@ -11,8 +11,8 @@ use std::{
 
 use super::{
     Embedded, Shared, blocking,
+    data_dir::in_table,
     disk::{failed, sound},
-    folder::in_table,
     format::{LOG, Record},
     read::View,
 };

@@ -3,13 +3,13 @@
 
 use std::{collections::HashSet, time::Duration};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use machinery::{
+use apimachinery::{
     codec::json,
     config::{APISERVER_CONFIG_SIBLINGS, ConfigKind, list, object, pointer, root, text, texts},
     meta::GoDuration,
     schema::{Field, IntFormat, Schema, Shape},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::Deserialize;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf, time::Duration};
 
-use machinery::config::ConfigError;
+use apimachinery::config::ConfigError;
 
 /// Why an encryption configuration is not used.
 #[derive(Debug, thiserror::Error)]

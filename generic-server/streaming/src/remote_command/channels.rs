@@ -1,7 +1,7 @@
 //! What a client's messages mean: bytes of channels, and channels that are closed.
 
+use apimachinery::{Value, json};
 use bytes::{Bytes, BytesMut};
-use machinery::{Value, json};
 
 use super::{CLOSE, RESIZE};
 use crate::websocket::Message;

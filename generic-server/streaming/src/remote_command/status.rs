@@ -1,6 +1,6 @@
 //! How a command has ended, as kubelets say it and as clients are told.
 
-use machinery::{Value, json};
+use apimachinery::{Value, json};
 
 /// What a command has come to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Outcome {
 
 /// In quotation marks, as Go writes text.
 fn quoted(text: &[u8]) -> String {
-    machinery::meta::go_text::quote(&String::from_utf8_lossy(text))
+    apimachinery::meta::go_text::quote(&String::from_utf8_lossy(text))
 }
 
 #[cfg(test)]

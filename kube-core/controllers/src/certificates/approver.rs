@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, status::Status},
     object,
@@ -12,9 +12,10 @@ use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, pa
 use crate::{
     authorities::KUBELET_CLIENT,
     client::Client,
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 

@@ -3,19 +3,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use machinery::{
+use apimachinery::{
     Value,
     codec::pem,
     meta::{Meta, TimeForm, Timestamp, status::Status},
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use super::REQUESTS;
 use crate::{
     client::Deletion,
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 
@@ -74,7 +75,7 @@ fn expiry(certificate: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

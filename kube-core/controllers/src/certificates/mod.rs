@@ -8,19 +8,18 @@ mod pod_request_cleaner;
 mod publisher;
 mod signer;
 
-use machinery::{
+use apimachinery::{
     Value,
     codec::pem,
     meta::{GrRef, TimeForm, Timestamp, status::Status},
     object,
 };
-use x509::CertificateRequest;
-
 pub(crate) use approver::run as approve;
 pub(crate) use cleaner::run as clean;
 pub(crate) use pod_request_cleaner::run as clean_pod_requests;
 pub(crate) use publisher::run as publish;
 pub(crate) use signer::run as sign;
+use x509::CertificateRequest;
 
 const REQUESTS: GrRef<'static> = GrRef::new("certificates.k8s.io", "certificatesigningrequests");
 
@@ -50,7 +49,7 @@ fn usages(request: &Value) -> Vec<&str> {
 fn parsed(request: &Value) -> Result<CertificateRequest, Status> {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     let wrong = |why: &dyn std::fmt::Display| {
-        let name = machinery::meta::Meta::of(request).name();
+        let name = apimachinery::meta::Meta::of(request).name();
         Status::internal_error(format!("unable to parse csr {name:?}: {why}"))
     };
     let text = request.str_at(&["spec", "request"]).unwrap_or_default();

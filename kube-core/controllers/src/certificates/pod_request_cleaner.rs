@@ -2,16 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{GrRef, Meta, TimeForm, Timestamp, status::Status},
 };
 
 use crate::{
     client::Deletion,
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 
@@ -50,7 +51,7 @@ fn left(request: &Value, now: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use machinery::object;
+    use apimachinery::object;
 
     use super::*;
 

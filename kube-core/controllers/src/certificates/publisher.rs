@@ -2,24 +2,24 @@
 
 use std::sync::Arc;
 
-use aws_lc_rs::digest::{SHA256, digest};
-use generic_server::registry::Lister;
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GrRef, status::Status},
     object,
 };
+use aws_lc_rs::digest::{SHA256, digest};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
+use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt};
 use tokio::time::Instant;
 
 use crate::{
     client::{Client, Deletion, segment},
+    context::Shared,
     families::Families,
     follow::follow,
     kinds::StoredKind,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -112,7 +112,7 @@ struct Served {
 }
 
 fn is_ours(bundle: &Object) -> bool {
-    machinery::json::scan::text(bundle.bytes(), &["spec", "signerName"]).as_deref() == Some(SIGNER)
+    apimachinery::json::scan::text(bundle.bytes(), &["spec", "signerName"]).as_deref() == Some(SIGNER)
 }
 
 async fn sync(shared: &Shared, served: &Served) -> Result<Outcome, Status> {

@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Timestamp, status::Status},
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use x509::{CertificateRequest, Issuer, Terms};
 
 use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, parsed, signer_of, usages};
 use crate::{
     authorities::{API_SERVER_CLIENT, AuthorityFiles, KUBELET_CLIENT, KUBELET_SERVING},
-    objects::{self, Each, Key},
+    context::Shared,
+    objects,
+    objects::{Each, Key},
     ready::Ready,
-    shared::Shared,
     workqueue::Outcome,
 };
 
@@ -210,7 +211,7 @@ mod tests {
             params.subject_alt_names = alternatives;
             let key = KeyPair::generate().expect("a key");
             let text = params.serialize_request(&key).expect("a request").pem().expect("PEM");
-            let block = machinery::codec::pem::first(text.as_bytes()).expect("a block").0;
+            let block = apimachinery::codec::pem::first(text.as_bytes()).expect("a block").0;
             CertificateRequest::parse(&block.der).expect("a request")
         };
         let dns = || vec![SanType::DnsName("a.example".try_into().expect("a name"))];

@@ -1,9 +1,9 @@
 //! A watch as its events come: a line each.
 
+use apimachinery::{Value, codec::json, meta::status::Status};
 use bytes::{Buf, BytesMut};
 use generic_server::Body;
 use http_body_util::BodyExt;
-use machinery::{Value, codec::json, meta::status::Status};
 
 /// No event is longer; one that is would be kept in memory.
 const LONGEST: usize = 16 << 20;

@@ -10,22 +10,23 @@ use std::{
     time::Duration,
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, Meta, Timestamp, int_or_percent::IntOrPercent, selector::LabelSelector, status::Status},
 };
+use status::Counts;
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
+    context::Shared,
     events::{About, Events},
     follow::follow,
-    objects::{self, Key},
+    objects,
+    objects::Key,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
-use status::Counts;
 
 const BUDGETS: GrRef<'static> = GrRef::new("policy", "poddisruptionbudgets");
 const WORKERS: usize = 1;
@@ -78,7 +79,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
 
 fn selector_of(budget: &Object) -> LabelSelector {
     let selector = scan::field(budget.bytes(), &["spec", "selector"]);
-    let selector = selector.and_then(|text| machinery::codec::json::decode(text).ok());
+    let selector = selector.and_then(|text| apimachinery::codec::json::decode(text).ok());
     // None selects nothing, an empty one everything.
     selector.and_then(|selector| LabelSelector::from_value(&selector).ok()).unwrap_or_else(LabelSelector::nothing)
 }
@@ -183,7 +184,7 @@ impl Controller {
         let scale = scale::of_all(&self.shared, pods, &key.namespace).await?;
         if scale.has_unmanaged {
             let selector =
-                budget.at(&["spec", "selector"]).map(machinery::codec::json::encode_text).unwrap_or_default();
+                budget.at(&["spec", "selector"]).map(apimachinery::codec::json::encode_text).unwrap_or_default();
             let message = format!(
                 "Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. As a result, the \
                  status of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for \

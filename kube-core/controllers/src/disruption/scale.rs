@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GrRef, Meta, OwnerReference, status::Status},
 };
 
-use crate::shared::Shared;
+use crate::context::Shared;
 
 /// The sum over all controllers.
 #[derive(Debug, Default)]

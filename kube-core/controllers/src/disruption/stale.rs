@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use machinery::{
+use apimachinery::{
     Value,
     json::scan,
     meta::{GrRef, GvrRef, Meta, TimeForm, Timestamp, status::Status},
@@ -10,11 +10,7 @@ use machinery::{
 };
 use storage::cache::Object;
 
-use crate::{
-    objects::{self, Key},
-    shared::Shared,
-    workqueue::Outcome,
-};
+use crate::{context::Shared, objects, objects::Key, workqueue::Outcome};
 
 const TARGET: &str = "DisruptionTarget";
 /// Seconds until a condition is stale.
@@ -73,7 +69,7 @@ pub(super) async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> 
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

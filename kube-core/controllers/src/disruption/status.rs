@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     meta::{Meta, TimeForm, Timestamp},
     object,
@@ -111,7 +111,7 @@ fn conditions(
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

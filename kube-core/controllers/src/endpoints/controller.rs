@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     meta::{GrRef, Meta, Timestamp, status::Status},
     object,
@@ -22,13 +22,14 @@ use super::{
 };
 use crate::{
     client::{Deletion, segment},
+    context::Shared,
     events::{About, Events},
     follow::follow,
     kinds::collection,
-    objects::{self, Key},
+    objects,
+    objects::Key,
     per_namespace::is_terminating,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -95,7 +96,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
 }
 
 fn is_of_a_leader(endpoints: &Object) -> bool {
-    machinery::json::scan::field(endpoints.bytes(), &["metadata", "annotations", LEADER]).is_some()
+    apimachinery::json::scan::field(endpoints.bytes(), &["metadata", "annotations", LEADER]).is_some()
 }
 
 impl Controller {
@@ -226,10 +227,9 @@ fn set(map: &mut Map, key: &'static str, value: Option<String>) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
-    use super::super::pod::Pod;
-    use super::*;
+    use super::{super::pod::Pod, *};
 
     fn service(spec: Value) -> Service {
         let labels = object! { "app" => "web", "service.kubernetes.io/headless" => "mine" };

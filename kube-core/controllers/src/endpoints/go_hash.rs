@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use machinery::Value;
+use apimachinery::Value;
 
 use super::{items, text};
 

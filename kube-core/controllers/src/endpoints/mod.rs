@@ -17,16 +17,15 @@ mod trigger_time;
 
 use std::sync::Arc;
 
-use generic_server::registry::Lister;
-use machinery::{
+use apimachinery::{
     Value,
     meta::{GrRef, status::Status},
 };
-use storage::cache::{CacheEntry, Object, ReadAt, Snapshot, Term};
-
 pub(crate) use controller::run;
 pub(crate) use mirroring::run as mirror;
+use registry::Lister;
 pub(crate) use slices::run as slices;
+use storage::cache::{CacheEntry, Object, ReadAt, Snapshot, Term};
 
 const SERVICES: GrRef<'static> = GrRef::new("", "services");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");

@@ -6,17 +6,13 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use generic_server::registry::Lister;
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
-    meta::{
-        Meta, Timestamp,
-        ip::{self, Family},
-        status::Status,
-    },
+    meta::{Meta, Timestamp, ip, ip::Family, status::Status},
     object,
 };
+use registry::Lister;
 use storage::cache::Object;
 
 use super::{items, service::Service, text, trigger_time};
@@ -213,7 +209,7 @@ pub(super) fn differs(old: &Object, new: &Object) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

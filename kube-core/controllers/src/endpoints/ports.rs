@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use machinery::{Map, Str, Value, object};
+use apimachinery::{Map, Str, Value, object};
 
 use super::{go_hash, pod::Pod, service::Service, text};
 

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use machinery::{Str, codec::json, json::scan};
+use apimachinery::{Str, codec::json, json::scan};
 use storage::cache::{Labels, Object};
 
 use super::pod;

@@ -1,11 +1,8 @@
 //! A service, as far as endpoints depend on it.
 
-use machinery::{
+use apimachinery::{
     Map, Value,
-    meta::{
-        Meta, Timestamp,
-        ip::{self, Family},
-    },
+    meta::{Meta, Timestamp, ip, ip::Family},
 };
 
 use super::{items, text, trigger_time};

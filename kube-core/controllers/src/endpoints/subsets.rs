@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use machinery::{Map, Str, Value, meta::Meta, object};
+use apimachinery::{Map, Str, Value, meta::Meta, object};
 
 use super::{go_hash, items, pod::Pod, ports, service::Service, text};
 
@@ -195,7 +195,7 @@ pub(super) fn uid_of(endpoints: &Value) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, codec::json};
+    use apimachinery::{array, codec::json};
 
     use super::*;
 

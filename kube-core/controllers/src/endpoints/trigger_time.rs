@@ -5,7 +5,7 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use machinery::{
+use apimachinery::{
     Str,
     meta::{TimeForm, Timestamp},
 };
@@ -61,7 +61,7 @@ pub(super) fn written(time: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

@@ -2,12 +2,12 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
-use machinery::{
+use apimachinery::{
     Str, Value, array,
     meta::{Meta, TimeForm, Timestamp, status::Status},
     object,
 };
+use futures_util::{StreamExt, stream};
 
 use super::{
     Queues,
@@ -18,11 +18,11 @@ use super::{
     owners::{Owner, Owners, Unresolved},
     remotes::Remotes,
     source::Source,
-    told::{Told, shown},
+    warnings::{Told, shown},
 };
 use crate::{
     client::{Client, Deletion},
-    shared::Shared,
+    context::Shared,
     workqueue::Outcome,
 };
 

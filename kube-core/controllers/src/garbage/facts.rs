@@ -1,6 +1,6 @@
 //! What the garbage collector reads of an object.
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     json::scan,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::facts::{Facts, Reference};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, status::Status},
 };

@@ -17,21 +17,21 @@ mod monitors;
 mod owners;
 mod remotes;
 mod source;
-mod told;
+mod warnings;
 
 use std::sync::Arc;
 
-use machinery::Str;
-
-use crate::{
-    ready::Ready,
-    shared::Shared,
-    workqueue::{Backoff, Queue},
-};
+use apimachinery::Str;
 use collector::Collector;
 use graph::Work;
 use monitors::Monitors;
 use remotes::Remotes;
+
+use crate::{
+    context::Shared,
+    ready::Ready,
+    workqueue::{Backoff, Queue},
+};
 
 /// Objects that are looked at at once (`--concurrent-gc-syncs`).
 const WORKERS: usize = 20;

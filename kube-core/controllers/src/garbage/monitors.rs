@@ -6,12 +6,12 @@ use std::{
     time::Duration,
 };
 
-use generic_server::registry::Lister;
-use machinery::{
+use apimachinery::{
     json::scan,
     meta::{GrRef, GroupResource},
     request::Verb,
 };
+use registry::Lister;
 use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
 use tokio::{sync::mpsc, task::JoinSet};
 

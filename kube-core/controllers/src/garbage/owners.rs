@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, GvrRef, status::Status},
@@ -19,7 +19,7 @@ use super::{
     facts::{Facts, Reference},
     graph::Place,
     source::Source,
-    told::{Told, shown},
+    warnings::{Told, shown},
 };
 use crate::{
     client::{Client, segment},

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, GroupResource, Meta, status::Status},

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use machinery::{Str, meta::GrRef};
+use apimachinery::{Str, meta::GrRef};
 
 use crate::{kinds::StoredKind, remote::Resource};
 

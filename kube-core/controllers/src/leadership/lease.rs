@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     meta::{GvrRef, TimeForm, Timestamp, status::Status},

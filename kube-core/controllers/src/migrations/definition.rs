@@ -1,16 +1,16 @@
 //! What a migration tells the definition of the resource: that it runs, and, in the end, that one version alone is stored.
 
-use bytes::Bytes;
-use http::Method;
-use machinery::{
+use apimachinery::{
     Value,
     codec::json,
     meta::{Meta, TimeForm, Timestamp, status::Status},
     object,
 };
+use bytes::Bytes;
+use http::Method;
 
 use super::Resource;
-use crate::{client::segment, shared::Shared};
+use crate::{client::segment, context::Shared};
 
 const MANAGER: &str = "migration-runner-controller";
 const MIGRATING: &str = "StorageMigrating";
@@ -86,7 +86,7 @@ async fn apply(shared: &Shared, definition: &Value, status: Value) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

@@ -10,7 +10,7 @@ mod state;
 
 use std::{sync::Arc, time::Duration};
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, Meta, Timestamp, status::Status},
@@ -19,10 +19,10 @@ use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
     client::segment,
+    context::Shared,
     follow::follow,
     objects::written,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
 
@@ -133,7 +133,7 @@ async fn proceed(shared: &Shared, resource: &Resource, mut migration: Value) -> 
         Err(objects::Unfit::Absent) => {
             let made = Meta::of(&migration)
                 .creation_timestamp()
-                .and_then(|text| Timestamp::parse(text, machinery::meta::TimeForm::Seconds).ok());
+                .and_then(|text| Timestamp::parse(text, apimachinery::meta::TimeForm::Seconds).ok());
             // It may be that the resource comes later.
             if made.is_some_and(|made| made.seconds() + PATIENCE > Timestamp::now().seconds()) {
                 return Ok(Outcome::After(RETRY));

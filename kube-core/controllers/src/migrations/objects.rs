@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use http::Method;
-use machinery::{
+use apimachinery::{
     codec::json,
     meta::{GrRef, Meta, status::Status},
     object,
     request::Verb,
 };
+use bytes::Bytes;
+use http::Method;
 use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
 
 use super::{NAME, Resource};
-use crate::{client::Client, kinds::StoredKind, shared::Shared};
+use crate::{client::Client, context::Shared, kinds::StoredKind};
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {

@@ -1,6 +1,6 @@
 //! The state of a StorageVersionMigration, by its conditions.
 
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, TimeForm, Timestamp},
     object,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GroupResource, TimeForm, Timestamp},
     object,

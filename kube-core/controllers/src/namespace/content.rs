@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use futures_util::{StreamExt, stream};
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::json,
     json::scan,
     meta::{GvrRef, Meta, Timestamp, status::Status},
     request::Verb,
 };
+use futures_util::{StreamExt, stream};
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{

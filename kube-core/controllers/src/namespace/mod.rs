@@ -10,26 +10,26 @@ mod remaining;
 
 use std::{sync::Arc, time::Duration};
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, GroupResource, Meta, TimeForm, Timestamp, status::Status},
     request::Verb,
 };
+use conditions::Conditions;
+use content::{Content, Deleted};
+use remaining::Watchers;
 use storage::cache::{Object, ReadAt};
 
 use crate::{
     client::{Client, segment},
+    context::Shared,
     follow::follow,
     kinds::StoredKind,
     ready::Ready,
     remote,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
-use conditions::Conditions;
-use content::{Content, Deleted};
-use remaining::Watchers;
 
 /// Namespaces that are worked on at once (`--concurrent-namespace-syncs`).
 const WORKERS: usize = 10;

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use machinery::Str;
+use apimachinery::Str;
 use storage::cache::{Everything, Scope};
 use tokio::task::JoinSet;
 

@@ -12,17 +12,16 @@ use std::{
     time::Duration,
 };
 
-use machinery::meta::status::Status;
+use apimachinery::meta::status::Status;
+pub(crate) use metrics::Metrics;
+use metrics::{OfQueue, Unfinished};
+pub(crate) use state::Backoff;
+use state::State;
 use tokio::{
     sync::Notify,
     task::JoinSet,
     time::{Instant, sleep_until},
 };
-
-pub(crate) use metrics::Metrics;
-use metrics::{OfQueue, Unfinished};
-pub(crate) use state::Backoff;
-use state::State;
 
 /// What becomes of a key after the work on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The bounds that a limit range sets, in upstream's words.
 
-use machinery::{Str, Value, meta::Quantity};
+use apimachinery::{Str, Value, meta::Quantity};
 
 use super::Item;
-use crate::core::pods::{Amounts, amounts_in, pod_limits, pod_requests};
+use crate::groups::core::pods::{Amounts, amounts_in, pod_limits, pod_requests};
 
 /// Above this, thousandths do not fit an integer of 64 bits, and whole numbers are compared.
 const MAX_MILLI: i64 = i64::MAX / 1000;
@@ -110,7 +110,7 @@ fn exceeds(more: &Quantity, less: &Quantity) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -4,18 +4,18 @@ mod bounds;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, MetaMut, status::Status},
 };
+use async_trait::async_trait;
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
+};
 
 use super::{aggregated, parsed::Parsed};
-use crate::core::pods::{Amounts, amounts_in};
+use crate::groups::core::pods::{Amounts, amounts_in};
 
 /// Tells which amounts come from here.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
@@ -146,7 +146,7 @@ fn fill(range: &[Item], pod: &mut Value) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

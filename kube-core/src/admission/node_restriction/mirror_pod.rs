@@ -1,6 +1,6 @@
 //! Mirror pods: what a kubelet runs from a file opens no other object of the API to it.
 
-use machinery::Value;
+use apimachinery::Value;
 
 use super::{holds, node_name};
 use crate::{admission::is_mirror, node_authorizer::references_of};
@@ -107,7 +107,7 @@ fn has(value: &Value, member: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -7,23 +7,25 @@ mod token;
 
 use std::sync::Arc;
 
+use apimachinery::{
+    Value,
+    meta::{Meta, status::Status},
+};
 use async_trait::async_trait;
 use auth::Authorizer;
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use generic_server::{
+use registry::{
+    Lister,
     admission::{Admission, Attributes, Operation, Steps},
-    registry::Lister,
-};
-use machinery::{
-    Value,
-    meta::{Meta, status::Status},
 };
 
 use self::{pod_certificate::PodCertificates, token::Audiences};
 use super::{Features, found};
 use crate::{
-    certificates::parse_request,
-    core::pods::validation::{difference, internal},
+    groups::{
+        certificates::parse_request,
+        core::pods::validation::{diff, internal},
+    },
     node_authorizer::node_of,
 };
 
@@ -236,7 +238,7 @@ fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -
         return Ok(());
     }
     let pretty = |claim| internal::pretty_object("PersistentVolumeClaimSpec", "PersistentVolumeClaimStatus", claim);
-    let difference = difference::between(&pretty(&old), &pretty(&new));
+    let difference = diff::between(&pretty(&old), &pretty(&new));
     Err(format!(
         "node {node:?} is not allowed to update fields other than status.quantity and status.conditions: {difference}"
     ))

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use generic_server::admission::{Attributes, Operation};
-use machinery::{Value, meta::Meta};
+use apimachinery::{Value, meta::Meta};
+use registry::admission::{Attributes, Operation};
 
 use super::{holds, named};
 
@@ -82,7 +82,7 @@ fn is_kubelets(label: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

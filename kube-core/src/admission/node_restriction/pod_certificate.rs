@@ -1,12 +1,12 @@
 //! Requests for pods' certificates: a kubelet makes them, for pods that run on its node.
 
-use generic_server::{
-    admission::{Attributes, Operation},
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{Meta, go_text::quote, status::Status},
+};
+use registry::{
+    Lister,
+    admission::{Attributes, Operation},
 };
 
 use super::{holds, node_name, refused};
@@ -99,7 +99,7 @@ fn again(holds: bool, otherwise: impl FnOnce() -> String) -> Result<(), Status> 
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use auth::Authorizer;
-use generic_server::{
-    admission::{Attributes, Operation},
-    registry::Lister,
-};
-use machinery::request::{RequestInfo, resource_info};
-use machinery::{
+use apimachinery::{
     Value,
     meta::{GvrRef, Meta, go_text::quote, status::Status},
+    request::{RequestInfo, resource_info},
+};
+use auth::Authorizer;
+use registry::{
+    Lister,
+    admission::{Attributes, Operation},
 };
 
 use super::{holds, node_name, refused};
@@ -162,7 +162,7 @@ fn asks_for(driver: &Value, audience: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{array, object};
+    use apimachinery::{array, object};
 
     use super::*;
 

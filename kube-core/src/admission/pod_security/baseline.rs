@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use machinery::Value;
+use apimachinery::Value;
 
 use super::checks::{Finding, Pod, containers, plural, quoted, setters};
 
@@ -83,7 +83,7 @@ pub(super) fn app_armor(pod: &Pod<'_>) -> Option<Finding> {
     let annotations: Vec<String> = pod
         .annotations()
         .filter(|(key, value)| key.starts_with(APP_ARMOR_CONTAINER) && !allowed(value))
-        .map(|(key, value)| format!("{key}={}", machinery::meta::go_text::quote(value)))
+        .map(|(key, value)| format!("{key}={}", apimachinery::meta::go_text::quote(value)))
         .collect();
     if !annotations.is_empty() {
         set_by.push(plural(annotations.len(), "annotation", "annotations").to_owned());
@@ -244,7 +244,7 @@ pub(super) fn seccomp_annotations(pod: &Pod<'_>) -> Option<Finding> {
     let forbidden: BTreeSet<String> = keys
         .filter_map(|key| {
             let value = pod.annotation(&key).filter(|value| !allowed(value))?;
-            Some(format!("{key}={}", machinery::meta::go_text::quote(value)))
+            Some(format!("{key}={}", apimachinery::meta::go_text::quote(value)))
         })
         .collect();
     if forbidden.is_empty() {
@@ -295,7 +295,7 @@ pub(super) fn host_process(pod: &Pod<'_>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
     use crate::admission::pod_security::checks::CheckPod;

@@ -1,6 +1,6 @@
 //! The table of checks, and what becomes of their findings.
 
-use machinery::{Map, Value, meta::Meta};
+use apimachinery::{Map, Value, meta::Meta};
 
 use super::{
     baseline as b,
@@ -159,7 +159,7 @@ pub(super) fn setters(pod: bool, names: &[&str]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -12,27 +12,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    audit,
-    registry::Lister,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     codec::{json, scan},
-    meta::{
-        GroupKind, Meta,
-        field_error::{self, FieldError},
-        status::Status,
-    },
+    meta::{GroupKind, Meta, field_error, field_error::FieldError, status::Status},
+};
+use async_trait::async_trait;
+use checks::{Pod, findings, reasons, told};
+use generic_server::audit;
+pub use policy::PodSecuritySettings;
+use policy::{Demand, Labels, Level, MODES, Policy};
+use registry::{
+    Lister,
+    admission::{Admission, Attributes, Operation, Steps},
 };
 use storage::cache::Object;
 
 use super::parsed::Parsed;
-use checks::{Pod, findings, reasons, told};
-pub use policy::PodSecuritySettings;
-use policy::{Demand, Labels, Level, MODES, Policy};
 
 /// How many pods of a namespace are looked at when its policy changes, and for how long (upstream: the same).
 const MOST_PODS: usize = 3000;

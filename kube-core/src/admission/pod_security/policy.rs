@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, field_error::FieldError},
     value::Path,
@@ -212,7 +212,7 @@ impl PodSecuritySettings {
 
 #[cfg(test)]
 mod tests {
-    use machinery::{codec::json, object};
+    use apimachinery::{codec::json, object};
 
     use super::*;
 
@@ -220,7 +220,7 @@ mod tests {
     fn labels_say_the_policy_and_what_is_wrong_with_them() {
         let check = |labels: &str, expect: [&str; 3], errors: &[&str]| {
             let labels = json::decode(labels.as_bytes()).expect("valid JSON");
-            let prefixed: machinery::Map = labels
+            let prefixed: apimachinery::Map = labels
                 .as_object()
                 .into_iter()
                 .flatten()
@@ -258,7 +258,7 @@ mod tests {
         let config = object! {
             "apiVersion" => "pod-security.admission.config.k8s.io/v1", "kind" => "PodSecurityConfiguration",
             "defaults" => object! { "enforce" => "baseline", "warn" => "restricted", "warn-version" => "v1.30" },
-            "exemptions" => object! { "namespaces" => machinery::array!["kube-system"] },
+            "exemptions" => object! { "namespaces" => apimachinery::array!["kube-system"] },
         };
         let settings = PodSecuritySettings::read(&config).expect("a sound configuration");
         assert_eq!(settings.defaults.enforce.to_string(), "baseline:latest");

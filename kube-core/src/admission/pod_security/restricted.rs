@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use machinery::Value;
+use apimachinery::Value;
 
 use super::{
     baseline::{adds_beyond, confines, context, loose, texts},
@@ -152,7 +152,7 @@ pub(super) fn seccomp_25(pod: &Pod<'_>) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
     use crate::admission::pod_security::checks::CheckPod;

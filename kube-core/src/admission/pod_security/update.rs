@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use machinery::{Value, meta::Meta};
+use apimachinery::{Value, meta::Meta};
 
 /// Whether the update adds or removes containers, or changes the image or the old seccomp annotation of one.
 pub(super) fn matters(new: &Value, old: &Value) -> bool {
@@ -33,7 +33,7 @@ fn container_differs(container: &Value, before: &Value, new: &Value, old: &Value
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use generic_server::admission::{Attributes, Operation};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{GroupResource, Meta, Quantity, status::Status},
 };
+use registry::admission::{Attributes, Operation};
 
 use super::{LimitedResource, Quota, evaluator::Evaluator, scopes::Scope};
-use crate::core::pods::{Amounts, add};
+use crate::groups::core::pods::{Amounts, add};
 
 /// What may be used only under a quota that covers it.
 pub(super) struct Limited {
@@ -173,7 +173,7 @@ fn cloned((name, amount): (&Str, &Quantity)) -> (Str, Quantity) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use generic_server::{
-    admission::{Attributes, Operation},
-    features::Features,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Quantity, Timestamp, quantity::Format},
 };
+use registry::{
+    admission::{Attributes, Operation},
+    features::Features,
+};
 
 use super::{pods, scopes, scopes::Scope};
-use crate::core::pods::Amounts;
+use crate::groups::core::pods::Amounts;
 
 /// More devices than a claim can ever get.
 const MOST_DEVICES: i64 = 32;
@@ -271,7 +271,7 @@ fn devices(request: &Value) -> Quantity {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

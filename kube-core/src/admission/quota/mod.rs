@@ -13,24 +13,24 @@ mod scopes;
 
 use std::{sync::Arc, time::Duration};
 
-use async_trait::async_trait;
-use generic_server::{
-    admission::{Admission, Attributes, Operation, Steps},
-    features::Features,
-    registry::Registry,
-};
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{Meta, field_error::FieldError, status::Status},
 };
-
-use super::{PluginConfigError, expect_kind, parsed::Parsed};
-use crate::core::pods::{Amounts, amounts_in};
+use async_trait::async_trait;
 use charge::Ask;
 use evaluator::Evaluator;
 use queue::Queue;
 pub use recount::Recount;
+use registry::{
+    Registry,
+    admission::{Admission, Attributes, Operation, Steps},
+    features::Features,
+};
 use scopes::Scope;
+
+use super::{PluginConfigError, expect_kind, parsed::Parsed};
+use crate::groups::core::pods::{Amounts, amounts_in};
 
 /// How long a write waits for its turn (upstream: the same).
 const TIMEOUT: Duration = Duration::from_secs(10);

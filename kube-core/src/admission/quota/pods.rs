@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use machinery::{Str, Value, meta::Quantity, meta::quantity::Format};
+use apimachinery::{
+    Str, Value,
+    meta::{Quantity, quantity::Format},
+};
 
 use crate::{
-    core::pods::{Amounts, add, amounts_in, is_pod_level, pod_amounts, raise},
+    groups::core::pods::{Amounts, add, amounts_in, is_pod_level, pod_amounts, raise},
     validation::{is_extended_resource, is_native},
 };
 
@@ -139,7 +142,7 @@ fn usage_of(requests: &Amounts, limits: &Amounts) -> Amounts {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

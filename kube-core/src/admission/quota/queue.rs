@@ -5,18 +5,18 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use generic_server::registry::Registry;
-use machinery::{
+use apimachinery::{
     Str, Value,
     meta::{MetaMut, Quantity, status::Status},
 };
+use registry::Registry;
 use tokio::sync::oneshot;
 
 use super::{
     Quota,
     charge::{Ask, Limited},
 };
-use crate::{admission::parsed::Parsed, core::pods::Amounts};
+use crate::{admission::parsed::Parsed, groups::core::pods::Amounts};
 
 /// How often quotas are read anew when somebody else has written them first.
 const MAX_ATTEMPTS: usize = 8;

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use generic_server::features::Features;
-use machinery::{
+use apimachinery::{
     Map, Value,
     meta::{GroupResource, Quantity, quantity::Format},
 };
+use registry::features::Features;
 
 use super::{evaluator::Evaluator, scopes::Scope};
-use crate::core::pods::{Amounts, add};
+use crate::groups::core::pods::{Amounts, add};
 
 /// What is counted of one quota.
 #[derive(Clone, Debug)]
@@ -69,7 +69,7 @@ impl Recount {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Scopes: which objects a quota is about.
 
-use machinery::{Str, Value, meta::Meta};
+use apimachinery::{Str, Value, meta::Meta};
 
-use crate::core::pods::qos_class;
+use crate::groups::core::pods::qos_class;
 
 /// One of a quota's scopes; all of them must hold.
 #[derive(Clone, Debug)]
@@ -124,7 +124,7 @@ pub(super) fn is_alive(pod: &Value, now: i64) -> bool {
     let meta = Meta::of(pod);
     let gone_at = meta
         .deletion_timestamp()
-        .and_then(|at| machinery::meta::Timestamp::parse(at, machinery::meta::TimeForm::Seconds).ok())
+        .and_then(|at| apimachinery::meta::Timestamp::parse(at, apimachinery::meta::TimeForm::Seconds).ok())
         .zip(meta.deletion_grace_period_seconds())
         .map(|(at, grace)| at.seconds().saturating_add(grace));
     gone_at.is_none_or(|at| now <= at)
@@ -132,7 +132,7 @@ pub(super) fn is_alive(pod: &Value, now: i64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use machinery::codec::json;
+    use apimachinery::codec::json;
 
     use super::*;
 

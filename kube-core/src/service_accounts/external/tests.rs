@@ -8,13 +8,13 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use apimachinery::object;
 use aws_lc_rs::{
     encoding::{AsDer, PublicKeyX509Der},
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use machinery::object;
 use tokio::net::UnixListener;
 use tonic::{Request, Response, body::Body};
 

@@ -1,11 +1,13 @@
 //! What operators stand between: literals, names, calls, fields, indexes, lists, maps and structs.
 
-use machinery::Str;
+use apimachinery::Str;
 
 use super::{OPERAND, Parser, Result, Stop};
-use crate::syntax::ast::{Expr, ExprKind, Item, Literal, MapEntry, Member, Select, Struct, operator};
-use crate::syntax::source::Offset;
-use crate::syntax::token::{Token, TokenKind, is_reserved, unescape};
+use crate::syntax::{
+    ast::{Expr, ExprKind, Item, Literal, MapEntry, Member, Select, Struct, operator},
+    source::Offset,
+    token::{Token, TokenKind, is_reserved, unescape},
+};
 
 /// The same where a call's arguments may end.
 const OPERAND_OR_END: &str = "{'[', '{', '(', ')', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";

@@ -1,9 +1,11 @@
 //! Operators, from the loosest to the tightest: conditions, `||`, `&&`, relations, sums, products, signs.
 
 use super::{OPERAND, Parser, Result};
-use crate::syntax::ast::{Expr, operator};
-use crate::syntax::source::Offset;
-use crate::syntax::token::{Token, TokenKind};
+use crate::syntax::{
+    ast::{Expr, operator},
+    source::Offset,
+    token::{Token, TokenKind},
+};
 
 impl Parser {
     pub(super) fn expr(&mut self) -> Result<Expr> {

@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, vec};
 
+use apimachinery::meta::status::Status;
 use bytes::Bytes;
 use futures_util::{TryStreamExt, stream::BoxStream};
-use machinery::meta::status::Status;
+use registry::Lister;
 use storage::cache::Object;
 
 use super::super::View;
-use crate::registry::Lister;
 
 /// So much of what others convert is had before the header is sent.
 const CONVERTED_AHEAD: usize = 4 << 20;

@@ -1,15 +1,12 @@
 //! A list without its items: what stands before them and behind them, in each encoding.
 
-use machinery::{
+use apimachinery::{
     Map, Value,
-    codec::{cbor, json, yaml},
+    codec::{Media, cbor, json, yaml},
 };
 
 use super::super::{ListMeta, View, meta_version};
-use crate::{
-    negotiate::{Form, Media},
-    response::encode,
-};
+use crate::{negotiate::Form, response::encode};
 
 /// A list without its items.
 pub(super) struct Layout {

@@ -1,8 +1,8 @@
 //! A list that is being written: a piece at a time, as its client takes it.
 
+use apimachinery::{codec::protobuf, meta::status::Status};
 use bytes::Bytes;
 use futures_util::stream;
-use machinery::{codec::protobuf, meta::status::Status};
 
 use super::{
     super::decode,

@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use machinery::{
+use apimachinery::{
     Value,
-    codec::{cbor, json, protobuf, yaml},
+    codec::{Media, cbor, json, protobuf, yaml},
     meta::status::Status,
 };
+use bytes::Bytes;
+use registry::{Lister, VersionForm};
 use storage::cache::{FormId, Object};
 
 use super::{
     super::{View, decode},
     items::Item,
 };
-use crate::{
-    negotiate::{Form, Media},
-    registry::{Lister, VersionForm},
-};
+use crate::negotiate::Form;
 
 /// Of the numbers noted of an object: 1 if its text is known to be JSON, or the size of its message.
 pub(super) const NOTE_WHOLE: usize = 0;

@@ -10,10 +10,10 @@ use crate::{
     Error, Revision,
     embedded::{
         batch::{Batch, Planned, Write},
+        disk_space,
         index::Found,
         read::Past,
         request::put_size,
-        room,
         trouble::Part,
     },
 };
@@ -134,7 +134,7 @@ impl Writer {
         if bytes == 0 {
             return;
         }
-        let Err(error) = room::check(&self.shared, bytes as u64) else { return };
+        let Err(error) = disk_space::check(&self.shared, bytes as u64) else { return };
         let (puts, others) = std::mem::take(writes).into_iter().partition::<Vec<_>, _>(|write| put_size(write) > 0);
         *writes = others;
         self.shared.troubles.set(Part::Room, error.clone());

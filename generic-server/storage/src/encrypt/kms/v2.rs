@@ -15,12 +15,14 @@ use super::{
     Reached,
     thread::{Connection, Thread, lock},
 };
-use crate::encrypt::{
-    data_key::{DataKey, Kept, SEED, TYPE_KEY, TYPE_SEED, derive, new_key},
-    error::{CipherError, EncryptionFault, KmsError, ObjectError, UnwellPlugin},
-    keys::random,
+use crate::{
+    encrypt::{
+        data_key::{DataKey, Kept, SEED, TYPE_KEY, TYPE_SEED, derive, new_key},
+        error::{CipherError, EncryptionFault, KmsError, ObjectError, UnwellPlugin},
+        keys::random,
+    },
+    tally::DATA_KEY_MISSES,
 };
-use crate::tally::DATA_KEY_MISSES;
 
 const SERVICE: &str = "v2.KeyManagementService";
 

@@ -6,11 +6,13 @@ mod reconcile;
 
 use std::{sync::Arc, time::Duration};
 
-use machinery::{
+use apimachinery::{
     Value,
     json::scan,
     meta::{GrRef, Meta, status::Status},
 };
+use metrics::Metrics;
+use reconcile::Plan;
 use storage::cache::Object;
 use tokio::time::Instant;
 
@@ -20,16 +22,15 @@ use super::{
     slices::{self, slice::Slice},
 };
 use crate::{
+    context::Shared,
     events::{About, Events},
     follow::follow,
-    objects::{self, Key},
+    objects,
+    objects::Key,
     per_namespace::is_terminating,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
-use metrics::Metrics;
-use reconcile::Plan;
 
 const CONTROLLER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";

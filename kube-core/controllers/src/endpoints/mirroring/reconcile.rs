@@ -2,12 +2,9 @@
 
 use std::collections::HashMap;
 
-use machinery::{
+use apimachinery::{
     Map, Value,
-    meta::{
-        Meta,
-        ip::{self, Family},
-    },
+    meta::{Meta, ip, ip::Family},
     object,
 };
 
@@ -215,7 +212,7 @@ pub(super) fn recycle(plan: &mut Plan) {
 
 #[cfg(test)]
 mod tests {
-    use machinery::array;
+    use apimachinery::array;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Hints by which proxies choose endpoints that are near: what a service's trafficDistribution asks for.
 
-use generic_server::features::Features;
-use machinery::{Value, array, object};
+use apimachinery::{Value, array, object};
+use registry::features::Features;
 
 use super::{
     reconcile::Plan,

@@ -13,13 +13,18 @@ use std::{
     time::Duration,
 };
 
-use machinery::{
+use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, ip::Family, status::Status},
 };
+use metrics::Metrics;
+pub(super) use metrics::{Totals, counter, counts, registered};
+use reconcile::Plan;
+use slice::{MANAGED_BY, SERVICE_NAME, Slice};
 use storage::cache::{CacheEntry, Object, Snapshot};
 use tokio::sync::Notify;
+use topology::Topology;
 
 use super::{
     SERVICES, SLICES, compute, labelled, latest,
@@ -30,20 +35,16 @@ use super::{
 };
 use crate::{
     client::{Client, Deletion, segment},
+    context::Shared,
     events::{About, Events},
     follow::follow,
     kinds::collection,
-    objects::{self, Key},
+    objects,
+    objects::Key,
     per_namespace::is_terminating,
     ready::Ready,
-    shared::Shared,
     workqueue::{Backoff, Outcome, Queue},
 };
-use metrics::Metrics;
-pub(super) use metrics::{Totals, counter, counts, registered};
-use reconcile::Plan;
-use slice::{MANAGED_BY, SERVICE_NAME, Slice};
-use topology::Topology;
 
 const CONTROLLER: &str = "endpointslice-controller.k8s.io";
 /// So many endpoints are in a slice at most (`--max-endpoints-per-slice`).
@@ -140,8 +141,8 @@ fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return true };
     let is_ready = |node: &Object| {
         let conditions =
-            scan::field(node.bytes(), &["status"]).and_then(|text| machinery::codec::json::decode(text).ok());
-        conditions.is_some_and(|status| topology::is_node_ready(&machinery::object! { "status" => status }))
+            scan::field(node.bytes(), &["status"]).and_then(|text| apimachinery::codec::json::decode(text).ok());
+        conditions.is_some_and(|status| topology::is_node_ready(&apimachinery::object! { "status" => status }))
     };
     old.labels().get(topology::ZONE) != new.labels().get(topology::ZONE) || is_ready(old) != is_ready(new)
 }
@@ -158,7 +159,7 @@ pub(super) async fn managed(shared: &Shared, key: &Key, manager: &str) -> Result
 
 /// The zones of nodes.
 struct Zones {
-    nodes: Arc<generic_server::registry::Lister>,
+    nodes: Arc<registry::Lister>,
     snapshot: Snapshot,
 }
 

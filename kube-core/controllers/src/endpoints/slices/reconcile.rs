@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use machinery::{Str, Value, meta::ip::Family, object};
+use apimachinery::{Str, Value, meta::ip::Family, object};
 
 use super::{
     CONTROLLER, MAX_ENDPOINTS,

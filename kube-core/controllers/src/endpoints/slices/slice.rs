@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use machinery::{
+use apimachinery::{
     Map, Str, Value,
     meta::{Meta, MetaMut, names},
     object,

@@ -1,10 +1,10 @@
 //! What becomes of slices, as tables.
 
-use generic_server::features::Features;
-use machinery::{array, object};
+use apimachinery::{array, object};
+use registry::features::Features;
 
-use super::super::pod::Pod;
 use super::{
+    super::pod::Pod,
     reconcile::{Zone, address_type, reconcile, recycle},
     *,
 };

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use machinery::{
+use apimachinery::{
     Str, Value, array,
     meta::{Meta, ip::Family, quantity::Quantity},
     object,

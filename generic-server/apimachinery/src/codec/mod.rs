@@ -1,0 +1,11 @@
+//! Codecs between bytes and values: JSON, YAML, Kubernetes protobuf, CBOR.
+
+pub mod cbor;
+mod media;
+pub mod pem;
+pub mod protobuf;
+pub mod yaml;
+
+pub use media::Media;
+
+pub use crate::json::{self, scan};

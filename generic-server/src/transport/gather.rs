@@ -1,0 +1,257 @@
+//! What a connection writes in one turn leaves together.
+//!
+//! h2 flushes after each DATA frame that it does not copy, so every answer would be a TLS record and a system call of its own.
+//! Here writes are gathered until the turn ends; what is large anyway passes without being copied.
+
+use std::{
+    io::{self, IoSlice},
+    mem,
+    pin::Pin,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// What is gathered at most, in bytes: a TLS record.
+const ROOM: usize = 16 * 1024;
+/// What is taken for it at first; most turns need no more.
+const FIRST: usize = 4 * 1024;
+
+/// A stream that is flushed at the end of a turn. Clones are the same stream.
+pub(super) struct Gather<S>(Arc<Mutex<Gathered<S>>>);
+
+struct Gathered<S> {
+    stream: S,
+    waiting: Vec<u8>,
+    /// So much of it has been written.
+    written: usize,
+    /// Why the last turn could not be flushed.
+    failed: Option<io::Error>,
+}
+
+impl<S> Clone for Gather<S> {
+    fn clone(&self) -> Self {
+        Gather(self.0.clone())
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
+    pub(super) fn new(stream: S) -> Self {
+        Gather(Arc::new(Mutex::new(Gathered { stream, waiting: Vec::new(), written: 0, failed: None })))
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Gathered<S>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Ends a turn: sends what was gathered. An error is told to whoever writes or flushes next, in a turn that begins at once.
+    pub(super) fn send(&self, cx: &mut Context<'_>) {
+        let mut inner = self.inner();
+        if let Poll::Ready(Err(error)) = inner.send(cx) {
+            inner.failed = Some(error);
+            cx.waker().wake_by_ref();
+        }
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
+    fn stream(&mut self) -> Pin<&mut S> {
+        Pin::new(&mut self.stream)
+    }
+
+    fn told(&mut self) -> io::Result<()> {
+        self.failed.take().map_or(Ok(()), Err)
+    }
+
+    fn drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.waiting.len() {
+            let written = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.waiting[self.written..]))?;
+            if written == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+            }
+            self.written += written;
+        }
+        self.written = 0;
+        drop(mem::take(&mut self.waiting)); // a connection that has nothing to say holds nothing
+        Poll::Ready(Ok(()))
+    }
+
+    fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.drain(cx))?;
+        self.stream().poll_flush(cx)
+    }
+
+    /// Gathers pieces of that length in all, if they fit with what waits or, once that is written, alone.
+    fn gather<'a>(
+        &mut self,
+        cx: &mut Context<'_>,
+        length: usize,
+        pieces: impl Iterator<Item = &'a [u8]>,
+    ) -> Poll<io::Result<bool>> {
+        self.told()?;
+        if self.waiting.len() + length > ROOM {
+            ready!(self.drain(cx))?;
+            if length > ROOM {
+                return Poll::Ready(Ok(false));
+            }
+        }
+        if self.waiting.capacity() == 0 {
+            self.waiting.reserve_exact(length.max(FIRST));
+        }
+        pieces.for_each(|piece| self.waiting.extend_from_slice(piece));
+        Poll::Ready(Ok(true))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.inner().stream().poll_read(cx, buf)
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let mut inner = self.inner();
+        if ready!(inner.gather(cx, buf.len(), std::iter::once(buf)))? {
+            return Poll::Ready(Ok(buf.len()));
+        }
+        inner.stream().poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let length = bufs.iter().map(|piece| piece.len()).sum();
+        let mut inner = self.inner();
+        if ready!(inner.gather(cx, length, bufs.iter().map(|piece| &**piece)))? {
+            return Poll::Ready(Ok(length));
+        }
+        inner.stream().poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    /// The turn's end flushes.
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(self.inner().told())
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut inner = self.inner();
+        ready!(inner.send(cx))?;
+        inner.stream().poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use futures_util::FutureExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+
+    use super::*;
+
+    /// A stream that notes the sizes of what is written, and how often it is flushed.
+    struct Noted {
+        stream: DuplexStream,
+        writes: Arc<Mutex<Vec<usize>>>,
+    }
+
+    impl AsyncRead for Noted {
+        fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.stream).poll_read(cx, buf)
+        }
+    }
+
+    impl AsyncWrite for Noted {
+        fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+            let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
+            self.writes.lock().expect("no panic").push(written);
+            Poll::Ready(Ok(written))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.writes.lock().expect("no panic").push(0);
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.stream).poll_shutdown(cx)
+        }
+    }
+
+    fn noted(room: usize) -> (Gather<Noted>, Arc<Mutex<Vec<usize>>>, DuplexStream) {
+        let (stream, other) = duplex(room);
+        let writes = Arc::<Mutex<Vec<usize>>>::default();
+        (Gather::new(Noted { stream, writes: writes.clone() }), writes, other)
+    }
+
+    async fn end_turn(gather: &Gather<Noted>) {
+        poll_fn(|cx| {
+            gather.send(cx);
+            Poll::Ready(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn small_writes_leave_together_and_large_ones_at_once() {
+        let (mut gather, writes, mut other) = noted(1 << 20);
+        let noted = || mem::take(&mut *writes.lock().expect("no panic"));
+        for _ in 0..3 {
+            gather.write_all(&[1; 1000]).await.expect("there is room");
+            gather.flush().await.expect("it is put off");
+        }
+        assert!(noted().is_empty());
+        end_turn(&gather).await;
+        assert_eq!(noted(), [3000, 0]);
+        gather.write_all(&[2; 1000]).await.expect("there is room");
+        gather.write_all(&[3; 2 * ROOM]).await.expect("it passes");
+        assert_eq!(noted(), [1000, 2 * ROOM], "in order");
+        gather.write_all(&[4; ROOM]).await.expect("there is room");
+        gather.write_all(&[5; 1]).await.expect("what waits is written first");
+        assert_eq!(noted(), [ROOM]);
+        gather.shutdown().await.expect("it ends with what waits");
+        assert_eq!(noted(), [1, 0]);
+        let mut all = Vec::new();
+        drop(gather);
+        other.read_to_end(&mut all).await.expect("all is there");
+        let runs = [(1, 3000), (2, 1000), (3, 2 * ROOM), (4, ROOM), (5, 1)];
+        let expect: Vec<u8> = runs.iter().flat_map(|(byte, count)| vec![*byte; *count]).collect();
+        assert!(all == expect);
+    }
+
+    #[tokio::test]
+    async fn a_reader_that_is_slow_is_waited_for() {
+        let (mut gather, _, mut other) = noted(100);
+        gather.write_all(&[7; 1000]).await.expect("there is room");
+        end_turn(&gather).await;
+        assert!(gather.write_all(&[8; ROOM]).now_or_never().is_none(), "no more than the room waits");
+        let mut read = vec![0; 1000];
+        let turns = gather.clone();
+        let reading = tokio::spawn(async move {
+            other.read_exact(&mut read).await.expect("bytes");
+            read
+        });
+        while !reading.is_finished() {
+            end_turn(&turns).await;
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(reading.await.expect("no panic"), vec![7; 1000]);
+    }
+
+    #[tokio::test]
+    async fn whoever_writes_next_hears_of_a_failure() {
+        let (mut gather, _, other) = noted(100);
+        gather.write_all(&[7; 10]).await.expect("there is room");
+        drop(other);
+        end_turn(&gather).await;
+        assert_eq!(gather.flush().await.expect_err("it is gone").kind(), io::ErrorKind::BrokenPipe);
+    }
+}

@@ -1,0 +1,197 @@
+//! Which ports of nodes are taken.
+
+use apimachinery::meta::Status;
+use registry::Backing;
+
+use super::{
+    addresses::random,
+    bits::{Bits, Map, Refused},
+};
+
+/// Why a port could not be had.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PortError {
+    /// None is left.
+    #[error("range is full")]
+    Full,
+    /// Somebody has it.
+    #[error("provided port is already allocated")]
+    Taken,
+    /// It is no port of the range.
+    #[error("provided port is not in the valid range. The range of valid ports is {0}-{1}")]
+    Outside(u16, u16),
+}
+
+/// The ports of the range and which of them are taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PortSet {
+    range: (u16, u16),
+    bits: Bits,
+}
+
+impl PortSet {
+    fn new(range: (u16, u16)) -> Self {
+        let size = usize::from(range.1 - range.0) + 1;
+        let name = format!("{}-{}", range.0, range.1);
+        PortSet { range, bits: Bits::new(name, range.0.into(), size, set_aside(size)) }
+    }
+
+    pub(super) fn take(&mut self, port: i64) -> Result<(), PortError> {
+        self.bits.take(number(port)).map_err(|refused| match refused {
+            Refused::Taken => PortError::Taken,
+            Refused::Outside => PortError::Outside(self.range.0, self.range.1),
+        })
+    }
+
+    /// Whether the port is taken.
+    pub(super) fn has(&self, port: i64) -> bool {
+        self.bits.has(number(port))
+    }
+
+    fn take_next(&mut self, random: u64) -> Result<i64, PortError> {
+        let port = self.bits.take_next(random).and_then(|port| i64::try_from(port).ok());
+        port.ok_or(PortError::Full)
+    }
+
+    /// The ports as the store has them.
+    pub(super) fn bits(&self) -> &Bits {
+        &self.bits
+    }
+}
+
+/// Those that are no ports are in no range.
+fn number(port: i64) -> u128 {
+    u128::try_from(port).unwrap_or(u128::MAX)
+}
+
+/// How many ports at the start are left to those who ask for a certain one, as long as there are others.
+fn set_aside(size: usize) -> usize {
+    const LEAST: usize = 16;
+    const MOST: usize = 128;
+    const SHARE: usize = 32;
+    if size <= LEAST { 0 } else { (size / SHARE).clamp(LEAST, MOST) }
+}
+
+/// What one service does to the ports.
+pub(crate) struct PortChange {
+    set: PortSet,
+    dry_run: bool,
+    random: u64,
+    /// Ports that were free and are the service's now.
+    pub(crate) taken: Vec<i64>,
+    /// Ports that it gives back once it is written.
+    pub(crate) released: Vec<i64>,
+}
+
+impl PortChange {
+    /// Takes this port.
+    pub(crate) fn take(&mut self, port: i64) -> Result<(), PortError> {
+        if self.dry_run {
+            if self.set.has(port) || self.taken.contains(&port) {
+                return Err(PortError::Taken);
+            }
+        } else {
+            self.set.take(port)?;
+        }
+        self.taken.push(port);
+        Ok(())
+    }
+
+    /// Takes any port. A dry run shows one that it does not look for.
+    pub(crate) fn take_next(&mut self) -> Result<i64, PortError> {
+        const SHOWN: i64 = 32768;
+        let port = if self.dry_run {
+            self.taken.iter().max().unwrap_or(&SHOWN) + 1
+        } else {
+            self.set.take_next(self.random)?
+        };
+        self.taken.push(port);
+        Ok(port)
+    }
+
+    /// Gives the port back once the service is written.
+    pub(crate) fn release(&mut self, port: i64) {
+        self.released.push(port);
+    }
+}
+
+/// The ports of nodes.
+pub(crate) struct NodePorts {
+    map: Map,
+    range: (u16, u16),
+}
+
+impl NodePorts {
+    pub(super) fn new(backing: &Backing, range: (u16, u16)) -> Self {
+        NodePorts { map: Map::new(backing, "servicenodeports", PortSet::new(range).bits, first), range }
+    }
+
+    /// Tries a change on the ports as they are, until nobody is faster. `change` is called anew for each state.
+    pub(crate) async fn change<T>(
+        &self,
+        dry_run: bool,
+        mut change: impl FnMut(&mut PortChange) -> Result<T, Status>,
+    ) -> Result<(T, PortChange), Status> {
+        let change = |bits: &mut Bits, _| {
+            let set = PortSet { range: self.range, bits: bits.clone() };
+            let mut ports = PortChange { set, dry_run, random: random(), taken: Vec::new(), released: Vec::new() };
+            let done = change(&mut ports)?;
+            bits.clone_from(&ports.set.bits);
+            Ok((done, ports))
+        };
+        self.map.change(change).await
+    }
+
+    /// Gives ports back. What fails here, the repair finds.
+    pub(crate) async fn give_back(&self, ports: &[i64]) {
+        if ports.is_empty() {
+            return;
+        }
+        let change = |bits: &mut Bits, _| {
+            ports.iter().for_each(|port| bits.give_back(number(*port)));
+            Ok::<_, Status>(())
+        };
+        if let Err(status) = self.map.change(change).await {
+            tracing::warn!(?ports, error = status.message, "ports could not be given back");
+        }
+    }
+
+    /// The map in the store.
+    pub(super) fn map(&self) -> &Map {
+        &self.map
+    }
+
+    /// The ports as the store has them.
+    pub(super) async fn taken(&self) -> Result<PortSet, Status> {
+        Ok(PortSet { range: self.range, bits: self.map.read().await? })
+    }
+
+    /// An empty set of the range.
+    pub(super) fn empty(&self) -> PortSet {
+        PortSet::new(self.range)
+    }
+}
+
+/// The first port of a range.
+fn first(range: &str) -> Option<u128> {
+    let (first, last) = range.split_once('-')?;
+    let (first, _): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);
+    Some(first.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_are_those_of_the_range() {
+        let mut set = PortSet::new((30000, 30031));
+        let outside = Err(PortError::Outside(30000, 30031));
+        assert_eq!((set.take(29999), set.take(-1)), (outside.clone(), outside));
+        assert_eq!((set.take(30020), set.take(30020)), (Ok(()), Err(PortError::Taken)));
+        let rest: Vec<i64> = std::iter::from_fn(|| set.take_next(5).ok()).collect();
+        assert_eq!((rest.len(), rest[0]), (31, 30021));
+        assert_eq!(set.take_next(0), Err(PortError::Full));
+        assert_eq!((first("30000-32767"), first("x")), (Some(30000), None));
+    }
+}

@@ -1,0 +1,80 @@
+//! The maps of cluster IPs, made anew from the services at the start and from time to time.
+
+use std::{collections::HashMap, sync::Arc};
+
+use apimachinery::meta::ip::{Family, family};
+use generic_server::tasks::{Task, TaskResult};
+use registry::Registry;
+
+use super::{PERIOD, all, events::Complaints, leaks::Leaks};
+use crate::allocators::{
+    Network,
+    bitmaps::AddressMap,
+    bits::{Bits, Refused},
+    service::{Service, family_name},
+};
+
+/// Keeps the maps right.
+pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>, events: Arc<Registry>) -> Task {
+    Task::new("start-service-ip-repair-controllers", move |cx| {
+        let (network, services, events) = (network.clone(), services.clone(), events.clone());
+        async move {
+            services.cache().ready().await?;
+            let mut leaks = HashMap::new();
+            let mut complaints = Complaints::new(events, "ipallocator-repair-controller");
+            loop {
+                repair(&network, &services, &mut leaks, &mut complaints).await?;
+                cx.ready();
+                tokio::select! {
+                    () = cx.cancelled() => return Ok(()),
+                    () = tokio::time::sleep(PERIOD) => {}
+                }
+            }
+        }
+    })
+}
+
+async fn repair(
+    network: &Network,
+    services: &Registry,
+    leaks: &mut HashMap<Family, Leaks>,
+    complaints: &mut Complaints,
+) -> TaskResult {
+    let mut states: HashMap<Family, (&AddressMap, Bits, Bits)> = HashMap::new();
+    for map in network.addresses.maps() {
+        states.insert(map.family(), (map, map.map().read().await?, map.map().free().clone()));
+    }
+    for service in all(services) {
+        for ip in Service(&service).addresses() {
+            let of = family_name(family(ip));
+            let number = AddressMap::number(ip);
+            let Some((map, stored, held)) = states.get_mut(&family(ip)) else {
+                let note = format!(
+                    "Cluster IP {ip}({of}) is of ip family that is no longer configured on cluster; please recreate service"
+                );
+                complaints.make(&service, ("ClusterIPNotValid", "ClusterIPValidation"), note).await;
+                continue;
+            };
+            let (reason, said) = match held.take(number) {
+                Ok(()) if stored.has(number) => continue,
+                Ok(()) => ("ClusterIPNotAllocated", "is not allocated; repairing".to_owned()),
+                Err(Refused::Taken) => {
+                    ("ClusterIPAlreadyAllocated", "was assigned to multiple services; please recreate service".into())
+                }
+                Err(Refused::Outside) => (
+                    "ClusterIPOutOfRange",
+                    format!("is not within the service CIDR {}; please recreate service", map.name()),
+                ),
+            };
+            complaints.make(&service, (reason, "ClusterIPAllocation"), format!("Cluster IP [{of}]:{ip} {said}")).await;
+        }
+    }
+    for (of, (map, _, held)) in &states {
+        let mut next = Leaks::default();
+        let before = leaks.entry(*of).or_default();
+        let result = map.map().repair(|bits| next = before.mend(bits, held)).await;
+        *before = next;
+        result?;
+    }
+    Ok(())
+}

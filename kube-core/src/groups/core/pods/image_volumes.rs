@@ -1,0 +1,90 @@
+//! Volumes whose content is that of an image (the gate ImageVolume), in pods and in what pods are made of.
+
+use std::collections::HashSet;
+
+use apimachinery::{Str, Value};
+
+use super::{
+    image,
+    validation::scope::{list, name},
+};
+use crate::{
+    defaults::{each, is_empty, text, within},
+    strategy::FeatureRules,
+};
+
+const GATE: &str = "ImageVolume";
+
+/// Of pods.
+pub(crate) const OF_PODS: FeatureRules = FeatureRules {
+    gate: GATE,
+    default: |pod| within(pod, "spec", policies),
+    take: |new, old| take(new, old, &["spec"]),
+};
+
+/// Of what has a template at `spec.template`.
+pub(crate) const OF_CONTROLLERS: FeatureRules = FeatureRules {
+    gate: GATE,
+    default: |controller| within(controller, "spec", |spec| within(spec, "template", |t| within(t, "spec", policies))),
+    take: |new, old| take(new, old, &["spec", "template", "spec"]),
+};
+
+/// Of templates.
+pub(crate) const OF_TEMPLATES: FeatureRules = FeatureRules {
+    gate: GATE,
+    default: |template| within(template, "template", |t| within(t, "spec", policies)),
+    take: |new, old| take(new, old, &["template", "spec"]),
+};
+
+/// Of cron jobs.
+pub(crate) const OF_CRON_JOBS: FeatureRules = FeatureRules {
+    gate: GATE,
+    default: |job| within(job, "spec", |spec| within(spec, "jobTemplate", OF_CONTROLLERS.default)),
+    take: |new, old| take(new, old, &["spec", "jobTemplate", "spec", "template", "spec"]),
+};
+
+/// When the images are pulled.
+fn policies(spec: &mut Value) {
+    each(spec, "volumes", |volume| {
+        within(volume, "image", |source| {
+            if is_empty(source.get("pullPolicy")) {
+                let policy = image::pull_policy(source.str_at(&["reference"]).unwrap_or_default());
+                text(source, "pullPolicy", policy);
+            }
+        });
+    });
+}
+
+fn is_image(volume: &Value) -> bool {
+    volume.get("image").is_some_and(|source| !source.is_null())
+}
+
+/// Takes the volumes from the pod's spec at a path, and what mounts them, unless the old object has any.
+fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
+    let volumes = |object: &Value| -> HashSet<Str> {
+        let of_images = object.at(path).map(|spec| list(spec, "volumes")).unwrap_or_default().iter();
+        of_images.filter(|volume| is_image(volume)).map(|volume| name(volume).into()).collect()
+    };
+    let taken = volumes(new);
+    if taken.is_empty() || old.is_some_and(|old| !volumes(old).is_empty()) {
+        return;
+    }
+    let spec = new.at_mut(path);
+    retain(spec, "volumes", |volume| !is_image(volume));
+    for containers in ["containers", "initContainers", "ephemeralContainers"] {
+        each(spec, containers, |container| retain(container, "volumeMounts", |mount| !taken.contains(name(mount))));
+    }
+}
+
+/// Keeps of a list what passes, and nothing where nothing is left.
+fn retain(holder: &mut Value, member: &str, keep: impl Fn(&Value) -> bool) {
+    let Some(items) = holder.get(member).and_then(Value::as_array).filter(|items| !items.iter().all(&keep)) else {
+        return;
+    };
+    let kept: Vec<Value> = items.iter().filter(|item| keep(item)).cloned().collect();
+    if kept.is_empty() {
+        holder.remove_at(&[member]);
+    } else {
+        holder.set(&[member], kept);
+    }
+}

@@ -1,0 +1,55 @@
+//! The built-in API groups, one directory each.
+
+pub(crate) mod admissionregistration;
+pub mod apiserverinternal;
+pub(crate) mod apps;
+pub mod authentication;
+pub(crate) mod authorization;
+pub(crate) mod autoscaling;
+pub(crate) mod batch;
+pub(crate) mod certificates;
+pub(crate) mod coordination;
+pub(crate) mod core;
+pub(crate) mod discovery;
+pub(crate) mod events;
+pub(crate) mod flowcontrol;
+pub(crate) mod networking;
+pub(crate) mod node;
+pub(crate) mod policy;
+pub mod rbac;
+pub(crate) mod resource;
+pub(crate) mod scheduling;
+pub(crate) mod storage;
+pub(crate) mod storagemigration;
+
+use registry::resource::Resource;
+
+/// The rows of all built-in groups but apiextensions.k8s.io and apiregistration.k8s.io, which have servers of their own.
+pub fn resources() -> Vec<Resource> {
+    [
+        core::resources,
+        admissionregistration::resources,
+        apiserverinternal::resources,
+        apps::resources,
+        authentication::resources,
+        authorization::resources,
+        autoscaling::resources,
+        batch::resources,
+        certificates::resources,
+        coordination::resources,
+        discovery::resources,
+        events::resources,
+        flowcontrol::resources,
+        networking::resources,
+        node::resources,
+        policy::resources,
+        rbac::resources,
+        resource::resources,
+        scheduling::resources,
+        storage::resources,
+        storagemigration::resources,
+    ]
+    .into_iter()
+    .flat_map(|group| group())
+    .collect()
+}

@@ -1,0 +1,58 @@
+//! The chain of admission plugins.
+
+use std::sync::Arc;
+
+use admission::{Manifests, Policies, Tables};
+use anyhow::{Context as _, Result};
+use auth::Authorizer;
+use kube_core::groups::rbac::{Rbac, no_escalation};
+use registry::{
+    Listers, admission,
+    admission::{Admission, AdmissionMetrics, AlwaysAdmit, AlwaysDeny, OwnChain},
+};
+
+use crate::config::Config;
+
+/// The admission plugins that the configuration names, in its order. Some write objects themselves, which the whole chain admits.
+pub(crate) fn chain(
+    config: &Config,
+    listers: &Listers,
+    tables: &Tables,
+    (policies, manifests): (&Policies, &Manifests),
+    (rbac, authorizer): (Arc<Rbac>, &Arc<dyn Authorizer>),
+    registry: &prometheus::Registry,
+) -> Result<Arc<dyn Admission>> {
+    let mut wrong = None;
+    let chain = Arc::new_cyclic(|chain| {
+        let surroundings = kube_core::admission::Surroundings {
+            listers,
+            chain: OwnChain(chain.clone()),
+            authorizer,
+            tables,
+            settings: &config.admission.settings,
+        };
+        let plugin = |name: &str| -> Result<Arc<dyn Admission>> {
+            let found: Option<Arc<dyn Admission>> = match name {
+                "AlwaysAdmit" => Some(Arc::new(AlwaysAdmit)),
+                "AlwaysDeny" => Some(Arc::new(AlwaysDeny)),
+                name => {
+                    let found = policies.plugin(name, manifests);
+                    let found = found.map_err(|why| anyhow::anyhow!("admission plugin {name:?}: {why}"))?;
+                    found.or_else(|| kube_core::admission::plugin(name, &surroundings))
+                }
+            };
+            // What the table of plugins calls built is built, or nothing starts.
+            found.with_context(|| format!("nobody makes the admission plugin {name:?}"))
+        };
+        let mut plugins = Vec::new();
+        for name in &config.admission.plugins {
+            match plugin(name) {
+                Ok(plugin) => plugins.push((*name, plugin)),
+                Err(why) => drop(wrong.get_or_insert(why)),
+            }
+        }
+        plugins.push(("NoEscalation", no_escalation(rbac, authorizer.clone())));
+        admission::Chain::new(plugins, Some(&AdmissionMetrics::new(registry)))
+    });
+    wrong.map_or(Ok(chain), Err)
+}
