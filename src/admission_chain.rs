@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admission::{Manifests, Policies, Tables};
+use ::admission::{Manifests, Policies, RestMapper};
 use anyhow::{Context as _, Result};
 use auth::Authorizer;
 use kube_core::groups::rbac::{Rbac, no_escalation};
@@ -17,7 +17,7 @@ use crate::config::Config;
 pub(crate) fn chain(
     config: &Config,
     listers: &Listers,
-    tables: &Tables,
+    tables: &RestMapper,
     (policies, manifests): (&Policies, &Manifests),
     (rbac, authorizer): (Arc<Rbac>, &Arc<dyn Authorizer>),
     registry: &prometheus::Registry,

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use admission::{Manifests, Policies, Tables};
+use admission::{Manifests, Policies, RestMapper};
 use anyhow::{Context as _, Result};
 use apimachinery::{Str, meta::ip::Cidr};
 use arc_swap::ArcSwap;
@@ -100,24 +100,24 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
     let nodes = Arc::new(NodeAuthorizer::new(&listers, &backing.settings.features));
     let authorizer = authorization::authorizer(config, &rbac, &nodes, registry, (&server, &egress), following)?;
     let tables = ServerTables::default();
-    let policies = Policies::new(&listers, Tables(tables.all()), authorizer.clone(), resolver.clone());
+    let policies = Policies::new(&listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
     policies.register(registry);
     let configs = config.admission.configs.clone();
     let manifests = Manifests::new(configs, kube_core::resources(), registry, &server, following.clone());
     let deciding = (&policies, &manifests);
-    let plugins_see = Tables(tables.all());
+    let plugins_see = RestMapper(tables.all());
     let admission = admission_chain::chain(config, &listers, &plugins_see, deciding, (rbac, &authorizer), registry)?;
     let flow_control = flow_control(config, &metrics);
 
     // What writes: the servers, last one first.
-    let extensions = apiextensions::build(apiextensions::Options {
+    let extensions = apiextensions::build(apiextensions::ExtensionsOptions {
         backing: &backing,
         admission: &admission,
         services: &resolver,
         table: &tables.custom,
     });
     extensions.metrics.register(registry);
-    let core = kube_core::build(kube_core::Options {
+    let core = kube_core::build(kube_core::CoreOptions {
         backing: &backing,
         listers: &listers,
         admission: &admission,
@@ -138,7 +138,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
     })
     .map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))?;
     let front_proxy = remotes::proxy_client(pki)?;
-    let aggregator = aggregator::build(aggregator::Options {
+    let aggregator = aggregator::build(aggregator::AggregatorOptions {
         backing: &backing,
         admission: &admission,
         table: tables.aggregator.clone(),
@@ -162,7 +162,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
         storage_readiness(caches.clone(), config.storage.initialization_timeout),
     ];
     let storage_versions = storage_versions(config, &core.registries, &tables);
-    let (controllers, door) =
+    let (controllers, pipeline_slot) =
         controllers(config, pki, (&listers, extensions.definitions.lister(), tables.all()), registry)?;
     let tasks = core.tasks.into_iter().chain(extensions.tasks).chain(aggregator.tasks).chain(own);
     let tasks = tasks.chain(storage_versions).chain(controllers);
@@ -210,7 +210,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: So
         lifecycle,
     };
     let pipeline = Arc::new(pipeline);
-    door.open(&pipeline);
+    pipeline_slot.open(&pipeline);
     let others = stores.others();
     Ok(Chain { pipeline, tasks, auditor, exporting, store, others })
 }
@@ -252,7 +252,7 @@ fn observe_storage(
 fn storage_versions(config: &Config, registries: &Registries, tables: &ServerTables) -> Option<Task> {
     let registry = registries.get("internal.apiserver.k8s.io", "storageversions")?;
     let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
-    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, Tables(tables.all()), &host);
+    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, RestMapper(tables.all()), &host);
     config.features.is_on("StorageVersionAPI").then(task)
 }
 

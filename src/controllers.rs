@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use arc_swap::ArcSwap;
-use controllers::{Authorities, AuthorityFiles, Door, Options};
+use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot};
 use generic_server::{table::ResourceTable, tasks::Task};
 use registry::{Lister, Listers};
 
@@ -17,19 +17,19 @@ pub(crate) fn controllers(
     pki: &Pki,
     (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),
     metrics: &prometheus::Registry,
-) -> Result<(Vec<Task>, Door)> {
-    let door = Door::default();
+) -> Result<(Vec<Task>, PipelineSlot)> {
+    let pipeline_slot = PipelineSlot::default();
     let settings = &config.controllers;
     if settings.selection.is_empty() {
-        return Ok((Vec::new(), door));
+        return Ok((Vec::new(), pipeline_slot));
     }
     let root_ca = settings.root_ca.as_ref().unwrap_or(&pki.server_ca);
     let root_ca = std::fs::read_to_string(root_ca).with_context(|| format!("cannot read {}", root_ca.display()))?;
     let authorities = authorities(config, pki)?;
     let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
-    let tasks = controllers::build(Options {
+    let tasks = controllers::build(ControllerOptions {
         selection: &settings.selection,
-        door: door.clone(),
+        pipeline_slot: pipeline_slot.clone(),
         tables,
         listers: listers.clone(),
         definitions: definitions.clone(),
@@ -39,7 +39,7 @@ pub(crate) fn controllers(
         root_ca: root_ca.into(),
         authorities,
     });
-    Ok((tasks, door))
+    Ok((tasks, pipeline_slot))
 }
 
 /// Who signs requests for certificates: whom the flags name, else the authority of this server, if it is the one that clients are

@@ -13,7 +13,7 @@ use generic_server::{
     pipeline::{Authentication, AuthenticationMetrics},
 };
 use kube_core::{
-    groups::authentication::Trust,
+    groups::authentication::ClusterAuthenticationInfo,
     service_accounts::{ExternalSigner, KeySource, Keys, TokenSettings},
 };
 pub(crate) use tokens::bearer_tokens;
@@ -75,10 +75,10 @@ fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> R
 }
 
 /// The same, as aggregated servers are told.
-pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<Trust> {
+pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<ClusterAuthenticationInfo> {
     let bundle = |path: &Path| String::from_utf8(read(path)?).with_context(|| path.display().to_string());
     let header = &pki.request_header;
-    Ok(Trust {
+    Ok(ClusterAuthenticationInfo {
         client_ca: bundle(&pki.client_ca)?,
         proxy_ca: bundle(&pki.front_proxy_ca)?,
         allowed_names: texts(&header.allowed_names),

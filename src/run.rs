@@ -13,7 +13,7 @@ use registry::features::Versions;
 use crate::{VERSION, chain, config::Config, flags, pki::Pki, plain_io_error, version};
 
 /// How often certificates of our own are looked at, to be renewed long before they expire.
-const RENEW_EVERY: Duration = Duration::from_secs(12 * 3600);
+const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
 /// Runs the server until a signal ends it.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -135,7 +135,7 @@ fn say(line: &str) {
 /// Renews the certificates that this server made, and shows the new ones at once.
 async fn renew_certificates(config: Config, tls: Arc<Tls>, lifecycle: Lifecycle) {
     let config = Arc::new(config);
-    while lifecycle.requested().run_until_cancelled(tokio::time::sleep(RENEW_EVERY)).await.is_some() {
+    while lifecycle.requested().run_until_cancelled(tokio::time::sleep(RENEW_INTERVAL)).await.is_some() {
         let config = Arc::clone(&config);
         match tokio::task::spawn_blocking(move || Pki::ensure(&config)).await {
             Ok(Ok(_)) => {}

@@ -42,7 +42,7 @@ use registry::{Backing, Listers, Registries, Registry, admission::Admission};
 pub use row::api_services;
 
 /// What the server is built from.
-pub struct Options<'a> {
+pub struct AggregatorOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
     /// Who admits writes.
@@ -83,7 +83,7 @@ pub struct Aggregator {
 ///
 /// # Errors
 /// Certificates that cannot be used.
-pub fn build(options: Options<'_>) -> Result<Aggregator, ClientError> {
+pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> {
     let features = &options.backing.settings.features;
     let mut rows = vec![row::api_services()];
     rows.iter_mut().for_each(|row| row.show_hash(features));

@@ -6,7 +6,7 @@ use apimachinery::{
     object,
     patch::apply::ResetFields,
 };
-use registry::resource::{KindTraits, SecondLook, Strategy, WriteContext};
+use registry::resource::{KindTraits, MetadataRevalidation, Strategy, WriteContext};
 
 /// The strategy.
 pub(crate) struct ApiServiceRules;
@@ -15,7 +15,7 @@ const TRAITS: KindTraits = KindTraits {
     has_status: true,
     knows_standard_finalizers: false,
     allows_unconditional_update: false,
-    second_look: SecondLook::ChangesThenWhole,
+    metadata_revalidation: MetadataRevalidation::ChangesThenWhole,
     ..KindTraits::PLAIN
 };
 

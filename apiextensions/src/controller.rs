@@ -26,12 +26,12 @@ use storage::cache::{CacheEntry, Everything, Followed, ReadAt, Scope, WatchEvent
 
 pub(crate) use self::establish_on_create::Acceptances;
 use self::{
-    naming::{Claims, Step},
+    naming::{NameClaims, Step},
     state::{Slot, Slots},
 };
 use crate::{
-    definition::{CLEANUP, Definition, Shelf},
-    serving::{Means, Served, Tables},
+    definition::{CLEANUP, CrdLister, Definition},
+    serving::{Dependencies, Served, Tables},
 };
 
 /// How many definitions are looked at at once when the server starts.
@@ -40,21 +40,25 @@ const WORKERS: usize = 32;
 /// The controller.
 pub(crate) struct Controller {
     definitions: Arc<Registry>,
-    shelf: Arc<Shelf>,
-    means: Means,
+    crds: Arc<CrdLister>,
+    dependencies: Dependencies,
     tables: Tables,
-    claims: Claims,
+    claims: NameClaims,
     slots: Slots,
 }
 
 impl Controller {
-    pub(crate) fn new(definitions: Arc<Registry>, table: Arc<ArcSwap<ResourceTable>>, means: Means) -> Self {
+    pub(crate) fn new(
+        definitions: Arc<Registry>,
+        table: Arc<ArcSwap<ResourceTable>>,
+        dependencies: Dependencies,
+    ) -> Self {
         Controller {
             definitions,
-            shelf: means.shelf.clone(),
-            means,
+            crds: dependencies.crds.clone(),
+            dependencies,
             tables: Tables::new(table),
-            claims: Claims::default(),
+            claims: NameClaims::default(),
             slots: Slots::default(),
         }
     }
@@ -125,7 +129,7 @@ impl Controller {
     fn serve(&self, name: &str, slot: &mut Slot, definition: &Value, revision: u64) {
         match &mut slot.served {
             Some(served) if served.uid() == Definition(definition).uid() => {
-                if served.update(definition, revision, &self.means) {
+                if served.update(definition, revision, &self.dependencies) {
                     self.tables.set(name, served);
                 }
             }
@@ -134,7 +138,7 @@ impl Controller {
                     self.tables.remove(name, &old);
                     old.stop();
                 }
-                if let Some(served) = Served::new(definition, revision, &self.means) {
+                if let Some(served) = Served::new(definition, revision, &self.dependencies) {
                     self.tables.set(name, &served);
                     *other = Some(served);
                 }
@@ -145,7 +149,7 @@ impl Controller {
     fn forget(self: &Arc<Self>, name: &str, slot: &mut Slot) {
         if let Some(old) = slot.served.take() {
             self.tables.remove(name, &old);
-            self.means.metrics.forget(name, &old.versions());
+            self.dependencies.metrics.forget(name, &old.versions());
             old.stop();
         }
         slot.revision = 0;

@@ -16,5 +16,5 @@ mod server;
 mod serving;
 
 pub use definition::row;
-pub use server::{ApiExtensions, Options, build};
+pub use server::{ApiExtensions, ExtensionsOptions, build};
 pub use serving::ConversionMetrics;

@@ -13,12 +13,12 @@ use registry::{Backing, Lister, Registry, admission::Admission};
 
 use crate::{
     controller::{self, Acceptances, Controller, Settle},
-    definition::{self, Shelf},
-    serving::{ConversionMetrics, Means},
+    definition::{self, CrdLister},
+    serving::{ConversionMetrics, Dependencies},
 };
 
 /// What the server is built of.
-pub struct Options<'a> {
+pub struct ExtensionsOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
     /// Who admits writes.
@@ -42,21 +42,21 @@ pub struct ApiExtensions {
 }
 
 /// Builds the server. What it does not claim is a 404.
-pub fn build(options: Options<'_>) -> ApiExtensions {
-    let Options { backing, admission, services, table } = options;
+pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
+    let ExtensionsOptions { backing, admission, services, table } = options;
     let mut row = definition::row();
     row.show_hash(&backing.settings.features);
     let lister = Lister::start(row.clone(), backing);
     let metrics = Arc::new(ConversionMetrics::new());
-    let means = Means {
-        shelf: Arc::new(Shelf::new(lister.clone())),
+    let dependencies = Dependencies {
+        crds: Arc::new(CrdLister::new(lister.clone())),
         backing: backing.clone(),
         admission: admission.clone(),
         services: services.clone(),
         metrics: metrics.clone(),
     };
     let plain = Registry::new(lister, admission.clone());
-    let controller = Arc::new(Controller::new(Arc::new(plain.clone()), table.clone(), means));
+    let controller = Arc::new(Controller::new(Arc::new(plain.clone()), table.clone(), dependencies));
     let definitions = Arc::new(plain.reserving(Arc::new(Acceptances(controller.clone()))));
     let entry = Arc::new(TableEntry {
         row,

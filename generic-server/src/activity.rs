@@ -23,7 +23,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The state of one connection.
-pub(crate) struct Usage {
+pub(crate) struct Activity {
     state: Mutex<State>,
     /// The last answer that may last has ended: there is a deadline again.
     changed: Notify,
@@ -58,17 +58,17 @@ enum Waits {
 
 /// A request whose answer was not taken whole yet. It ends when this is dropped: an answer's body carries it.
 pub(crate) struct InUse {
-    usage: Arc<Usage>,
+    usage: Arc<Activity>,
     lasts: bool,
 }
 
-impl Usage {
+impl Activity {
     /// Of a connection whose handshake is done; `guest` is told when it waits and when it is served.
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
         // A client of HTTP/2 may connect before it has anything to ask.
         let waits = if http2 { Waits::Request } else { Waits::Head };
         let state = State { open: 0, lasting: 0, waits, since: Instant::now(), unseen: true, had_body: false };
-        Arc::new(Usage { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
+        Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -178,7 +178,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// How long it takes until the connection is to be closed.
-    async fn lasts(usage: &Usage, told: Option<Instant>) -> (u64, bool) {
+    async fn lasts(usage: &Activity, told: Option<Instant>) -> (u64, bool) {
         let begun = Instant::now();
         let closed = usage.overdue(told).await;
         ((Instant::now() - begun).as_secs(), closed)
@@ -186,9 +186,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heads_idle_connections_and_answers_have_upstreams_times() {
-        assert_eq!(lasts(&Usage::new(false, TIMEOUT, None), None).await, (32, true), "the first head");
-        assert_eq!(lasts(&Usage::new(true, TIMEOUT, None), None).await, (90, true), "HTTP/2 without a request");
-        let usage = Usage::new(false, TIMEOUT, None);
+        assert_eq!(lasts(&Activity::new(false, TIMEOUT, None), None).await, (32, true), "the first head");
+        assert_eq!(lasts(&Activity::new(true, TIMEOUT, None), None).await, (90, true), "HTTP/2 without a request");
+        let usage = Activity::new(false, TIMEOUT, None);
         drop(usage.begin());
         assert_eq!(lasts(&usage, None).await, (90, true), "idle");
         assert!(usage.read());
@@ -203,7 +203,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_lasts_keeps_its_connection() {
-        let usage = Usage::new(true, TIMEOUT, None);
+        let usage = Activity::new(true, TIMEOUT, None);
         let mut watch = usage.begin();
         watch.lasts();
         let (waiting, other) = (usage.clone(), usage.clone());

@@ -12,7 +12,7 @@ use std::{sync::Arc, time::Duration};
 pub(crate) use access::AccessMetrics;
 use apimachinery::{Str, meta::status::Status, request::Verb};
 use async_trait::async_trait;
-pub use filter::ShownMetrics;
+pub use filter::MetricsFilter;
 use histograms::{HistogramVec, LATENCY_BUCKETS, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
 use prometheus::{
@@ -21,7 +21,7 @@ use prometheus::{
 };
 use registry::resource::Resource;
 use series::{AllSeries, SeriesKey};
-pub(crate) use steps::{Laps, Step, note as step_took};
+pub(crate) use steps::{Laps, PipelineStep, note as step_took};
 pub(crate) use watches::WatchMetrics;
 
 use crate::{
@@ -390,7 +390,7 @@ impl Label {
 }
 
 /// `/metrics`
-pub struct MetricsEndpoint(pub Arc<Metrics>, pub ShownMetrics);
+pub struct MetricsEndpoint(pub Arc<Metrics>, pub MetricsFilter);
 
 #[async_trait]
 impl Endpoint for MetricsEndpoint {

@@ -38,7 +38,7 @@ const LOBBY: usize = 4096;
 
 /// The strangers of one listener.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers {
+pub(crate) struct UnauthenticatedConnections {
     waiting: Mutex<Waiting>,
     /// Somebody has to wait for its turn.
     queued: Notify,
@@ -79,7 +79,7 @@ pub(crate) struct Guest(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    strangers: Arc<Strangers>,
+    strangers: Arc<UnauthenticatedConnections>,
     id: u64,
     network: IpAddr,
     leave: Arc<Notify>,
@@ -99,7 +99,7 @@ fn network(address: IpAddr) -> IpAddr {
     }
 }
 
-impl Strangers {
+impl UnauthenticatedConnections {
     /// A connection from this address, when it is its turn; `None` if there are too many that wait.
     pub(crate) async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Visit> {
         let network = network(address);
@@ -394,16 +394,16 @@ mod tests {
     }
 
     /// One that is let in at once.
-    fn visit(strangers: &Arc<Strangers>, address: IpAddr) -> Visit {
+    fn visit(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> Visit {
         strangers.admit(address).now_or_never().expect("its turn").expect("is let in")
     }
 
-    fn fill(strangers: &Arc<Strangers>) -> Vec<Visit> {
+    fn fill(strangers: &Arc<UnauthenticatedConnections>) -> Vec<Visit> {
         (0..ROOM).map(|_| visit(strangers, FLOOD)).collect()
     }
 
     /// One that comes, and those that it waits for.
-    fn come(strangers: &Arc<Strangers>, address: IpAddr) -> JoinHandle<Option<Visit>> {
+    fn come(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> JoinHandle<Option<Visit>> {
         let strangers = strangers.clone();
         tokio::spawn(async move {
             tokio::select! {
@@ -415,7 +415,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn whoever_comes_from_elsewhere_does_not_wait_for_a_flood() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(UnauthenticatedConnections::default());
         let flood = fill(&strangers);
         let late = come(&strangers, FLOOD);
         tokio::task::yield_now().await;
@@ -428,7 +428,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn whoever_is_silent_longest_makes_room_for_its_like_after_a_while() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(UnauthenticatedConnections::default());
         let flood = fill(&strangers);
         tokio::time::sleep(GRACE / 2).await;
         flood[0].guest().sent(10);
@@ -441,7 +441,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn whoever_is_known_served_or_gone_makes_room_at_once() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(UnauthenticatedConnections::default());
         let mut flood = fill(&strangers);
         let since = Instant::now();
         let makes_room: [fn(&mut Vec<Visit>); 3] =
@@ -464,7 +464,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn of_those_that_wait_the_last_of_the_longest_queue_is_sent_away() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(UnauthenticatedConnections::default());
         let _flood = fill(&strangers);
         let mut queue: Vec<_> = (0..LOBBY).map(|_| Box::pin(strangers.admit(FLOOD))).collect();
         assert!(queue.iter_mut().all(|one| one.as_mut().now_or_never().is_none()));
@@ -476,7 +476,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn whoever_sends_much_before_it_is_known_goes_first() {
-        let strangers = Arc::new(Strangers::default());
+        let strangers = Arc::new(UnauthenticatedConnections::default());
         let quiet = visit(&strangers, OTHER);
         let [large, larger] = [visit(&strangers, FLOOD), visit(&strangers, OTHER)];
         large.guest().sent(UNIT * ROOM / 4);

@@ -26,7 +26,7 @@ use tokio::{
 use traces::otlp::{Any, EXPORT, ExportRequest, KeyValue, Span};
 
 /// A test waits no longer than that for spans: they are sent every five seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A span, and what it belongs to.
 #[derive(Clone, Debug)]
@@ -112,8 +112,7 @@ impl Collector {
     pub fn wait(&self, which: impl Fn(&Collected) -> bool) -> Collected {
         let (kept, more) = &*self.kept;
         let spans = kept.lock().expect("not poisoned");
-        let spans =
-            more.wait_timeout_while(spans, PATIENCE, |spans| !spans.iter().any(&which)).expect("not poisoned").0;
+        let spans = more.wait_timeout_while(spans, TIMEOUT, |spans| !spans.iter().any(&which)).expect("not poisoned").0;
         let found = spans.iter().find(|span| which(span)).cloned();
         found.unwrap_or_else(|| {
             let names: Vec<_> = spans.iter().map(|span| span.span.name.clone()).collect();

@@ -21,7 +21,7 @@ use crate::{
 /// Between two health checks. envtest itself waits for 100 ms, which would be most of what is measured.
 const POLL: Duration = Duration::from_millis(1);
 /// How long anything may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The programs, as `KUBEBUILDER_ASSETS` names them.
 #[derive(Clone, Debug)]
@@ -114,7 +114,7 @@ impl Process {
         let since = Instant::now();
         while !is_healthy() {
             let ended = self.child.try_wait().expect("waited for").is_some();
-            assert!(!ended && since.elapsed() < PATIENCE, "not healthy:\n{}", self.log());
+            assert!(!ended && since.elapsed() < TIMEOUT, "not healthy:\n{}", self.log());
             std::thread::sleep(POLL);
         }
     }

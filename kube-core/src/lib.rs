@@ -34,4 +34,4 @@ pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,
 };
-pub use server::{BuildError, KubeCore, Options, build};
+pub use server::{BuildError, CoreOptions, KubeCore, build};

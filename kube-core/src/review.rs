@@ -97,7 +97,7 @@ impl<J: Judge> Reviews<J> {
             review.object.remove_at(&["metadata", "namespace"]);
         }
         wipe_system_fields(&mut review.object);
-        registry::field_manager::track_virtual(&self.row, review.options, &mut review.object);
+        field_manager::track_virtual(&self.row, review.options, &mut review.object);
         self.judge.complete(&mut review.object);
         review.mutate().await?;
         self.judge.judge(review).await

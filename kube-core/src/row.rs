@@ -20,7 +20,7 @@ use registry::{
 use crate::{
     conversion::Renamed,
     strategy::{KindStrategy, Rules},
-    validation::second_look,
+    validation::metadata_revalidation,
 };
 
 /// The methods that a proxy passes on; discovery lists them as verbs.
@@ -81,7 +81,7 @@ impl GroupVersion {
             storage_path: Str::new_static(plural),
             storage_version: meta::GroupVersion::new(Str::new_static(group), Str::new_static(version)),
             conversion: None,
-            strategy: Arc::new(KindStrategy::new(Rules::PLAIN, schema.clone(), second_look(group, kind))),
+            strategy: Arc::new(KindStrategy::new(Rules::PLAIN, schema.clone(), metadata_revalidation(group, kind))),
             printer: printer::metadata().printer(),
             selectable_fields: Vec::new(),
             unknown_field: UnknownField::default(),
@@ -178,8 +178,11 @@ impl Row {
 
     /// The kind's rules.
     pub(crate) fn strategy(mut self, rules: Rules) -> Self {
-        self.0.strategy =
-            Arc::new(KindStrategy::new(rules, self.0.schema.clone(), second_look(&self.0.group, &self.0.kind)));
+        self.0.strategy = Arc::new(KindStrategy::new(
+            rules,
+            self.0.schema.clone(),
+            metadata_revalidation(&self.0.group, &self.0.kind),
+        ));
         self
     }
 

@@ -32,7 +32,7 @@ const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
 /// What the server is built of.
-pub struct Options<'a> {
+pub struct CoreOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
     /// What reads them.
@@ -52,7 +52,7 @@ pub struct Options<'a> {
     /// Where it is counted how those are used.
     pub metrics: &'a prometheus::Registry,
     /// Whom this server believes, for aggregated servers to do the same.
-    pub trust: authentication::Trust,
+    pub trust: authentication::ClusterAuthenticationInfo,
     /// The addresses and ports of services.
     pub network: &'a allocators::NetworkSettings,
     /// How kubelets are reached.
@@ -96,8 +96,8 @@ pub enum BuildError {
 ///
 /// # Errors
 /// See [`BuildError`].
-pub fn build(options: Options<'_>) -> Result<KubeCore, BuildError> {
-    let Options { backing, listers, admission, authorizer, table, .. } = options;
+pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
+    let CoreOptions { backing, listers, admission, authorizer, table, .. } = options;
     let settings = &options.service_accounts;
     let plain = Registries::new(listers, admission);
     let network = allocators::network(options.network, backing, &plain);
@@ -150,8 +150,8 @@ pub fn build(options: Options<'_>) -> Result<KubeCore, BuildError> {
 }
 
 /// The registries of kinds that take from pools, or whose rules look beyond the object, with those.
-fn with_rules(mut registries: Registries, options: &Options<'_>, network: &Arc<Network>) -> Registries {
-    let Options { listers, authorizer, .. } = *options;
+fn with_rules(mut registries: Registries, options: &CoreOptions<'_>, network: &Arc<Network>) -> Registries {
+    let CoreOptions { listers, authorizer, .. } = *options;
     let pools = core::services::Pools(network.clone());
     registries.change("", "services", |services| services.reserving(Arc::new(pools)));
     for (plural, devices) in resource::CLAIMED {

@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use registry::{
     features::Features,
-    resource::{Generation, KindTraits, SecondLook, Strategy, WriteContext},
+    resource::{Generation, KindTraits, MetadataRevalidation, Strategy, WriteContext},
 };
 
 use crate::validation::{Errors, Field};
@@ -62,7 +62,7 @@ pub(crate) struct Rules {
     /// What is wrong with an update (new, old). A kind that has this calls its `validate` itself, where upstream does.
     pub(crate) validate_update: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
     /// What is wrong with the new object of an update, where upstream says so before it looks at what changed in the metadata
-    /// ([`SecondLook::WholeThenChanges`]); `validate_update` is then about the rest.
+    /// ([`MetadataRevalidation::WholeThenChanges`]); `validate_update` is then about the rest.
     pub(crate) revalidate: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
     /// What is wrong with an update of the status (new, old).
     pub(crate) validate_status: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
@@ -299,8 +299,8 @@ pub(crate) struct KindStrategy {
 
 impl KindStrategy {
     /// Of a kind whose objects have this schema.
-    pub(crate) fn new(mut rules: Rules, schema: LazySchema, second_look: SecondLook) -> Self {
-        rules.traits.second_look = second_look;
+    pub(crate) fn new(mut rules: Rules, schema: LazySchema, metadata_revalidation: MetadataRevalidation) -> Self {
+        rules.traits.metadata_revalidation = metadata_revalidation;
         let features = Features::default();
         KindStrategy { rules, schema, blank: OnceLock::new(), gated: OnceLock::new(), features }
     }
@@ -344,7 +344,7 @@ impl Strategy for KindStrategy {
         }
         let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
         let rules = older.unwrap_or(self.rules);
-        let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.second_look);
+        let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.metadata_revalidation);
         Some(Arc::new(KindStrategy { features: features.clone(), ..kind }))
     }
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use apimachinery::codec::yaml;
-use generic_server::metrics::ShownMetrics;
+use generic_server::metrics::MetricsFilter;
 
 use super::Findings;
 use crate::flags::Parsed;
 
 /// What the flags say of metrics.
-pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> ShownMetrics {
+pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
     let mut shown =
-        ShownMetrics { disabled: flags.list("disabled-metrics").into_iter().collect(), ..Default::default() };
+        MetricsFilter { disabled: flags.list("disabled-metrics").into_iter().collect(), ..Default::default() };
     let manifest = flags.text("allow-metric-labels-manifest");
     if !manifest.is_empty() {
         match read(&manifest) {
@@ -41,7 +41,7 @@ fn previous_minor() -> String {
 }
 
 /// `FAMILY,LABEL` may have these values, which commas part.
-fn allow(shown: &mut ShownMetrics, key: &str, values: &str, findings: &mut Findings) {
+fn allow(shown: &mut MetricsFilter, key: &str, values: &str, findings: &mut Findings) {
     let Some((family, label)) = key.split_once(',').filter(|(family, label)| !family.is_empty() && !label.is_empty())
     else {
         return findings.error(format!("--allow-metric-labels: {key:?} is not of the form metric,label"));
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
     use crate::flags::parse;
 
-    fn check(arguments: &[&str]) -> (ShownMetrics, Vec<String>) {
+    fn check(arguments: &[&str]) -> (MetricsFilter, Vec<String>) {
         let flags = parse(arguments.iter().map(Into::into)).expect("flags");
         let mut findings = Findings::default();
         let shown = shown(&flags, &mut findings);

@@ -30,7 +30,7 @@ pub use authorization::Authorization;
 pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use egress::Selections as EgressSelections;
-use generic_server::metrics::ShownMetrics;
+use generic_server::metrics::MetricsFilter;
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;
 pub use logging::{LogFormat, Logging};
@@ -78,7 +78,7 @@ pub struct Config {
     /// The other API servers of the cluster.
     pub peers: Peers,
     /// Which metrics are shown.
-    pub shown_metrics: ShownMetrics,
+    pub shown_metrics: MetricsFilter,
     /// `--enable-garbage-collector`.
     pub collects_garbage: bool,
     /// Which controllers run in this process.

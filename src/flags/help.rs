@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use registry::features::help_lines;
 
 use super::{
-    FLAGS, Kind,
+    FLAGS, ValueKind,
     table::{Effect, Flag, Section},
 };
 
@@ -72,7 +72,7 @@ fn line(text: &mut String, flag: &Flag) {
         Effect::NotHere => " [no effect in this server]",
     });
     text.push('\n');
-    if flag.kind == Kind::FeatureGates {
+    if flag.kind == ValueKind::FeatureGates {
         for gate in help_lines() {
             let _ = writeln!(text, "                {gate}");
         }

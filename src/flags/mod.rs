@@ -9,7 +9,7 @@ mod value;
 pub(crate) use help::help;
 pub(crate) use parse::{Parsed, parse};
 use table::FLAGS;
-use value::Kind;
+use value::ValueKind;
 
 #[cfg(test)]
 mod tests {

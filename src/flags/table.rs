@@ -1,7 +1,7 @@
 //! The flag table: every flag of upstream's kube-apiserver v1.36, and the few of our own. The parser, the help and the
 //! warnings all read it; `config` reads the values by name.
 
-use super::Kind::{self, *};
+use super::ValueKind::{self, *};
 
 /// Where the help shows a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) enum Effect {
 pub(crate) struct Flag {
     pub(crate) section: Section,
     pub(crate) name: &'static str,
-    pub(crate) kind: Kind,
+    pub(crate) kind: ValueKind,
     /// As the help shows it; empty: the kind's zero.
     pub(crate) default: &'static str,
     pub(crate) effect: Effect,
@@ -47,7 +47,7 @@ pub(crate) struct Flag {
 const fn row(
     section: Section,
     name: &'static str,
-    kind: Kind,
+    kind: ValueKind,
     default: &'static str,
     effect: Effect,
     help: &'static str,

@@ -6,7 +6,7 @@ use super::go::{GoDuration, parse_bool, parse_duration, parse_float, parse_int};
 
 /// What a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ValueKind {
     Bool,
     String,
     Int,
@@ -94,7 +94,7 @@ impl std::fmt::Display for Value {
     }
 }
 
-impl Kind {
+impl ValueKind {
     /// The kind's name in the help; booleans have none.
     pub(crate) fn label(self) -> &'static str {
         match self {
@@ -353,58 +353,58 @@ mod tests {
 
     #[test]
     fn values_that_are_malformed_are_refused() {
-        let check = |kind: Kind, text: &str| {
+        let check = |kind: ValueKind, text: &str| {
             kind.read(text).expect_err(&format!("{kind:?} {text:?}"));
         };
-        check(Kind::Bool, "yes");
-        check(Kind::Int, "1.5");
-        check(Kind::Level, "9999999999");
-        check(Kind::Float, "x");
-        check(Kind::Duration, "5");
-        check(Kind::Ip, "1.2.3");
-        check(Kind::Ip, "example.com");
-        check(Kind::Strings, "\"a");
-        check(Kind::Strings, "a\"b");
-        check(Kind::Strings, "\"a\"b");
-        check(Kind::PortRange, "9-1");
-        check(Kind::PortRange, "1-70000");
-        check(Kind::PortRange, "65535+1");
-        check(Kind::PortRange, "a-b");
-        check(Kind::StringToString, "a");
+        check(ValueKind::Bool, "yes");
+        check(ValueKind::Int, "1.5");
+        check(ValueKind::Level, "9999999999");
+        check(ValueKind::Float, "x");
+        check(ValueKind::Duration, "5");
+        check(ValueKind::Ip, "1.2.3");
+        check(ValueKind::Ip, "example.com");
+        check(ValueKind::Strings, "\"a");
+        check(ValueKind::Strings, "a\"b");
+        check(ValueKind::Strings, "\"a\"b");
+        check(ValueKind::PortRange, "9-1");
+        check(ValueKind::PortRange, "1-70000");
+        check(ValueKind::PortRange, "65535+1");
+        check(ValueKind::PortRange, "a-b");
+        check(ValueKind::StringToString, "a");
         let texts = |text: &str| read_texts_by_name(text).expect("pairs").into_iter().collect::<Vec<_>>();
         let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         assert_eq!(texts("m,l=a,b"), [pair("m,l", "a,b")]);
         assert_eq!(texts("\"m,l=a,b\",\"n,l=c\""), [pair("m,l", "a,b"), pair("n,l", "c")]);
-        check(Kind::FeatureGates, "A");
-        check(Kind::FeatureGates, "A=maybe");
-        check(Kind::FeatureGates, "other:A=true");
-        check(Kind::Int32Slice, "1,x");
-        check(Kind::NamedCertKey, "only.crt");
-        check(Kind::NamedCertKey, "a,b,c");
-        check(Kind::NamedCertKey, ",b");
-        check(Kind::Pattern, "server");
-        check(Kind::Pattern, "server=high");
-        check(Kind::Quantity, "12X");
-        check(Kind::Version, "maybe");
-        check(Kind::Version, "v1.35.0");
+        check(ValueKind::FeatureGates, "A");
+        check(ValueKind::FeatureGates, "A=maybe");
+        check(ValueKind::FeatureGates, "other:A=true");
+        check(ValueKind::Int32Slice, "1,x");
+        check(ValueKind::NamedCertKey, "only.crt");
+        check(ValueKind::NamedCertKey, "a,b,c");
+        check(ValueKind::NamedCertKey, ",b");
+        check(ValueKind::Pattern, "server");
+        check(ValueKind::Pattern, "server=high");
+        check(ValueKind::Quantity, "12X");
+        check(ValueKind::Version, "maybe");
+        check(ValueKind::Version, "v1.35.0");
     }
 
     #[test]
     fn lists_and_maps_are_split() {
-        let list = |text: &str| match Kind::Strings.read(text) {
+        let list = |text: &str| match ValueKind::Strings.read(text) {
             Ok(Value::List(list)) => list,
             other => panic!("{text}: {other:?}"),
         };
         assert_eq!(list("a,b,,c"), ["a", "b", "", "c"]);
         assert_eq!(list("\"a,\"\"b\",c"), ["a,\"b", "c"]);
         assert!(list("").is_empty());
-        let map = |kind: Kind, text: &str| match kind.read(text) {
+        let map = |kind: ValueKind, text: &str| match kind.read(text) {
             Ok(Value::Map(map)) => map.into_iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>(),
             other => panic!("{text}: {other:?}"),
         };
-        assert_eq!(map(Kind::Map, "api/all=false, apps/v1"), ["api/all=false", "apps/v1="]);
-        assert_eq!(map(Kind::FeatureGates, "B=false,kube:A=true"), ["A=true", "B=false"]);
-        let range = |text: &str| match Kind::PortRange.read(text) {
+        assert_eq!(map(ValueKind::Map, "api/all=false, apps/v1"), ["api/all=false", "apps/v1="]);
+        assert_eq!(map(ValueKind::FeatureGates, "B=false,kube:A=true"), ["A=true", "B=false"]);
+        let range = |text: &str| match ValueKind::PortRange.read(text) {
             Ok(Value::Ports(range)) => (range.first, range.last),
             other => panic!("{text}: {other:?}"),
         };
@@ -412,6 +412,6 @@ mod tests {
         assert_eq!(range("30000+10"), (30_000, 30_010));
         assert_eq!(range("80"), (80, 80));
         let pair = SniPair { certificate: "c".into(), key: "k".into(), names: vec!["a".into(), "*.b".into()] };
-        assert_eq!(Kind::NamedCertKey.read("c,k:a,*.b"), Ok(Value::Pairs(vec![pair])));
+        assert_eq!(ValueKind::NamedCertKey.read("c,k:a,*.b"), Ok(Value::Pairs(vec![pair])));
     }
 }

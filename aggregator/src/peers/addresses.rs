@@ -15,7 +15,7 @@ use storage::{Error, Expect, Range, Store};
 /// How long an address is good for that is not written again.
 const TTL: Duration = Duration::from_secs(15);
 /// How often it is written.
-const EVERY: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 /// The label that says whose it is.
 const OWNER: &str = "apiserverIdentity";
 
@@ -94,7 +94,7 @@ pub(super) fn announce(addresses: Addresses, name: String, own: SocketAddr) -> T
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => break,
-                    () = tokio::time::sleep(EVERY) => {}
+                    () = tokio::time::sleep(INTERVAL) => {}
                 }
             }
             addresses.remove(&name).await?;

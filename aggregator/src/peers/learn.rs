@@ -21,7 +21,7 @@ use super::{PROXIED, Peer, Peers};
 
 /// The largest discovery document that is believed, in bytes.
 const LIMIT: usize = 8 << 20;
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long what is known is good for.
 const AGAIN: Duration = Duration::from_secs(30);
 /// How soon a server that did not answer is asked again, at first.
@@ -154,13 +154,13 @@ impl Peers {
             .body(full(""))
             .map_err(|error| error.to_string())?;
         let late = |_| "context deadline exceeded".to_owned();
-        let answered = tokio::time::timeout(PATIENCE, self.client.request(request)).await.map_err(late)?;
+        let answered = tokio::time::timeout(TIMEOUT, self.client.request(request)).await.map_err(late)?;
         let answer = answered.map_err(|error| root_cause(&error))?;
         self.metrics.rerouted(answer.status(), [""; 3]);
         if answer.status() != http::StatusCode::OK {
             return Err(format!("discovery request failed with status: {}", answer.status().as_u16()));
         }
-        let read = tokio::time::timeout(PATIENCE, Limited::new(answer.into_body(), LIMIT).collect()).await;
+        let read = tokio::time::timeout(TIMEOUT, Limited::new(answer.into_body(), LIMIT).collect()).await;
         let body: Bytes = read.map_err(late)?.map_err(|error| error.to_string())?.to_bytes();
         json::decode(&body).map_err(|error| error.to_string())
     }

@@ -144,12 +144,12 @@ impl RuleTree {
 
     /// `count`: how many values of the schema a small object has at most.
     fn counted(schema: &Schema, root: bool, count: u64) -> Option<RuleTree> {
-        const MOST: u64 = offload::INLINE as u64; // of a byte each
+        const MAX_ITEMS: u64 = offload::INLINE as u64; // of a byte each
         let limits = schema.validation.as_deref();
         let same = |schema: &Schema| RuleTree::counted(schema, schema.embedded_resource, count);
         let each = |schema: &Schema, most: Option<i64>| {
-            let most = most.and_then(|most| u64::try_from(most).ok()).unwrap_or(MOST);
-            RuleTree::counted(schema, schema.embedded_resource, count.saturating_mul(most).min(MOST))
+            let most = most.and_then(|most| u64::try_from(most).ok()).unwrap_or(MAX_ITEMS);
+            RuleTree::counted(schema, schema.embedded_resource, count.saturating_mul(most).min(MAX_ITEMS))
         };
         let mut fields = Vec::new();
         let (mut values, mut items) = (None, None);

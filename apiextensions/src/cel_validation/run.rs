@@ -14,7 +14,7 @@ use cel::{Error, Program, Value as CelValue, from_json};
 use super::{CALL_LIMIT, OBJECT_LIMIT, Rule, RuleTree, metrics};
 
 /// The longest message that an expression can make, in bytes.
-const LONGEST_MESSAGE: usize = 5 * 1024;
+const MAX_MESSAGE: usize = 5 * 1024;
 
 /// The rules that do not hold for an object, or for a part of it. `old`: what it replaces; what it says of that too is tolerated.
 pub(crate) fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
@@ -199,7 +199,7 @@ impl Run {
         self.left = self.left.saturating_sub(cost);
         let Ok(CelValue::String(text)) = result else { return None };
         let text = text.trim();
-        let fits = !text.is_empty() && text.len() <= LONGEST_MESSAGE && !text.contains('\n');
+        let fits = !text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n');
         fits.then(|| text.to_owned())
     }
 }

@@ -24,7 +24,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const WORKERS: usize = 16;
 
 /// Between two tries after a fault.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 /// Starts to clear up. What is returned ends when all is done that need not wait for others.
 pub(super) fn start(
@@ -45,7 +45,7 @@ pub(super) fn start(
             );
             let why = format!("could not delete all custom resources: {}", status.message);
             let _ = cleanup.note(Condition::new(TERMINATING, true, "InstanceDeletionFailed", why)).await;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BACKOFF).await;
         }
     });
     first_pass

@@ -19,7 +19,7 @@ use super::{
 };
 
 /// More writes than this do not follow a definition's first one.
-const MOST_WRITES: usize = 8;
+const MAX_WRITES: usize = 8;
 
 /// Accepts new definitions.
 pub(crate) struct Acceptances(pub(crate) Arc<Controller>);
@@ -62,7 +62,7 @@ impl Reservation for Acceptance {
         let Some(controller) = &self.controller else { return Vec::new() };
         let name = Str::from(definition.str_at(&["metadata", "name"]).unwrap_or(""));
         let slot = controller.slots.get(&name).lock_owned().await;
-        if !slot.is_empty() || controller.shelf.get(&name).is_some() {
+        if !slot.is_empty() || controller.crds.get(&name).is_some() {
             return Vec::new(); // the store will say so too, or the old one is not cleared up yet
         }
         let mut taken = Taken { controller: controller.clone(), name, slot, settled: false };
@@ -99,7 +99,7 @@ impl Taken {
     fn states(&self, definition: &Value) -> Vec<Value> {
         let claim = self.controller.claims.claim(&self.name, definition);
         let (mut states, mut current) = (Vec::new(), definition.clone());
-        while states.len() < MOST_WRITES
+        while states.len() < MAX_WRITES
             && let Step::Write(edit) = naming::next(&current, &claim.names)
         {
             edit(&mut current);
@@ -109,7 +109,7 @@ impl Taken {
     }
 
     fn serve(&mut self, definition: &Value) {
-        self.controller.shelf.announce(&self.name, definition.clone());
+        self.controller.crds.announce(&self.name, definition.clone());
         // No object of it is older than what the store has now.
         let revision = self.controller.definitions.cache().latest().revision();
         self.controller.serve(&self.name, &mut self.slot, definition, revision);
@@ -118,7 +118,7 @@ impl Taken {
 
 impl Drop for Taken {
     fn drop(&mut self) {
-        self.controller.shelf.arrived(&self.name);
+        self.controller.crds.arrived(&self.name);
         if self.settled {
             return;
         }

@@ -27,7 +27,7 @@ pub(super) enum Step {
 
 /// Who has which names: by group, and by the definitions' names.
 #[derive(Default)]
-pub(super) struct Claims(Mutex<HashMap<Str, Group>>);
+pub(super) struct NameClaims(Mutex<HashMap<Str, Group>>);
 
 type Group = HashMap<Str, Claim>;
 
@@ -53,7 +53,7 @@ pub(super) struct Claimed {
     pub(super) released: Vec<Str>,
 }
 
-impl Claims {
+impl NameClaims {
     fn lock(&self) -> MutexGuard<'_, HashMap<Str, Group>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -9,16 +9,16 @@ use apimachinery::{Str, Value, codec::json};
 use registry::Lister;
 
 /// The definitions.
-pub(crate) struct Shelf {
+pub(crate) struct CrdLister {
     lister: Arc<Lister>,
     /// Those that are served already, though their first write is not done.
     arriving: Mutex<HashMap<Str, Value>>,
 }
 
-impl Shelf {
+impl CrdLister {
     /// The definitions that a lister reads.
     pub(crate) fn new(lister: Arc<Lister>) -> Self {
-        Shelf { lister, arriving: Mutex::default() }
+        CrdLister { lister, arriving: Mutex::default() }
     }
 
     fn arriving(&self) -> MutexGuard<'_, HashMap<Str, Value>> {

@@ -20,13 +20,13 @@ use registry::{Backing, Lister, Registry, admission::Admission, resource::Resour
 pub(crate) use tables::Tables;
 
 use self::{strategy::CustomStrategy, webhook::Webhook};
-use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, Shelf, TERMINATING, is_true};
+use crate::definition::{CrdLister, Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
 
 /// What serving takes.
 #[derive(Clone)]
-pub(crate) struct Means {
+pub(crate) struct Dependencies {
     /// Where definitions are found.
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) crds: Arc<CrdLister>,
     /// Where objects are kept.
     pub(crate) backing: Backing,
     /// Who admits writes.
@@ -52,20 +52,20 @@ pub(crate) struct Served {
 
 impl Served {
     /// What a definition serves; `None` as long as its names are not accepted. `revision` is the definition's.
-    pub(crate) fn new(definition: &Value, revision: u64, means: &Means) -> Option<Self> {
+    pub(crate) fn new(definition: &Value, revision: u64, dependencies: &Dependencies) -> Option<Self> {
         if !is_true(definition, NAMES_ACCEPTED) && !is_true(definition, ESTABLISHED) {
             return None;
         }
         let view = Definition(definition);
         let names = view.accepted_names();
         let terminating = is_true(definition, TERMINATING);
-        let strategy = Arc::new(CustomStrategy::new(view, &means.shelf));
+        let strategy = Arc::new(CustomStrategy::new(view, &dependencies.crds));
         strategy.set_terminating(terminating);
-        let webhook = Webhook::of(view, &strategy, &means.services, &means.metrics);
-        let rows = shown(rows::rows(view, &names, terminating, &strategy, webhook.as_ref()), means);
+        let webhook = Webhook::of(view, &strategy, &dependencies.services, &dependencies.metrics);
+        let rows = shown(rows::rows(view, &names, terminating, &strategy, webhook.as_ref()), dependencies);
         let stored = rows.iter().find(|row| row.is_storage_version())?;
-        let lister = Lister::custom(stored.clone(), &rows, revision, &means.backing);
-        let registry = Arc::new(Registry::new(lister, means.admission.clone()));
+        let lister = Lister::custom(stored.clone(), &rows, revision, &dependencies.backing);
+        let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()));
         Some(Served {
             uid: view.uid(),
             group: view.group(),
@@ -80,10 +80,10 @@ impl Served {
     }
 
     /// Takes over a change of the definition. Answers whether the rows are others now.
-    pub(crate) fn update(&mut self, definition: &Value, revision: u64, means: &Means) -> bool {
+    pub(crate) fn update(&mut self, definition: &Value, revision: u64, dependencies: &Dependencies) -> bool {
         let view = Definition(definition);
         if view.generation() != self.generation {
-            if let Some(new) = Served::new(definition, revision, means) {
+            if let Some(new) = Served::new(definition, revision, dependencies) {
                 let old = std::mem::replace(self, new);
                 old.stop();
             }
@@ -95,7 +95,7 @@ impl Served {
             return false;
         }
         self.strategy.set_terminating(terminating);
-        let rows = shown(rows::rows(view, &names, terminating, &self.strategy, self.webhook.as_ref()), means);
+        let rows = shown(rows::rows(view, &names, terminating, &self.strategy, self.webhook.as_ref()), dependencies);
         self.entries = rows::entries(view, rows, &self.registry);
         (self.names, self.terminating) = (names, terminating);
         true
@@ -126,7 +126,7 @@ impl Served {
 }
 
 /// Rows, as discovery shows them with the features of this server.
-fn shown(mut rows: Vec<Resource>, means: &Means) -> Vec<Resource> {
-    rows.iter_mut().for_each(|row| row.show_hash(&means.backing.settings.features));
+fn shown(mut rows: Vec<Resource>, dependencies: &Dependencies) -> Vec<Resource> {
+    rows.iter_mut().for_each(|row| row.show_hash(&dependencies.backing.settings.features));
     rows
 }

@@ -25,7 +25,7 @@ use super::rows::split;
 use crate::{
     cel_validation,
     cel_validation::RuleTree,
-    definition::{Definition, Shelf, Version},
+    definition::{CrdLister, Definition, Version},
 };
 
 /// The rules of one definition's objects, in all versions.
@@ -55,7 +55,7 @@ struct Scale {
 impl CustomStrategy {
     /// The rules of a definition. Schemas are read, from where the definition is kept, when they are needed; versions with
     /// the same one share it.
-    pub(super) fn new<'a>(definition: Definition<'a>, shelf: &Arc<Shelf>) -> Self {
+    pub(super) fn new<'a>(definition: Definition<'a>, crds: &Arc<CrdLister>) -> Self {
         let name = Str::from(definition.0.str_at(&["metadata", "name"]).unwrap_or(""));
         let mut known: HashMap<Content<'a>, LazySchema> = HashMap::new();
         let mut schema_of = |version: Version<'a>| {
@@ -63,8 +63,8 @@ impl CustomStrategy {
             if let Some(schema) = known.get(&Content(props)) {
                 return Some(schema.clone());
             }
-            let (shelf, name, version) = (shelf.clone(), name.clone(), version.name());
-            let schema = LazySchema::new(move || read_schema(&shelf, &name, &version).unwrap_or_default());
+            let (crds, name, version) = (crds.clone(), name.clone(), version.name());
+            let schema = LazySchema::new(move || read_schema(&crds, &name, &version).unwrap_or_default());
             known.insert(Content(props), schema.clone());
             Some(schema)
         };
@@ -109,8 +109,8 @@ impl CustomStrategy {
 
 /// The schema of a version, as the definition has it now. Should it be another than when the rules were made, then other
 /// rules are about to take their place.
-fn read_schema(shelf: &Shelf, name: &str, version: &str) -> Option<Schema> {
-    let definition = shelf.get(name)?;
+fn read_schema(crds: &CrdLister, name: &str, version: &str) -> Option<Schema> {
+    let definition = crds.get(name)?;
     let found = Definition(&definition).versions().find(|v| v.name() == version)?;
     found.schema().map(structural::parse)
 }

@@ -12,7 +12,7 @@ use generic_server::offload;
 
 use crate::{
     attributes::Request,
-    authz_cache::Asker,
+    authz_cache::CachingAuthorizer,
     compile::{CompileError, Compiler, ExpectedType},
     declarations::place,
 };
@@ -90,7 +90,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) params: &'a Value,
     pub(crate) request: &'a Request<'a>,
     /// Who is asked what users may do; `None`: nobody.
-    pub(crate) asker: Option<&'a Arc<Asker>>,
+    pub(crate) asker: Option<&'a Arc<CachingAuthorizer>>,
 }
 
 /// The values of names. Variables are evaluated when they are first named, once.

@@ -19,7 +19,7 @@ const MAX_ROUNDS: usize = 64;
 type Answer = Result<AuthorizerVerdict, AuthorizerError>;
 
 /// Asks for one write; each question once.
-pub(crate) struct Asker {
+pub(crate) struct CachingAuthorizer {
     user: User,
     authorizer: Arc<dyn Authorizer>,
     answers: Mutex<Answers>,
@@ -31,15 +31,15 @@ struct Answers {
     open: Vec<Question>,
 }
 
-impl std::fmt::Debug for Asker {
+impl std::fmt::Debug for CachingAuthorizer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Asker({})", self.user.name)
     }
 }
 
-impl Asker {
+impl CachingAuthorizer {
     pub(crate) fn new(user: &User, authorizer: &Arc<dyn Authorizer>) -> Arc<Self> {
-        Arc::new(Asker { user: user.clone(), authorizer: authorizer.clone(), answers: Mutex::default() })
+        Arc::new(CachingAuthorizer { user: user.clone(), authorizer: authorizer.clone(), answers: Mutex::default() })
     }
 
     /// Evaluates with all answers that it needs.
@@ -73,7 +73,7 @@ impl Asker {
     }
 }
 
-impl Authorize for Asker {
+impl Authorize for CachingAuthorizer {
     fn authorize(&self, question: &Question) -> Answer {
         if let Some((_, answer)) = self.answers().known.iter().find(|(known, _)| known == question) {
             return answer.clone();
@@ -145,7 +145,7 @@ mod tests {
     async fn an_evaluation_is_repeated_until_all_answers_are_there_and_nothing_is_asked_twice() {
         let slow = Arc::new(Slow(AtomicUsize::new(0)));
         let authorizer: Arc<dyn Authorizer> = slow.clone();
-        let asker = Asker::new(&User::anonymous(), &authorizer);
+        let asker = CachingAuthorizer::new(&User::anonymous(), &authorizer);
         let question =
             |resource: &str| Question { resource: resource.into(), verb: "get".into(), ..Question::default() };
         let evaluate = || [asker.authorize(&question("pods")), asker.authorize(&question("secrets"))];

@@ -18,22 +18,22 @@ use registry::{
 use crate::{
     activation::{Activation, Scene},
     attributes::{Request, WriteAttributes},
-    authz_cache::Asker,
+    authz_cache::CachingAuthorizer,
     conditions::Verdict,
     matching::{Labelled, Matched, brings_namespace, is_exempt},
-    rest_mapper::Tables,
+    rest_mapper::RestMapper,
     source::{Binding, Hook, Policy},
 };
 
 /// What policies of both kinds need of the server.
 pub(crate) struct Engine {
-    pub(crate) tables: Tables,
+    pub(crate) tables: RestMapper,
     pub(crate) namespaces: Arc<Lister>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
 /// Something to do about a write, in order.
-pub(crate) enum Step<'h, W> {
+pub(crate) enum EvaluationStep<'h, W> {
     /// A policy is evaluated for a binding and one of its parameters.
     Evaluate(Invocation<'h, W>),
     /// A policy or its binding cannot be evaluated: why.
@@ -59,13 +59,13 @@ pub(crate) struct Documents {
 }
 
 /// What the expressions of one invocation see.
-pub(crate) struct Seen<'a> {
+pub(crate) struct BoundContext<'a> {
     pub(crate) documents: &'a Documents,
     pub(crate) namespace: &'a Value,
-    pub(crate) asker: &'a Arc<Asker>,
+    pub(crate) asker: &'a Arc<CachingAuthorizer>,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> BoundContext<'a> {
     /// The same, as it is evaluated.
     pub(crate) fn scene<W>(&self, request: &'a Request<'a>, invocation: &'a Invocation<'_, W>) -> Scene<'a> {
         Scene {
@@ -97,7 +97,7 @@ pub(crate) struct MatchedWrite<'a> {
     pub(crate) documents: Documents,
     /// The namespace, once it was looked up; null if the write is in none.
     namespace: Option<Result<Value, Status>>,
-    asker: Option<Arc<Asker>>,
+    asker: Option<Arc<CachingAuthorizer>>,
 }
 
 impl MatchedWrite<'_> {
@@ -159,7 +159,11 @@ impl Engine {
     }
 
     /// The steps that `hooks` take, in order.
-    pub(crate) async fn plan<'h, W>(&self, found: &mut MatchedWrite<'_>, hooks: &'h [Hook<W>]) -> Vec<Step<'h, W>> {
+    pub(crate) async fn plan<'h, W>(
+        &self,
+        found: &mut MatchedWrite<'_>,
+        hooks: &'h [Hook<W>],
+    ) -> Vec<EvaluationStep<'h, W>> {
         let mut steps = Vec::new();
         for Hook { policy, bindings } in hooks {
             if !policy.matches.may_match(&found.subject) {
@@ -169,14 +173,14 @@ impl Engine {
                 Ok(Some(matched)) => matched,
                 Ok(None) => continue,
                 Err(why) => {
-                    steps.push(Step::Misconfigured(policy, None, why));
+                    steps.push(EvaluationStep::Misconfigured(policy, None, why));
                     continue;
                 }
             };
             let params = match policy.param_kind.as_ref().map(|kind| kind.find(&self.tables)).transpose() {
                 Ok(params) => params,
                 Err(why) => {
-                    steps.push(Step::Misconfigured(policy, None, why));
+                    steps.push(EvaluationStep::Misconfigured(policy, None, why));
                     continue;
                 }
             };
@@ -192,12 +196,10 @@ impl Engine {
                     (Ok(true), ..) => Ok(vec![Value::Null]),
                 };
                 match found_params {
-                    Err(why) => steps.push(Step::Misconfigured(policy, Some(binding), why)),
-                    Ok(params) => {
-                        steps.extend(params.into_iter().map(|param| {
-                            Step::Evaluate(Invocation { policy, binding, matched: matched.clone(), param })
-                        }))
-                    }
+                    Err(why) => steps.push(EvaluationStep::Misconfigured(policy, Some(binding), why)),
+                    Ok(params) => steps.extend(params.into_iter().map(|param| {
+                        EvaluationStep::Evaluate(Invocation { policy, binding, matched: matched.clone(), param })
+                    })),
                 }
             }
         }
@@ -306,8 +308,8 @@ impl Engine {
     }
 
     /// Whom the expressions about a write ask.
-    pub(crate) fn asker(&self, found: &mut MatchedWrite<'_>) -> Arc<Asker> {
-        found.asker.get_or_insert_with(|| Asker::new(found.subject.a.user, &self.authorizer)).clone()
+    pub(crate) fn asker(&self, found: &mut MatchedWrite<'_>) -> Arc<CachingAuthorizer> {
+        found.asker.get_or_insert_with(|| CachingAuthorizer::new(found.subject.a.user, &self.authorizer)).clone()
     }
 }
 

@@ -29,6 +29,7 @@ mod engine;
 mod manifest;
 mod matching;
 mod params;
+mod patch;
 mod policy;
 mod rest_mapper;
 mod source;
@@ -45,7 +46,7 @@ pub use manifest::{
 use outbound::Resolver;
 use policy::metrics::Metrics;
 use registry::{Lister, Listers, admission::Admission};
-pub use rest_mapper::Tables;
+pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
 
 /// What the plugins are built of.
@@ -71,7 +72,12 @@ const KINDS: [&str; 6] = [
 impl Policies {
     /// With the listers of the built-in groups, the tables of all servers, who is asked what users
     /// may do, and who knows where services are.
-    pub fn new(listers: &Listers, tables: Tables, authorizer: Arc<dyn Authorizer>, services: Arc<Resolver>) -> Self {
+    pub fn new(
+        listers: &Listers,
+        tables: RestMapper,
+        authorizer: Arc<dyn Authorizer>,
+        services: Arc<Resolver>,
+    ) -> Self {
         let own = KINDS.map(|plural| (plural, listers.of("admissionregistration.k8s.io", plural).clone()));
         Policies {
             engine: Arc::new(Engine { tables, namespaces: listers.of("", "namespaces").clone(), authorizer }),

@@ -15,7 +15,7 @@ use registry::{admission::Operation, resource::Resource};
 
 use crate::{
     attributes::{WriteAttributes, kind_through, resource_of},
-    rest_mapper::Tables,
+    rest_mapper::RestMapper,
 };
 
 /// `matchConstraints` of a policy, `matchResources` of a binding.
@@ -160,7 +160,7 @@ impl Matches {
         &self,
         subject: &WriteAttributes<'_>,
         labelled: &Labelled<'_>,
-        tables: &Tables,
+        tables: &RestMapper,
     ) -> Result<Option<Matched>, String> {
         let namespace = self.in_namespace(subject, labelled);
         if namespace == Ok(false) || !self.selects(labelled) {
@@ -198,7 +198,7 @@ impl Matches {
         &self,
         rules: &[Rule],
         subject: &WriteAttributes<'_>,
-        tables: &Tables,
+        tables: &RestMapper,
         equivalents: &mut Option<Vec<Arc<TableEntry>>>,
     ) -> Option<Matched> {
         let named = |rule: &&Rule| rule.names(subject.name);

@@ -11,7 +11,7 @@ use generic_server::table::TableEntry;
 use registry::{Lister, VersionForm};
 use storage::cache::Object;
 
-use crate::rest_mapper::Tables;
+use crate::rest_mapper::RestMapper;
 
 /// The kind of a policy's parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl ParamKind {
     ///
     /// # Errors
     /// Upstream's text, if there is no such kind.
-    pub(crate) fn find(&self, tables: &Tables) -> Result<Arc<TableEntry>, String> {
+    pub(crate) fn find(&self, tables: &RestMapper) -> Result<Arc<TableEntry>, String> {
         tables.kind(GvkRef::new(&self.group, &self.version, &self.kind)).ok_or_else(|| {
             let ParamKind { group, version, kind } = self;
             format!("failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'")

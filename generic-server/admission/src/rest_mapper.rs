@@ -9,9 +9,9 @@ use registry::resource::Resource;
 
 /// The servers' tables; they change while the server runs.
 #[derive(Clone)]
-pub struct Tables(pub Vec<Arc<ArcSwap<ResourceTable>>>);
+pub struct RestMapper(pub Vec<Arc<ArcSwap<ResourceTable>>>);
 
-impl Tables {
+impl RestMapper {
     /// The entry of a resource in a version.
     pub(crate) fn resource(&self, resource: GvrRef<'_>) -> Option<Arc<TableEntry>> {
         self.0.iter().find_map(|table| table.load().get(resource).cloned())
@@ -37,7 +37,7 @@ impl Tables {
     }
 }
 
-impl std::fmt::Debug for Tables {
+impl std::fmt::Debug for RestMapper {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Tables({})", self.0.len())
     }

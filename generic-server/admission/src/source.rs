@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// What one kind of policies does with the writes that it is about.
-pub(crate) trait Work: Send + Sync + Sized {
+pub(crate) trait PolicyProgram: Send + Sync + Sized {
     /// Compiles it.
     fn of(spec: &Value, compiler: &mut Compiler) -> Self;
 }
@@ -44,7 +44,7 @@ pub(crate) struct Policy<W> {
     pub(crate) work: W,
 }
 
-impl<W: Work> Policy<W> {
+impl<W: PolicyProgram> Policy<W> {
     /// Compiles a policy, whose expressions can ask about selectors or not.
     pub(crate) fn of(policy: &Value, selectors: SelectorSupport) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
@@ -100,7 +100,7 @@ impl<W> Clone for Hook<W> {
     }
 }
 
-impl<W: Work> Hook<W> {
+impl<W: PolicyProgram> Hook<W> {
     /// The policies of files, with their bindings.
     pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport) -> Vec<Self> {
         let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of));
@@ -151,7 +151,7 @@ struct State<W> {
 /// A policy with the uid and generation that was compiled.
 struct Compiled<W>(Str, i64, Arc<Policy<W>>);
 
-impl<W: Work> PolicySource<W> {
+impl<W: PolicyProgram> PolicySource<W> {
     pub(crate) fn new(policies: Arc<Lister>, bindings: Arc<Lister>, files: Option<Arc<Static<Hook<W>>>>) -> Self {
         PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), compiling: Mutex::new(()) }
     }

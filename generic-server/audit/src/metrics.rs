@@ -27,7 +27,7 @@ struct Told {
 }
 
 /// How often that is said at most.
-const PAUSE: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Metrics {
     /// Counts nothing yet.
@@ -68,7 +68,7 @@ impl Metrics {
         self.errors.with_label_values(&[plugin]).inc_by(events as u64);
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.unsaid += events;
-        if told.last.is_none_or(|last| last.elapsed() >= PAUSE) {
+        if told.last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             tracing::error!(plugin, events = told.unsaid, error = why, "audit events are lost");
             *told = Told { last: Some(Instant::now()), unsaid: 0 };
         }

@@ -18,9 +18,9 @@ use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio_util::sync::CancellationToken;
 
 /// How often it is asked whether a file was replaced or written.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file is read again after so many looks, whether it seems to have changed or not.
-const READ_EVERY: u32 = 60;
+const READ_INTERVAL: u32 = 60;
 
 /// Why new content is not used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,10 +98,10 @@ impl<C: Content> Followed<C> {
         let (mut stamp, mut looks) = (self.at_path(C::stamp).await, 0_u32);
         // What was written between the first reading and now has a stamp that is not new.
         self.look(metrics.as_ref(), &reload).await;
-        while cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
+        while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
             looks += 1;
             let now = self.at_path(C::stamp).await;
-            if now == stamp && looks < READ_EVERY {
+            if now == stamp && looks < READ_INTERVAL {
                 continue;
             }
             (stamp, looks) = (now, 0);

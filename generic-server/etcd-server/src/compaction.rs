@@ -14,7 +14,7 @@ use crate::{database::Database, error::Refusal};
 /// How often the mode by revisions looks.
 const INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// The longest time between two compactions by time; and how often a revision is noted in it.
-const LONGEST: Duration = Duration::from_secs(3600);
+const MAX_INTERVAL: Duration = Duration::from_secs(3600);
 const NOTES: u32 = 10;
 
 /// What is to be kept.
@@ -53,7 +53,7 @@ impl Plan {
     fn pause(&self) -> Duration {
         match self.retention {
             Retention::Revisions(_) => INTERVAL,
-            Retention::Time(period) => period.min(LONGEST) / NOTES,
+            Retention::Time(period) => period.min(MAX_INTERVAL) / NOTES,
         }
     }
 
@@ -77,7 +77,7 @@ impl Plan {
     fn compacted(&mut self, now: Instant, to: i64) {
         (self.done, self.last) = (now, to);
         if let Retention::Time(period) = self.retention {
-            self.due = period.min(LONGEST);
+            self.due = period.min(MAX_INTERVAL);
         }
     }
 }

@@ -13,9 +13,9 @@ use bytes::Bytes;
 use crate::{error::Refusal, txn::Change};
 
 /// The longest TTL, in seconds.
-const LONGEST: i64 = 9_000_000_000;
+const MAX_TTL: i64 = 9_000_000_000;
 /// The shortest TTL, in seconds: what etcd makes of its default election timeout.
-const SHORTEST: i64 = 2;
+const MIN: i64 = 2;
 
 #[derive(Debug)]
 struct Lease {
@@ -44,7 +44,7 @@ pub(crate) struct Leases {
 
 /// The TTL that a lease gets which is asked for with this one.
 pub(crate) fn granted_ttl(asked: i64) -> Result<i64, Refusal> {
-    if asked > LONGEST { Err(Refusal::LeaseTtlTooLarge) } else { Ok(asked.max(SHORTEST)) }
+    if asked > MAX_TTL { Err(Refusal::LeaseTtlTooLarge) } else { Ok(asked.max(MIN)) }
 }
 
 impl Leases {
@@ -204,8 +204,8 @@ mod tests {
         assert_eq!(granted_ttl(0), Ok(2));
         assert_eq!(granted_ttl(-1), Ok(2));
         assert_eq!(granted_ttl(3600), Ok(3600));
-        assert_eq!(granted_ttl(LONGEST), Ok(LONGEST));
-        assert_eq!(granted_ttl(LONGEST + 1), Err(Refusal::LeaseTtlTooLarge));
+        assert_eq!(granted_ttl(MAX_TTL), Ok(MAX_TTL));
+        assert_eq!(granted_ttl(MAX_TTL + 1), Err(Refusal::LeaseTtlTooLarge));
         assert!(deadline(Instant::now(), i64::MAX) > Instant::now());
     }
 }

@@ -10,8 +10,8 @@ use tokio::sync::watch;
 use crate::proto::{Event, event::EventType};
 
 /// Bytes of keys and values (old and new) that are kept, and revisions.
-const MOST_BYTES: usize = 16 << 20;
-const MOST_REVISIONS: usize = 8192;
+const MAX_BYTES: usize = 16 << 20;
+const MAX_REVISIONS: usize = 8192;
 
 /// What one revision changed.
 #[derive(Clone, Debug, PartialEq)]
@@ -75,7 +75,7 @@ impl Window {
             recent.groups.push_back(Arc::new(group));
         }
         let mut dropped = Vec::new();
-        while recent.bytes > MOST_BYTES || recent.groups.len() > MOST_REVISIONS {
+        while recent.bytes > MAX_BYTES || recent.groups.len() > MAX_REVISIONS {
             let Some(group) = recent.groups.pop_front() else { break };
             recent.bytes -= group.bytes();
             recent.after = group.revision;
@@ -121,13 +121,13 @@ mod tests {
         assert_eq!((revisions(5), revisions(4)), (Ok(vec![]), Err(Gone)));
         window.push(vec![group(6, 1), group(7, 1)]);
         assert_eq!((revisions(5), revisions(6), revisions(9)), (Ok(vec![6, 7]), Ok(vec![7]), Ok(vec![])));
-        window.push(vec![group(8, MOST_BYTES / 2), group(9, MOST_BYTES / 2)]);
+        window.push(vec![group(8, MAX_BYTES / 2), group(9, MAX_BYTES / 2)]);
         assert_eq!((revisions(8), revisions(7)), (Ok(vec![9]), Err(Gone)));
         window.push((10..20_000).map(|revision| group(revision, 0)).collect());
         assert_eq!(revisions(19_000).map(|revisions| revisions.len()), Ok(999));
-        assert!(window.recent.read().unwrap().groups.len() <= MOST_REVISIONS);
+        assert!(window.recent.read().unwrap().groups.len() <= MAX_REVISIONS);
         assert_eq!(*window.newest().borrow(), 19_999);
-        window.push(vec![group(20_000, MOST_BYTES + 1)]);
+        window.push(vec![group(20_000, MAX_BYTES + 1)]);
         assert_eq!((revisions(20_000), revisions(19_999)), (Ok(vec![]), Err(Gone)), "it is read from the log");
     }
 }

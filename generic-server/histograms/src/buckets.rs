@@ -7,7 +7,7 @@ const SCHEMA: i32 = 3;
 /// The widest.
 const LAST_SCHEMA: i32 = -4;
 /// More buckets than that are made wider.
-const MOST: usize = 160;
+const MAX_BUCKETS: usize = 160;
 /// Values up to it are zero: 2^-128.
 pub const ZERO_THRESHOLD: f64 = 2.938_735_877_055_719e-39;
 
@@ -94,7 +94,7 @@ impl Buckets {
     }
 
     fn limit(&mut self) {
-        while self.counts.len() > MOST && self.schema > LAST_SCHEMA {
+        while self.counts.len() > MAX_BUCKETS && self.schema > LAST_SCHEMA {
             self.widen();
         }
     }
@@ -187,7 +187,7 @@ mod tests {
     fn more_buckets_than_allowed_are_made_wider() {
         let mut buckets = Buckets::default();
         // Values within their buckets: those at an end would depend on the last bit.
-        (0..MOST as i32).for_each(|n| buckets.observe(2f64.powf((f64::from(n) - 0.5) / 8.0)));
+        (0..MAX_BUCKETS as i32).for_each(|n| buckets.observe(2f64.powf((f64::from(n) - 0.5) / 8.0)));
         assert_eq!((buckets.schema, buckets.counts.len()), (3, 160));
         buckets.observe(0.1);
         assert_eq!((buckets.schema, buckets.counts.len()), (2, 82));

@@ -42,6 +42,7 @@ struct Times {
 }
 
 impl Summaries {
+    /// Creates an empty family.
     pub fn new(name: &str, help: &str, labels: &[&str]) -> Self {
         Summaries(Arc::new(Members::new(describe(name, help, labels), MetricType::SUMMARY)))
     }
@@ -60,6 +61,7 @@ impl Summaries {
 }
 
 impl Summary {
+    /// Records one duration.
     pub fn observe(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         self.0.count.fetch_add(1, Ordering::Relaxed);

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// How often files are read that the kubeconfig names (client-go: tokens once a minute).
-const READ_EVERY: Duration = Duration::from_secs(60);
+const READ_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The webhook.
 pub struct KubeconfigWebhook {
@@ -79,7 +79,7 @@ impl KubeconfigWebhook {
     async fn reread(&self) {
         let is_due = {
             let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_due = self.config.names_files() && read.elapsed() >= READ_EVERY;
+            let is_due = self.config.names_files() && read.elapsed() >= READ_INTERVAL;
             if is_due {
                 *read = Instant::now();
             }

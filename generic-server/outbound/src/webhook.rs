@@ -28,7 +28,7 @@ use super::{
 };
 
 /// So often a webhook is called again that asks for patience (client-go: the same).
-const MAX_PATIENCE: usize = 10;
+const MAX_RETRIES: usize = 10;
 
 /// Where a webhook is.
 #[derive(Clone, Debug, PartialEq)]
@@ -194,7 +194,7 @@ impl Webhook {
 
     async fn call_patiently(&self, document: Bytes, call: Call, annotate: Annotate<'_>) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + call.timeout;
-        for _ in 0..MAX_PATIENCE {
+        for _ in 0..MAX_RETRIES {
             match self.follow(&document, call, deadline, annotate).await {
                 Err(error) if let Some(pause) = error.pause() => {
                     let until = Instant::now() + pause;

@@ -15,19 +15,20 @@ use apimachinery::{
     schema::{DecodeError, builtin, builtin::Scheme},
 };
 use bytes::Bytes;
-pub(crate) use cbor::type_of as cbor_type;
-pub(crate) use type_meta::{no_text_in, type_text};
+pub use cbor::type_of as cbor_type;
+pub use type_meta::{no_text_in, type_text};
 
 use crate::{
     options::FieldValidation,
     resource::{Converter, Resource},
 };
 
-pub(crate) const NO_SCALE: &str =
+/// Upstream's message for a Scale that the scheme of custom resources cannot decode.
+pub const NO_SCALE: &str =
     "no kind is registered for the type v1.Scale in scheme \"pkg/apiserver/customresource_handler.go:781\"";
 
 /// The document of a body as the row's type, and what a strict reader minds in it.
-pub(crate) fn decode_object(
+pub fn decode_object(
     bytes: &Bytes,
     media: Media,
     row: &Resource,
@@ -57,9 +58,11 @@ pub(crate) fn decode_object(
 const OLDER: [(&str, &str); 1] = [("policy/v1beta1", "Eviction")];
 
 /// The type that a body should hold.
-pub(crate) struct Expected<'a> {
-    pub(crate) gvk: GvkRef<'a>,
-    pub(crate) row: &'a Resource,
+pub struct Expected<'a> {
+    /// The kind that the document must have.
+    pub gvk: GvkRef<'a>,
+    /// The resource that it is sent to.
+    pub row: &'a Resource,
 }
 
 impl Expected<'_> {
@@ -241,14 +244,14 @@ impl Expected<'_> {
 }
 
 /// Whether a document can be read as one of the built-in type that it says it is; why not in the decoder's words.
-pub(crate) fn check_readable(found: GvkRef<'_>, document: &Value) -> Result<(), DecodeError> {
+pub fn check_readable(found: GvkRef<'_>, document: &Value) -> Result<(), DecodeError> {
     let Some(schema) = builtin::schema_of(found) else { return Ok(()) };
     schema::decode(schema, document.clone()).map(drop)
 }
 
 /// What upstream's decoder says of a document of another type than the one wanted ; `None` if it is of
 /// another version of that. `read` says what is wrong with the document as one of its own type.
-pub(crate) fn other_kind(
+pub fn other_kind(
     wanted: GvkRef<'_>,
     found: GvkRef<'_>,
     read: impl FnOnce() -> Result<(), DecodeError>,
@@ -270,7 +273,7 @@ pub(crate) fn other_kind(
 }
 
 /// What upstream says of a kind that it knows and cannot make the one wanted of.
-pub(crate) fn unconverted(wanted: GvkRef<'_>, found: GvkRef<'_>) -> String {
+pub fn unconverted(wanted: GvkRef<'_>, found: GvkRef<'_>) -> String {
     let GvkRef { group, version, kind } = found;
     let package = package_of(wanted.group);
     let from_package = if group.is_empty() { "v1" } else { version };
@@ -278,7 +281,7 @@ pub(crate) fn unconverted(wanted: GvkRef<'_>, found: GvkRef<'_>) -> String {
 }
 
 /// The package of upstream's that has the internal types of a group.
-pub(crate) fn package_of(group: &str) -> &str {
+pub fn package_of(group: &str) -> &str {
     match group.split('.').next() {
         None | Some("") => "core",
         Some(package) => package,
@@ -392,11 +395,12 @@ fn unknown_field(path: &str) -> String {
 }
 
 /// The lines of go-yaml's error about repeated keys, one a warning.
-pub(crate) fn repeated_keys(text: &str) -> Vec<String> {
+pub fn repeated_keys(text: &str) -> Vec<String> {
     text.lines().skip(1).map(|line| line.trim().to_owned()).collect()
 }
 
-pub(crate) fn report(
+/// Turns unknown and duplicate fields into warnings or an error, as `fieldValidation` asks.
+pub fn report(
     expected: &Expected<'_>,
     validation: FieldValidation,
     problems: Vec<String>,
@@ -436,7 +440,7 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
 }
 
 /// What upstream says of a Go type that cannot be written as protobuf, nor read.
-pub(crate) fn no_message(go_type: &str) -> String {
+pub fn no_message(go_type: &str) -> String {
     format!(
         "object *{go_type} does not implement the protobuf marshalling interface and cannot be encoded to a protobuf message"
     )
@@ -454,7 +458,7 @@ pub fn check_namespace(object: &Value, namespace: &str, namespaced: bool) -> Res
 }
 
 /// The body's name must be there and be the path's.
-pub(crate) fn check_name(object: &Value, name: &str) -> Result<(), Status> {
+pub fn check_name(object: &Value, name: &str) -> Result<(), Status> {
     match object.str_at(&["metadata", "name"]).unwrap_or("") {
         "" => Err(Status::bad_request(format!(
             "the name of the object ({name} based on URL) was undeterminable: name must be provided"

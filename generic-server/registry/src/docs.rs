@@ -8,7 +8,7 @@ const UNIT: char = '\u{1f}';
 const WATCH_EVENT: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.WatchEvent";
 
 /// All of it.
-pub(crate) fn all() -> &'static str {
+pub fn all() -> &'static str {
     DOCS
 }
 

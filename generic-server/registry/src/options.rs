@@ -7,7 +7,7 @@ use apimachinery::{
 };
 
 /// The option to delete an object that cannot be read.
-pub(crate) const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+pub const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
 /// What to do about unknown and repeated fields in a body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,7 +141,7 @@ fn validate_dry_run(dry_run: &[&str], errors: &mut Vec<FieldError>) {
 }
 
 /// Refuses with 422 if options are wrong.
-pub(crate) fn refuse(kind: &str, errors: Vec<FieldError>) -> Result<(), Status> {
+pub fn refuse(kind: &str, errors: Vec<FieldError>) -> Result<(), Status> {
     if errors.is_empty() { Ok(()) } else { Err(Status::invalid(&GroupKind::new("meta.k8s.io", kind), "", errors)) }
 }
 

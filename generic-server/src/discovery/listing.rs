@@ -13,7 +13,7 @@ use crate::body::Piece;
 /// A block ends at about one in so many segments.
 const ABOUT: u32 = 32;
 /// More segments are in no block.
-const MOST: usize = 128;
+const MAX_SEGMENTS: usize = 128;
 
 /// What a listing says of one thing, without the comma before it.
 #[derive(Debug)]
@@ -87,10 +87,10 @@ impl Listing {
             let run = std::mem::take(run);
             blocks.push(block.map_or_else(|| Arc::new(Block::new(follows, run)), |block| Arc::clone(block)));
         };
-        let mut run = Vec::with_capacity(MOST);
+        let mut run = Vec::with_capacity(MAX_SEGMENTS);
         for segment in segments {
             run.push(segment.clone());
-            if segment.ends || run.len() == MOST {
+            if segment.ends || run.len() == MAX_SEGMENTS {
                 push(&mut run);
             }
         }

@@ -11,14 +11,14 @@ const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD
 
 /// A continue token, opened.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Continuation {
+pub(super) struct ContinueToken {
     /// The revision to go on at; none means the latest (an inconsistent rest).
     pub revision: Option<u64>,
     /// Where to go on, below the collection's prefix.
     pub start: String,
 }
 
-impl Continuation {
+impl ContinueToken {
     /// The token.
     pub(super) fn token(&self) -> String {
         let revision = self.revision.map_or(-1, |r| r as i64);
@@ -57,7 +57,7 @@ impl Continuation {
         if !below.is_empty() && below.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return Err(bad(start.to_owned()));
         }
-        Ok(Continuation { revision: u64::try_from(revision).ok(), start: below.to_owned() })
+        Ok(ContinueToken { revision: u64::try_from(revision).ok(), start: below.to_owned() })
     }
 }
 
@@ -68,8 +68,8 @@ mod tests {
     #[test]
     fn a_token_stays_below_its_collection() {
         let open = |start: &str| {
-            let token = Continuation { revision: Some(7), start: start.to_owned() }.token();
-            Continuation::open(&token).map(|c| c.start).ok()
+            let token = ContinueToken { revision: Some(7), start: start.to_owned() }.token();
+            ContinueToken::open(&token).map(|c| c.start).ok()
         };
         for (start, expect) in [
             ("a", Some("a")),
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn an_inconsistent_rest_has_no_revision() {
-        let rest = Continuation { revision: None, start: "a".into() };
-        assert_eq!(Continuation::open(&rest.token()).ok(), Some(rest));
+        let rest = ContinueToken { revision: None, start: "a".into() };
+        assert_eq!(ContinueToken::open(&rest.token()).ok(), Some(rest));
     }
 }

@@ -1,11 +1,7 @@
 //! POST to a collection.
 
 use apimachinery::meta::status::Status;
-use registry::{
-    Write,
-    decode::check_namespace,
-    options::{WriteKind, WriteOptions},
-};
+use registry::{Write, decode::check_namespace, options::WriteKind};
 
 use super::{Target, body, transform::View};
 use crate::response::Response;

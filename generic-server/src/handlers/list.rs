@@ -9,7 +9,7 @@ use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Sn
 
 use super::{
     Target,
-    continue_token::Continuation,
+    continue_token::ContinueToken,
     converted,
     list_options::ListOptions,
     point_in_time, span,
@@ -158,13 +158,13 @@ pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot, at: 
         ReadAt::Exact(revision) => revision,
         _ => snapshot.revision(),
     };
-    Continuation { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
+    ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
 }
 
 /// The 410 of a list whose state is gone; a client that pages gets a token to go on without consistency.
 async fn expired(registry: &Registry, options: &ListOptions) -> Status {
     let Some(continuation) = &options.continuation else { return Status::compacted_list() };
     let current = registry.cache().read(ReadAt::Latest).await.map(|s| s.revision()).ok();
-    let token = Continuation { revision: current, start: continuation.start.clone() }.token();
+    let token = ContinueToken { revision: current, start: continuation.start.clone() }.token();
     Status::expired_continue(&token)
 }

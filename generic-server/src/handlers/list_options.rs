@@ -20,7 +20,7 @@ use storage::{
     cache::{Fields, Filter, Labels, Object, ReadAt, Term},
 };
 
-use super::{continue_token::Continuation, point_in_time, shard::Shard};
+use super::{continue_token::ContinueToken, point_in_time, shard::Shard};
 use crate::request::Request;
 
 /// The options of a list, a watch or a deletion of a collection.
@@ -36,7 +36,7 @@ pub(super) struct ListOptions {
     /// The most objects in one answer; 0 means all.
     pub limit: usize,
     /// Where a list goes on.
-    pub continuation: Option<Continuation>,
+    pub continuation: Option<ContinueToken>,
     /// Whether a watch wants bookmarks.
     pub bookmarks: bool,
     /// Whether a watch begins with the state there is.
@@ -168,7 +168,7 @@ impl ListOptions {
         let mut options = Self::read_whole(request, row, watch, features)?;
         let token = request.query.get("continue").unwrap_or("");
         if !token.is_empty() && !watch {
-            options.continuation = Some(Continuation::open(token)?);
+            options.continuation = Some(ContinueToken::open(token)?);
             if !matches!(options.resource_version.as_str(), "" | "0") {
                 return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
             }
@@ -253,7 +253,7 @@ pub(super) fn parse_resource_version(text: &str) -> Result<Revision, Status> {
 
 /// A resourceVersion, or the field error for what is none.
 pub(super) fn parse_revision(text: &str) -> Result<Revision, FieldError> {
-    registry::metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why))
+    metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why))
 }
 
 fn validate(

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use registry::{
     Change, Write,
     decode::{check_name, check_namespace},
-    options::{FieldValidation, WriteKind, WriteOptions},
+    options::{FieldValidation, WriteKind},
     resource::Resource,
 };
 

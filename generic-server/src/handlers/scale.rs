@@ -12,7 +12,7 @@ use registry::{
     Change, Write,
     decode::{check_name, check_namespace, repeated_keys},
     field_manager,
-    options::{FieldValidation, WriteKind, WriteOptions},
+    options::{FieldValidation, WriteKind},
     resource::{Resource, SubresourceKind},
 };
 use storage::cache::ReadAt;
@@ -180,7 +180,7 @@ async fn read_patch(
     let Some(media) = kind.applied() else {
         return Document::read(kind, &bytes, validation).map(NewScale::Patched);
     };
-    let (config, repeated) = registry::field_manager::read_applied(&bytes, media, validation)?;
+    let (config, repeated) = field_manager::read_applied(&bytes, media, validation)?;
     if let (Some(repeated), FieldValidation::Warn) = (repeated, validation) {
         warnings.extend(repeated_keys(&repeated));
     }

@@ -4,7 +4,7 @@ use apimachinery::meta::status::Status;
 use registry::{
     Change, Replace, ReplaceOrCreate, Write,
     decode::{check_name, check_namespace},
-    options::{WriteKind, WriteOptions},
+    options::WriteKind,
 };
 
 use super::{Target, body, permission::Permitted, transform::View};

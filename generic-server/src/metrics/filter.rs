@@ -7,7 +7,7 @@ use prometheus::proto::{Counter, Gauge, Histogram, Metric, MetricFamily, MetricT
 
 /// What operators say of metrics that cost too much.
 #[derive(Clone, Debug, Default)]
-pub struct ShownMetrics {
+pub struct MetricsFilter {
     /// `--disabled-metrics`: families that are left out.
     pub disabled: BTreeSet<String>,
     /// `--allow-metric-labels`: by family and label the values that are shown; all others are one, `unexpected`.
@@ -20,7 +20,7 @@ pub(super) type Natives = BTreeMap<String, BTreeMap<Labels, Buckets>>;
 /// What stands for all values of a label that are not allowed.
 const UNEXPECTED: &str = "unexpected";
 
-impl ShownMetrics {
+impl MetricsFilter {
     /// The families as they are shown.
     pub(super) fn apply(&self, families: Vec<MetricFamily>) -> (Vec<MetricFamily>, Natives) {
         let (families, natives) = histograms::split(families);
@@ -139,7 +139,7 @@ mod tests {
             hidden.with_label_values(&[user]).inc();
         }
         let only_ann = |family: &str| ((family.to_owned(), "user".to_owned()), BTreeSet::from(["ann".to_owned()]));
-        let shown = ShownMetrics {
+        let shown = MetricsFilter {
             disabled: BTreeSet::from(["c_total".to_owned()]),
             allowed: BTreeMap::from([only_ann("a_total"), only_ann("b")]),
         };

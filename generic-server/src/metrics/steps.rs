@@ -17,7 +17,7 @@ use prometheus::{
 
 /// The steps that are timed, upstream's filters.
 #[derive(Clone, Copy)]
-pub(crate) enum Step {
+pub(crate) enum PipelineStep {
     Authentication,
     Audit,
     Impersonation,
@@ -26,7 +26,7 @@ pub(crate) enum Step {
     Authorization,
 }
 
-/// As metrics call them, in the order of [`Step`].
+/// As metrics call them, in the order of [`PipelineStep`].
 const NAMES: [&str; 6] =
     ["authentication", "audit", "impersonation", "constrainedimpersonation", "priorityandfairness", "authorization"];
 
@@ -80,7 +80,7 @@ struct OfStep {
 }
 
 impl Counted {
-    fn note(&self, step: Step, took: Duration) {
+    fn note(&self, step: PipelineStep, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
         let place = BOUNDS.iter().position(|bound| nanos <= *bound).unwrap_or(BOUNDS.len());
         let OfStep { counts, nanos: sum } = &self.steps[step as usize];
@@ -136,7 +136,7 @@ thread_local! {
 }
 
 /// A step took so long.
-pub(crate) fn note(step: Step, took: Duration) {
+pub(crate) fn note(step: PipelineStep, took: Duration) {
     // A thread that ends has no request left.
     let _ = OWN.try_with(|own| own.0.note(step, took));
 }
@@ -190,8 +190,8 @@ mod tests {
     fn what_threads_have_counted_is_one_sum_whether_or_not_they_are_gone() {
         // No other test of this crate impersonates in the old way alone.
         let before = of("impersonation");
-        note(Step::Impersonation, Duration::from_micros(100));
-        std::thread::spawn(|| note(Step::Impersonation, Duration::from_secs(60))).join().expect("no panic");
+        note(PipelineStep::Impersonation, Duration::from_micros(100));
+        std::thread::spawn(|| note(PipelineStep::Impersonation, Duration::from_secs(60))).join().expect("no panic");
         let after = of("impersonation");
         assert_eq!((after.0 - before.0, after.1 - before.1), (1, 2));
         assert!((after.2 - before.2 - 60.0001).abs() < 1e-6, "{after:?}");

@@ -26,7 +26,7 @@ const FOLDER: &str = "/var/log";
 /// So much of a file says what it holds.
 const SNIFFED: usize = 512;
 /// So many names of a folder are listed.
-const MOST: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 
 /// `/logs` and everything below it.
 pub struct Logs(PathBuf);
@@ -102,7 +102,7 @@ async fn listed(folder: PathBuf) -> io::Result<Response> {
     while let Some(entry) = entries.next_entry().await? {
         let slash = if entry.file_type().await.is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
         names.push(format!("{}{slash}", entry.file_name().to_string_lossy()));
-        if names.len() == MOST {
+        if names.len() == MAX_ENTRIES {
             break;
         }
     }

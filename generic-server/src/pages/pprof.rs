@@ -13,7 +13,7 @@ use crate::{
 /// How long a profile takes if the request does not say it, in seconds.
 const USUAL: u64 = 30;
 /// How long it takes at most.
-const LONGEST: u64 = 300;
+const MAX_SECONDS: u64 = 300;
 
 /// Where the time of the processor goes, for as long as the request says.
 pub(super) async fn cpu(seconds: Option<&str>) -> Response {
@@ -41,7 +41,7 @@ fn answer(profile: Result<Vec<u8>, ProfileError>, disposition: &'static str, fai
 
 /// What is no number above zero counts as nothing said.
 fn duration(seconds: Option<&str>) -> u64 {
-    seconds.and_then(|s| s.parse::<i64>().ok()).filter(|s| *s > 0).map_or(USUAL, |s| s.unsigned_abs().min(LONGEST))
+    seconds.and_then(|s| s.parse::<i64>().ok()).filter(|s| *s > 0).map_or(USUAL, |s| s.unsigned_abs().min(MAX_SECONDS))
 }
 
 #[cfg(test)]

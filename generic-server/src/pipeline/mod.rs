@@ -44,7 +44,7 @@ use tracing::Instrument;
 
 use crate::{
     body::Body,
-    metrics::{Laps, Metrics, Step, Turn, step_took},
+    metrics::{Laps, Metrics, PipelineStep, Turn, step_took},
     negotiate::ServesCbor,
     request::{Request, RequestBody, RequestParts, Rest, mend_headers, waits_to_send},
     response::{self, NO_CACHE, Response},
@@ -244,7 +244,7 @@ impl Pipeline {
         let authenticated = deadline::within(deadline, self.authentication.authenticate(&mut request)).await;
         let authenticated = authenticated.and_then(|known| known);
         let took = laps.next();
-        step_took(Step::Authentication, took);
+        step_took(PipelineStep::Authentication, took);
         audit.took(Layer::Authentication, took);
         if let Some(notes) = request.extensions.remove::<Arc<TokenNotes>>() {
             seen.token_notes.get_or_init(|| notes);
@@ -264,7 +264,7 @@ impl Pipeline {
         if let Some(refused) = audit::received(&request, received, self.patience()).await {
             return Ok(refused);
         }
-        step_took(Step::Audit, laps.next());
+        step_took(PipelineStep::Audit, laps.next());
         seen.trace.step(self.impersonation.name());
         let impersonated = self.impersonation.impersonate(&*self.authorizer, &mut request);
         deadline::within(deadline, impersonated).await??;
@@ -285,7 +285,7 @@ impl Pipeline {
             return Ok(refused);
         }
         if let Concurrency::Fair { .. } = &self.concurrency {
-            step_took(Step::PriorityAndFairness, waited);
+            step_took(PipelineStep::PriorityAndFairness, waited);
         }
         seen.trace.step("authorization");
         let decision = authorize::decide(&*self.authorizer, &request).await?;
@@ -297,7 +297,7 @@ impl Pipeline {
         if !decision.is_allowed() {
             return authorize::refuse(decision, &request);
         }
-        step_took(Step::Authorization, took);
+        step_took(PipelineStep::Authorization, took);
         let deadline = request.deadline;
         deadline::enforce(deadline, pin!(self.front.serve(request))).await
     }

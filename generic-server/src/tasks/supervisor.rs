@@ -13,8 +13,8 @@ use super::{Restart, State, Task, TaskContext, TaskResult, TaskStatus};
 
 /// How long a task may take to end after it was cancelled.
 const END_WITHIN: Duration = Duration::from_secs(5);
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A task that ran for so long before it failed is treated as if it failed for the first time.
 const LONG_RUN: Duration = Duration::from_secs(300);
 
@@ -154,7 +154,7 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, context: Task
     if cancel.run_until_cancelled(prerequisites).await.is_none() {
         return;
     }
-    let mut pause = FIRST_PAUSE;
+    let mut pause = INITIAL_BACKOFF;
     loop {
         let started = tokio::time::Instant::now();
         let Err(reason) = run_once(&task, &context).await else {
@@ -176,13 +176,13 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, context: Task
             return;
         }
         if started.elapsed() >= LONG_RUN {
-            pause = FIRST_PAUSE;
+            pause = INITIAL_BACKOFF;
         }
         tracing::warn!(task = task.name, reason, again_in = ?pause, "task failed");
         if cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
             return;
         }
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 

@@ -31,16 +31,16 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use super::{Lifecycle, Listener, Tls, gather::Gather, head::Heads, refuse::refuse, turn::Turns};
 use crate::{
     Body,
-    activity::{InUse, Usage},
+    activity::{Activity, InUse},
     body::BodyError,
-    unauthenticated::{Counted, Guest, Strangers},
+    unauthenticated::{Counted, Guest, UnauthenticatedConnections},
 };
 
 /// A client that has not finished its handshake or a request's headers by then is let go (upstream: 32 s).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(32);
 /// The kernel asks a silent client whether it is there, so often, until it has not answered so many times (Go: the same).
 /// HTTP/2's own pings would do it too, but at ten thousand connections they cost a few hundred wake-ups a second.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEP_ALIVE_RETRIES: u32 = 9;
 /// What a client may send on one stream before we have read it: most request bodies in one go.
 const STREAM_WINDOW: u32 = 256 * 1024;
@@ -160,7 +160,7 @@ pub async fn serve<S, F>(
     F: Future<Output = Response<Body>> + Send + 'static,
 {
     let server = Arc::new(Server { service, options, lifecycle: lifecycle.clone() });
-    let strangers = Arc::new(Strangers::default());
+    let strangers = Arc::new(UnauthenticatedConnections::default());
     let accept = async || {
         tokio::select! {
             accepted = listener.accept() => Some(accepted),
@@ -214,8 +214,8 @@ where
 {
     stream.set_nodelay(true)?;
     let keep_alive = TcpKeepalive::new()
-        .with_time(KEEP_ALIVE_EVERY)
-        .with_interval(KEEP_ALIVE_EVERY)
+        .with_time(KEEP_ALIVE_INTERVAL)
+        .with_interval(KEEP_ALIVE_INTERVAL)
         .with_retries(KEEP_ALIVE_RETRIES);
     SockRef::from(&stream).set_tcp_keepalive(&keep_alive)?;
     let local = stream.local_addr()?;
@@ -293,7 +293,7 @@ where
         .max_frame_size(STREAM_WINDOW)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
-    let usage = Usage::new(true, server.options.request_timeout, peer.guest.clone());
+    let usage = Activity::new(true, server.options.request_timeout, peer.guest.clone());
     let used = Arc::clone(&usage);
     let signal = Arc::clone(&go_away);
     let service = service_fn(move |request| {
@@ -343,7 +343,7 @@ where
         .max_headers(MAX_HEADERS)
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_HEADER_BYTES);
-    let usage = Usage::new(false, server.options.request_timeout, peer.guest.clone());
+    let usage = Activity::new(false, server.options.request_timeout, peer.guest.clone());
     let used = Arc::clone(&usage);
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, peer, used) = (Arc::clone(&server), peer.clone(), Arc::clone(&used));

@@ -12,7 +12,7 @@ use std::{
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::target::FirstLine;
-use crate::activity::Usage;
+use crate::activity::Activity;
 
 /// So much of a head is kept to tell what is wrong with it.
 const KEPT: usize = 16 * 1024;
@@ -20,7 +20,7 @@ const KEPT: usize = 16 * 1024;
 /// A connection whose heads are watched.
 pub(super) struct Heads<S> {
     stream: S,
-    usage: Arc<Usage>,
+    usage: Arc<Activity>,
     /// What was read of the head that is being read.
     head: Vec<u8>,
     line: FirstLine,
@@ -31,7 +31,7 @@ pub(super) struct Heads<S> {
 }
 
 impl<S> Heads<S> {
-    pub(super) fn new(stream: S, usage: Arc<Usage>) -> Self {
+    pub(super) fn new(stream: S, usage: Arc<Activity>) -> Self {
         Heads { stream, usage, head: Vec::new(), line: FirstLine::default(), rest: Vec::new(), refusal: None }
     }
 }
@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test]
     async fn a_target_is_escaped_where_it_cannot_be_the_rest_of_a_body() {
         let (mut client, server) = tokio::io::duplex(64);
-        let usage = Usage::new(false, Duration::from_secs(1), None);
+        let usage = Activity::new(false, Duration::from_secs(1), None);
         let mut heads = Heads::new(server, usage.clone());
         let mut read = [0; 32];
         client.write_all(b"GET /<<\n").await.expect("room");

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// Connections that the kernel may hold for us (it caps this at its own limit).
 const BACKLOG: u32 = 4096;
 /// After an accept that failed for want of descriptors or memory, so that the loop does not spin.
-const PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Where to listen.
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ impl Listener {
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept connections");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(BACKOFF).await;
                 }
             }
         }

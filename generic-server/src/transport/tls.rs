@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use x509::{Certificate, CertifiedKeyError};
 
 /// How often the files are looked at. A replaced certificate is shown to new connections within this time.
-const LOOK_EVERY: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -143,7 +143,7 @@ impl Tls {
     /// Reloads changed files until cancelled.
     pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
         let mut said = String::new();
-        while cancel.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await.is_some() {
+        while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
             match self.reload() {
                 Ok(true) => tracing::info!("the serving certificates were replaced"),
                 Ok(false) => said.clear(),

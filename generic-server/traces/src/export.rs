@@ -24,7 +24,7 @@ const LINGER: Duration = Duration::from_secs(5);
 /// How long the collector may take.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A collector that fails is told of so often.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Which names of attributes the resource uses.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
 
@@ -90,7 +90,7 @@ impl Exporter {
                 let count = batch.len();
                 if let Err(error) = send(&channel, &resource, batch).await {
                     self.losses.not_taken(count);
-                    if complained.is_none_or(|at| at.elapsed() > COMPLAIN_EVERY) {
+                    if complained.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
                         complained = Some(Instant::now());
                         tracing::warn!(error, lost = self.losses.total(), "the collector takes no traces");
                     }

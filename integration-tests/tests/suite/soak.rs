@@ -21,7 +21,7 @@ const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 /// What a request may take that says `timeout=3s`: a machine that does much else needs its time.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Somebody whom the server asks over HTTPS.
 struct Backend {
@@ -92,7 +92,7 @@ fn meanwhile<T: Send>(server: &Server, what: &str, run: impl Fn() -> T + Send + 
                 scope.spawn(|| {
                     let since = Instant::now();
                     let answer = run();
-                    assert!(since.elapsed() < PATIENCE, "{what}: {:?}", since.elapsed());
+                    assert!(since.elapsed() < TIMEOUT, "{what}: {:?}", since.elapsed());
                     answer
                 })
             })
@@ -412,7 +412,7 @@ fn a_kms_plugin_and_etcd_may_stop_for_a_while() {
         assert_eq!((cached, listed), (200, 200));
         assert!(made(MAPS, format!("frozen-{round}")) >= 500);
         assert!(server.request("GET", &format!("{MAPS}/m?timeout=3s"), None).status >= 500);
-        assert!(since.elapsed() < PATIENCE, "{:?}", since.elapsed());
+        assert!(since.elapsed() < TIMEOUT, "{:?}", since.elapsed());
         etcd.freeze(false);
         let since = Instant::now();
         let mut number = 0;

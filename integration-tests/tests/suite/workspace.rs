@@ -54,17 +54,22 @@ fn modules_form_layers() {
     let manifest = fs::read_to_string(root.join("Cargo.toml")).expect("the workspace's manifest");
     let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).expect("members").0;
     for member in members.split(',').map(|name| name.trim().trim_matches('"')).filter(|name| !name.is_empty()) {
-        let source = root.join(member).join("src");
-        let imports = imports_in(&source);
-        for module in imports.keys() {
-            let path = path_back(&imports, module);
-            assert!(path.is_empty(), "modules of {} import each other: {}", source.display(), path.join(" -> "));
-        }
+        assert_layered(&root.join(member).join("src"), "crate::");
+    }
+    assert_layered(&root.join("kube-core/src/groups"), "groups::");
+}
+
+/// Fails if the modules of a directory, which the code names after `prefix`, import each other in a cycle.
+fn assert_layered(source: &Path, prefix: &str) {
+    let imports = imports_in(source, prefix);
+    for module in imports.keys() {
+        let path = path_back(&imports, module);
+        assert!(path.is_empty(), "modules of {} import each other: {}", source.display(), path.join(" -> "));
     }
 }
 
 /// Of each module at the top of a crate those others that its files name.
-fn imports_in(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
+fn imports_in(source: &Path, prefix: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut files = Vec::new();
     collect(source, &mut files);
     let module_of = |file: &Path| -> Vec<String> {
@@ -83,7 +88,7 @@ fn imports_in(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
         let text = fs::read_to_string(file).expect("a source file");
         let code: String =
             text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join(" ");
-        let to_root = ["crate::".to_owned(), "super::".repeat(module.len())];
+        let to_root = [prefix.to_owned(), format!("crate::{prefix}"), "super::".repeat(module.len())];
         let named = to_root.iter().flat_map(|prefix| named_after(&code, prefix));
         let others = named.filter(|name| name != top && modules.contains(name));
         imports.entry(top.clone()).or_default().extend(others);

@@ -12,7 +12,7 @@ use storage::cache::Object;
 
 use crate::{
     client::Deletion,
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -24,7 +24,7 @@ const NAMESPACE: &str = "kube-system";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
 /// Deletes them in time.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "token_cleaner", resource: SECRETS, workers: 1, concerns: is_token };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
@@ -33,7 +33,7 @@ fn is_token(secret: &Object) -> bool {
     secret.namespace() == Some(NAMESPACE) && scan::text(secret.bytes(), &["type"]).as_deref() == Some(TYPE)
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(secret) = objects::read(shared, SECRETS, key).await? else { return Ok(Outcome::Done) };
     match seconds_left(&secret, Timestamp::now().seconds()) {
         None => return Ok(Outcome::Done),

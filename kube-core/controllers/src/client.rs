@@ -38,7 +38,7 @@ const PAGE: usize = 500;
 /// How often a request is sent that the server has asked to send later (client-go: the same).
 const MAX_ATTEMPTS: usize = 10;
 /// No pause between attempts is longer, whatever is asked for.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// What paths leave as it is.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
@@ -50,15 +50,15 @@ pub(crate) fn segment(name: &str) -> impl std::fmt::Display + '_ {
 
 /// Where the pipeline will be once the server is built. Clones are handles to the same one.
 #[derive(Clone)]
-pub struct Door(sync::watch::Sender<Option<Weak<Pipeline>>>);
+pub struct PipelineSlot(sync::watch::Sender<Option<Weak<Pipeline>>>);
 
-impl Default for Door {
+impl Default for PipelineSlot {
     fn default() -> Self {
-        Door(sync::watch::Sender::new(None))
+        PipelineSlot(sync::watch::Sender::new(None))
     }
 }
 
-impl Door {
+impl PipelineSlot {
     /// Lets requests in.
     pub fn open(&self, pipeline: &Arc<Pipeline>) {
         self.0.send_replace(Some(Arc::downgrade(pipeline)));
@@ -74,7 +74,7 @@ impl Door {
 /// Who asks.
 #[derive(Clone)]
 pub(crate) struct Client {
-    door: Door,
+    pipeline_slot: PipelineSlot,
     user: Arc<User>,
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct Deletion<'a> {
 
 impl Client {
     /// The client of the controller whose service account in kube-system has this name.
-    pub(crate) fn of_controller(door: Door, account: &str) -> Self {
+    pub(crate) fn of_controller(pipeline_slot: PipelineSlot, account: &str) -> Self {
         let user = User {
             name: Str::from(format!("system:serviceaccount:kube-system:{account}")),
             groups: ["system:serviceaccounts", "system:serviceaccounts:kube-system", "system:authenticated"]
@@ -99,12 +99,12 @@ impl Client {
                 .to_vec(),
             ..User::default()
         };
-        Client { door, user: Arc::new(user) }
+        Client { pipeline_slot, user: Arc::new(user) }
     }
 
     /// The client of the server itself.
-    pub(crate) fn of_server(door: Door) -> Self {
-        Client { door, user: Arc::new(User::loopback()) }
+    pub(crate) fn of_server(pipeline_slot: PipelineSlot) -> Self {
+        Client { pipeline_slot, user: Arc::new(User::loopback()) }
     }
 
     /// Sends a request; what is to be sent again later is, a few times. The answer is a success, and its body may be still to come.
@@ -128,13 +128,13 @@ impl Client {
             if !body.is_empty() {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             }
-            let response = self.door.pipeline().await?.handle_as(self.user.clone(), request).await;
+            let response = self.pipeline_slot.pipeline().await?.handle_as(self.user.clone(), request).await;
             if response.status().is_success() {
                 return Ok(response);
             }
             let later = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());
             match later.filter(|_| attempts < MAX_ATTEMPTS) {
-                Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds).min(MAX_PAUSE)).await,
+                Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds).min(MAX_BACKOFF)).await,
                 None => return Err(failure(&whole(response).await?)),
             }
         }

@@ -7,7 +7,7 @@ use registry::{Lister, Listers, features::Features};
 
 use crate::{
     authorities::Authorities,
-    client::{Client, Door},
+    client::{Client, PipelineSlot},
     events::Events,
     families::Families,
     kinds::Kinds,
@@ -15,8 +15,8 @@ use crate::{
 };
 
 /// What controllers are made of.
-pub(crate) struct Shared {
-    pub(crate) door: Door,
+pub(crate) struct ControllerContext {
+    pub(crate) pipeline_slot: PipelineSlot,
     /// The account in kube-system that requests are made as.
     pub(crate) account: &'static str,
     pub(crate) kinds: Arc<Kinds>,
@@ -35,10 +35,10 @@ pub(crate) struct Shared {
     pub(crate) authorities: Arc<Authorities>,
 }
 
-impl Shared {
+impl ControllerContext {
     /// The way in for this controller.
     pub(crate) fn client(&self) -> Client {
-        Client::of_controller(self.door.clone(), self.account)
+        Client::of_controller(self.pipeline_slot.clone(), self.account)
     }
 
     /// Who writes events for this controller.

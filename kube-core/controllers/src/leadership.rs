@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::client::{Client, Door};
+use crate::client::{Client, PipelineSlot};
 
 const NAMESPACE: &str = "kube-system";
 const MANAGER: &str = "kube-controller-manager";
@@ -25,8 +25,8 @@ const DURATION: Duration = Duration::from_secs(15);
 /// who cannot renew it for so long gives up,
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// and it is renewed so often.
-const RENEW_EVERY: Duration = Duration::from_secs(5);
-const RETRY_EVERY: Duration = Duration::from_secs(2);
+const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What this server's controllers are to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Leadership {
 /// Who decides.
 pub(crate) struct Election {
     pub(crate) leases: Arc<Lister>,
-    pub(crate) door: Door,
+    pub(crate) pipeline_slot: PipelineSlot,
     /// Whether there is no other server on this store, so that none needs a lease.
     pub(crate) single: bool,
     /// Who this server is.
@@ -110,7 +110,7 @@ impl View {
             return Step::Wait(Role::StandsDown, Some(until));
         }
         match self.renewed.filter(|_| !foreign) {
-            Some(renewed) if now < renewed + RENEW_EVERY => Step::Wait(Role::Leads, Some(renewed + RENEW_EVERY)),
+            Some(renewed) if now < renewed + RENEW_INTERVAL => Step::Wait(Role::Leads, Some(renewed + RENEW_INTERVAL)),
             _ => Step::Acquire,
         }
     }
@@ -121,7 +121,7 @@ impl Election {
         let scope = Scope::Namespace(Str::new_static(NAMESPACE));
         let mut follower = self.leases.cache().follow(scope, Arc::new(Everything));
         self.leases.cache().ready().await?;
-        let client = Client::of_server(self.door.clone());
+        let client = Client::of_server(self.pipeline_slot.clone());
         let mut view = View::default();
         loop {
             self.look(&mut view);
@@ -138,7 +138,7 @@ impl Election {
                             view.renewed = Some(Instant::now());
                             set(role, Role::Leads);
                             context.ready();
-                            Some(Instant::now() + RENEW_EVERY)
+                            Some(Instant::now() + RENEW_INTERVAL)
                         }
                         Err(status) => {
                             tracing::debug!(error = status.message, "cannot get the lease of the controllers");
@@ -146,7 +146,7 @@ impl Election {
                                 view.renewed = None;
                                 set(role, Role::StandsDown);
                             }
-                            Some(Instant::now() + RETRY_EVERY)
+                            Some(Instant::now() + RETRY_INTERVAL)
                         }
                     }
                 }

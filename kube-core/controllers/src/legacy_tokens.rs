@@ -14,7 +14,7 @@ use apimachinery::{
 };
 use storage::cache::{CacheEntry, ReadAt};
 
-use crate::{client::Deletion, context::Shared, objects::Key, ready::Ready};
+use crate::{client::Deletion, context::ControllerContext, objects::Key, ready::Ready};
 
 /// How long a token may not be used (`--legacy-service-account-token-clean-up-period`).
 const PERIOD: i64 = 365 * DAY;
@@ -31,7 +31,7 @@ const ACCOUNT: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
 /// Looks at them once a day.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     ready.synced();
     loop {
         let pause = match pass(&shared, Timestamp::now().seconds()).await {
@@ -86,7 +86,7 @@ fn judge(secret: &Value, now: i64) -> Verdict {
     }
 }
 
-async fn pass(shared: &Shared, now: i64) -> Result<(), Status> {
+async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
     let tracking = shared.lister("", "configmaps").get_value("kube-system", TRACKING).await?;
     let since = tracking.str_at(&["data", "since"]).filter(|since| is_day(since));
     let since = since.and_then(|day| Timestamp::parse(&format!("{day}T00:00:00Z"), TimeForm::Seconds).ok());
@@ -133,7 +133,7 @@ async fn pass(shared: &Shared, now: i64) -> Result<(), Status> {
 }
 
 /// Whether the account names the secret as its own: then it was made by itself.
-async fn is_generated(shared: &Shared, key: &Key, secret: &Value) -> Result<bool, Status> {
+async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> Result<bool, Status> {
     let meta = Meta::of(secret);
     let Some(name) = meta.annotation(ACCOUNT).filter(|name| !name.is_empty()) else { return Ok(false) };
     let lister = shared.lister("", "serviceaccounts");
@@ -146,7 +146,7 @@ async fn is_generated(shared: &Shared, key: &Key, secret: &Value) -> Result<bool
 }
 
 /// All secrets that pods of a namespace name, wherever they do: every `secretName`, and the names in references.
-async fn secrets_of_pods(shared: &Shared, namespace: &str) -> Result<HashSet<Str>, Status> {
+async fn secrets_of_pods(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
     let snapshot = lister.cache().read(ReadAt::Latest).await;
     let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;

@@ -48,8 +48,8 @@ use std::sync::Arc;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 pub use authorities::{Authorities, AuthorityError, AuthorityFiles};
-pub use client::Door;
-use context::Shared;
+pub use client::PipelineSlot;
+use context::ControllerContext;
 use families::Families;
 use generic_server::{table::ResourceTable, tasks::Task};
 use kinds::Kinds;
@@ -59,11 +59,11 @@ use registry::{Lister, Listers};
 pub use selection::{Selection, UnknownController};
 
 /// What controllers are built of.
-pub struct Options<'a> {
+pub struct ControllerOptions<'a> {
     /// Which of them run.
     pub selection: &'a Selection,
     /// Where their requests go in.
-    pub door: Door,
+    pub pipeline_slot: PipelineSlot,
     /// The rows of all servers.
     pub tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     /// What reads built-in kinds.
@@ -83,7 +83,7 @@ pub struct Options<'a> {
 }
 
 /// The tasks of the controllers that were asked for; none if there are none.
-pub fn build(options: Options<'_>) -> Vec<Task> {
+pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
     if options.selection.is_empty() {
         return Vec::new();
     }
@@ -91,7 +91,7 @@ pub fn build(options: Options<'_>) -> Vec<Task> {
     let (metrics, families) = (workqueue::Metrics::new(options.metrics), Families::new(options.metrics));
     let election = Election {
         leases: listers.of("coordination.k8s.io", "leases").clone(),
-        door: options.door.clone(),
+        pipeline_slot: options.pipeline_slot.clone(),
         single: options.single,
         identity: options.identity,
     };
@@ -99,8 +99,8 @@ pub fn build(options: Options<'_>) -> Vec<Task> {
     let authorities = Arc::new(options.authorities);
     let mut tasks = vec![election];
     for controller in names::NAMES.iter().filter(|controller| options.selection.has(controller.name)) {
-        let shared = Shared {
-            door: options.door.clone(),
+        let shared = ControllerContext {
+            pipeline_slot: options.pipeline_slot.clone(),
             account: controller.account,
             kinds: kinds.clone(),
             listers: listers.clone(),

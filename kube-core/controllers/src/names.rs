@@ -3,8 +3,8 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use crate::{
-    bootstrap_tokens, certificates, context::Shared, disruption, endpoints, garbage, legacy_tokens, migrations,
-    namespace, ready::Ready, resource_quota, role_aggregation, root_ca, service_accounts, storage_versions,
+    bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints, garbage, legacy_tokens,
+    migrations, namespace, ready::Ready, resource_quota, role_aggregation, root_ca, service_accounts, storage_versions,
     ttl_after_finished, volume_protection,
 };
 
@@ -22,7 +22,7 @@ pub(crate) struct Name {
     /// Whether `*` means it, too; others are named.
     pub(crate) in_all: bool,
     /// What it does. Called anew whenever it takes over.
-    pub(crate) work: fn(Arc<Shared>, Ready) -> Work,
+    pub(crate) work: fn(Arc<ControllerContext>, Ready) -> Work,
 }
 
 impl Name {

@@ -10,7 +10,7 @@ use storage::cache::Object;
 
 use crate::{
     client::Client,
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     kinds::collection,
     ready::Ready,
@@ -49,9 +49,9 @@ pub(crate) struct Each {
 }
 
 /// Looks at objects as they are made and changed.
-pub(crate) async fn each<F, Fut>(shared: &Arc<Shared>, ready: Ready, of: Each, sync: F)
+pub(crate) async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
 where
-    F: Fn(Arc<Shared>, Key) -> Fut + Clone + Send + Sync + 'static,
+    F: Fn(Arc<ControllerContext>, Key) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Status>> + Send + 'static,
 {
     let queue: Queue<Key> = Queue::new(of.queue, Backoff::default(), &shared.metrics);
@@ -69,7 +69,11 @@ where
 }
 
 /// The object as it is now, in the storage version; none if it is gone.
-pub(crate) async fn read(shared: &Shared, resource: GrRef<'static>, key: &Key) -> Result<Option<Value>, Status> {
+pub(crate) async fn read(
+    shared: &ControllerContext,
+    resource: GrRef<'static>,
+    key: &Key,
+) -> Result<Option<Value>, Status> {
     match shared.lister(resource.group, resource.resource).get_value(&key.namespace, &key.name).await {
         Ok(object) => Ok(Some(object)),
         Err(status) if status.is_not_found() => Ok(None),

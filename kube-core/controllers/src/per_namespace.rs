@@ -7,7 +7,7 @@ use storage::cache::Object;
 
 use crate::{
     client::segment,
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
@@ -31,7 +31,7 @@ pub(crate) struct Wanted {
 }
 
 /// Keeps it in all namespaces.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready, wanted: Wanted) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, wanted: Wanted) {
     let queue: Queue<Str> = Queue::new(wanted.queue, Backoff::default(), &shared.metrics);
     let (namespaces, objects) = (shared.lister("", "namespaces").clone(), shared.lister("", wanted.plural).clone());
     let (added, changed, name) = (queue.clone(), queue.clone(), wanted.name);
@@ -63,7 +63,7 @@ fn is_active(namespace: &Object) -> bool {
     scan::text(namespace.bytes(), &["status", "phase"]).as_deref() == Some("Active")
 }
 
-async fn sync(shared: Arc<Shared>, wanted: Arc<Wanted>, namespace: Str) -> Result<Outcome, Status> {
+async fn sync(shared: Arc<ControllerContext>, wanted: Arc<Wanted>, namespace: Str) -> Result<Outcome, Status> {
     let found = shared.lister("", "namespaces").find("", &namespace).await?;
     if !found.is_some_and(|namespace| is_active(&namespace)) {
         return Ok(Outcome::Done);

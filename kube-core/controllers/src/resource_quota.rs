@@ -20,7 +20,7 @@ use storage::cache::{CacheEntry, Object, ReadAt};
 use tokio::{sync::Notify, task::JoinSet};
 
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     kinds::StoredKind,
     objects,
@@ -38,9 +38,9 @@ const RESYNC: Duration = Duration::from_secs(300);
 /// while it was counted, is seen then.
 const AGAIN: Duration = Duration::from_secs(1);
 /// Changes of objects are gathered for so long at least,
-const MIN_PAUSE: Duration = Duration::from_millis(10);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
 /// and for so many times as long as it takes to count.
-const PAUSE_FACTOR: u64 = 20;
+const BACKOFF_FACTOR: u64 = 20;
 /// The resources whose objects are counted by rules of their own.
 const RULED: [GrRef<'static>; 4] = [
     GrRef::new("", "pods"),
@@ -57,7 +57,7 @@ struct Known {
 }
 
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     queue: Queue<Key>,
     known: Mutex<Known>,
     /// Other resources may have to be followed.
@@ -67,7 +67,7 @@ struct Controller {
 }
 
 /// Keeps their status up to date.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("resourcequota_primary", Backoff::default(), &shared.metrics);
     let quotas = shared.lister(QUOTAS.group, QUOTAS.resource).clone();
     let controller = Arc::new(Controller {
@@ -178,7 +178,7 @@ impl Controller {
     }
 
     fn pause(&self) -> Duration {
-        MIN_PAUSE.max(Duration::from_micros(self.cost.load(Relaxed).saturating_mul(PAUSE_FACTOR)))
+        MIN_BACKOFF.max(Duration::from_micros(self.cost.load(Relaxed).saturating_mul(BACKOFF_FACTOR)))
     }
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {

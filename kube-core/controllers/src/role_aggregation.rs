@@ -19,7 +19,7 @@ use storage::cache::{CacheEntry, Object};
 
 use crate::{
     client::{Client, segment},
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
@@ -30,7 +30,7 @@ const MANAGER: &str = "clusterrole-aggregation-controller";
 const WORKERS: usize = 5;
 
 /// Keeps their rules up to date.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Str> = Queue::new("ClusterRoleAggregator", Backoff::default(), &shared.metrics);
     let roles = shared.lister(RBAC, "clusterroles").clone();
     // Any role may be one that is chosen: all that choose are looked at, each once.
@@ -56,7 +56,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
     }
 }
 
-async fn sync(shared: &Shared, client: &Client, name: &str) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result<Outcome, Status> {
     let lister = shared.lister(RBAC, "clusterroles");
     let Some(role) = lister.find("", name).await? else { return Ok(Outcome::Done) };
     let role = lister.decode(role.bytes())?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{Value, object};
 
-use crate::{context::Shared, per_namespace, per_namespace::Wanted, ready::Ready};
+use crate::{context::ControllerContext, per_namespace, per_namespace::Wanted, ready::Ready};
 
 const NAME: &str = "kube-root-ca.crt";
 const DESCRIPTION: &str = "kubernetes.io/description";
@@ -13,7 +13,7 @@ const TEXT: &str = "Contains a CA bundle that can be used to verify the kube-api
                     Kubernetes clusters.";
 
 /// Publishes it.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let wanted = Wanted {
         queue: "root_ca_cert_publisher",
         plural: "configmaps",

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use generic_server::tasks::{Task, TaskContext};
 
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     leadership::{Leadership, Role},
     names::Name,
     ready::Ready,
 };
 
 /// The task of a controller. One that stands down is ready, too.
-pub(crate) fn task(controller: &'static Name, shared: Arc<Shared>, leadership: Leadership) -> Task {
+pub(crate) fn task(controller: &'static Name, shared: Arc<ControllerContext>, leadership: Leadership) -> Task {
     let run = move |context: TaskContext| {
         let (shared, mut leadership) = (shared.clone(), leadership.clone());
         async move {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use apimachinery::object;
 
-use crate::{context::Shared, per_namespace, per_namespace::Wanted, ready::Ready};
+use crate::{context::ControllerContext, per_namespace, per_namespace::Wanted, ready::Ready};
 
 /// Makes it where it is missing.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let wanted = Wanted {
         queue: "serviceaccount",
         plural: "serviceaccounts",

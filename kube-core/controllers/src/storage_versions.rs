@@ -12,7 +12,7 @@ use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
     client::Deletion,
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     kinds::StoredKind,
     objects::written,
@@ -27,7 +27,7 @@ const NAMESPACE: &str = "kube-system";
 const IDENTITY: (&str, &str) = ("apiserver.kubernetes.io/identity", "kube-apiserver");
 
 /// Keeps them; while StorageVersions are not served there is nothing to do.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let Some(kind) = shared.kinds.list().resource(RESOURCE).cloned() else {
         ready.synced();
         return std::future::pending().await;
@@ -70,7 +70,7 @@ async fn has_lease(leases: &Lister, server: &str) -> Result<bool, Status> {
     }
 }
 
-async fn sync(shared: &Shared, kind: &StoredKind, name: &str) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, kind: &StoredKind, name: &str) -> Result<Outcome, Status> {
     let version = match kind.lister.get_value("", name).await {
         Ok(version) => version,
         Err(status) if status.is_not_found() => return Ok(Outcome::Done),

@@ -11,7 +11,7 @@ use storage::cache::Object;
 
 use crate::{
     client::Deletion,
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -21,7 +21,7 @@ use crate::{
 const JOBS: GrRef<'static> = GrRef::new("batch", "jobs");
 
 /// Deletes them in time.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "ttl_jobs_to_delete", resource: JOBS, workers: 5, concerns: may_expire };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
@@ -30,7 +30,7 @@ fn may_expire(job: &Object) -> bool {
     scan::field(job.bytes(), &["spec", "ttlSecondsAfterFinished"]).is_some()
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(job) = objects::read(shared, JOBS, key).await? else { return Ok(Outcome::Done) };
     let Some(left) = seconds_left(&job, Timestamp::now().seconds()) else { return Ok(Outcome::Done) };
     if left > 0 {

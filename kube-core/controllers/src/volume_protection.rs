@@ -14,7 +14,7 @@ use apimachinery::{
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     objects,
     objects::{Each, Key},
@@ -28,7 +28,7 @@ const CLAIMS: GrRef<'static> = GrRef::new("", "persistentvolumeclaims");
 const VOLUMES: GrRef<'static> = GrRef::new("", "persistentvolumes");
 
 /// Lets volumes go that are not bound.
-pub(crate) async fn volumes(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn volumes(shared: Arc<ControllerContext>, ready: Ready) {
     let concerns = |volume: &Object| needs_look(volume, VOLUME_FINALIZER);
     let of = Each { queue: "pvprotection", resource: VOLUMES, workers: 1, concerns };
     objects::each(&shared, ready, of, |shared, key| async move { sync_volume(&shared, &key).await }).await;
@@ -41,7 +41,7 @@ fn needs_look(object: &Object, finalizer: &str) -> bool {
     deleting || !String::from_utf8_lossy(finalizers).contains(finalizer)
 }
 
-async fn sync_volume(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync_volume(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(volume) = objects::read(shared, VOLUMES, key).await? else { return Ok(Outcome::Done) };
     let path = key.path(VOLUMES.in_version("v1"));
     if objects::waits_for(&volume, VOLUME_FINALIZER) {
@@ -54,7 +54,7 @@ async fn sync_volume(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
 }
 
 /// Gives an object its finalizer if it has none and is not in deletion.
-async fn protect(shared: &Shared, path: &str, object: &Value, finalizer: &str) -> Result<Outcome, Status> {
+async fn protect(shared: &ControllerContext, path: &str, object: &Value, finalizer: &str) -> Result<Outcome, Status> {
     let meta = Meta::of(object);
     if meta.is_terminating() || meta.has_finalizer(finalizer) {
         return Ok(Outcome::Done);
@@ -63,7 +63,7 @@ async fn protect(shared: &Shared, path: &str, object: &Value, finalizer: &str) -
 }
 
 /// Lets claims go that no pod has. The claims of a namespace are looked at together: its pods are read once for all.
-pub(crate) async fn claims(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Str> = Queue::new("pvcprotection", Backoff::default(), &shared.metrics);
     let (claims, pods) = (shared.lister(CLAIMS.group, CLAIMS.resource).clone(), shared.lister("", "pods").clone());
     // Namespaces with claims that wait for pods.
@@ -98,7 +98,11 @@ pub(crate) async fn claims(shared: Arc<Shared>, ready: Ready) {
     }
 }
 
-async fn sync_claims(shared: &Shared, waiting: &Mutex<HashSet<Str>>, namespace: Str) -> Result<Outcome, Status> {
+async fn sync_claims(
+    shared: &ControllerContext,
+    waiting: &Mutex<HashSet<Str>>,
+    namespace: Str,
+) -> Result<Outcome, Status> {
     let lister = shared.lister(CLAIMS.group, CLAIMS.resource);
     let read = lister.cache().read(ReadAt::Latest).await;
     let snapshot = read.map_err(|error| Status::internal_error(error.to_string()))?;
@@ -134,7 +138,7 @@ async fn sync_claims(shared: &Shared, waiting: &Mutex<HashSet<Str>>, namespace: 
 }
 
 /// The claims that scheduled pods of a namespace have. No kubelet starts a pod with a claim that is in deletion.
-async fn used_claims(shared: &Shared, namespace: &str) -> Result<HashSet<Str>, Status> {
+async fn used_claims(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
     let read = lister.cache().read(ReadAt::Latest).await;
     let snapshot = read.map_err(|error| Status::internal_error(error.to_string()))?;

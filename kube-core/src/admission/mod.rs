@@ -35,7 +35,7 @@ mod topology_labels;
 
 use std::{collections::HashSet, sync::Arc};
 
-use admission::Tables;
+use admission::RestMapper;
 use apimachinery::{
     Value,
     meta::{GroupResource, status::Status},
@@ -107,7 +107,7 @@ pub struct Surroundings<'a> {
     /// Who says what users may do.
     pub authorizer: &'a Arc<dyn Authorizer>,
     /// All resources that are served.
-    pub tables: &'a Tables,
+    pub tables: &'a RestMapper,
     /// What the plugins are set up with.
     pub settings: &'a PluginSettings,
 }

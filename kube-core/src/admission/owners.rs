@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use admission::Tables;
+use admission::RestMapper;
 use apimachinery::{
     Str, Value,
     meta::{GvkRef, GvrRef, go_text::quote, status::Status},
@@ -16,7 +16,7 @@ use registry::admission::{Admission, Attributes, Operation, Steps};
 /// The plugin.
 pub(super) struct Owners {
     pub(super) authorizer: Arc<dyn Authorizer>,
-    pub(super) tables: Tables,
+    pub(super) tables: RestMapper,
 }
 
 #[async_trait]

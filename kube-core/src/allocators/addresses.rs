@@ -22,7 +22,7 @@ pub(super) const MANAGED_BY: &str = "ipallocator.k8s.io";
 pub(super) const MANAGED_BY_LABEL: &str = "ipaddress.kubernetes.io/managed-by";
 const FAMILY_LABEL: &str = "ipaddress.kubernetes.io/ip-family";
 /// How many taken addresses are passed over before others get to run.
-const PATIENCE: usize = 1024;
+const YIELD_AFTER: usize = 1024;
 
 /// Why an address could not be had.
 #[derive(Debug, thiserror::Error)]
@@ -55,22 +55,22 @@ impl From<Status> for AddressError {
 
 /// Where it is written which addresses are taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kept {
+pub(super) enum AllocationRecords {
     /// An object for each.
-    InObjects,
+    Objects,
     /// Objects, and bitmaps for servers that know nothing of the objects.
-    InBoth,
+    Both,
     /// Bitmaps.
-    InMaps,
+    Bitmaps,
 }
 
-impl Kept {
+impl AllocationRecords {
     /// As the gates say.
     pub(super) fn by(features: &Features) -> Self {
         match (features.is_on("MultiCIDRServiceAllocator"), features.is_on("DisableAllocatorDualWrite")) {
-            (false, _) => Kept::InMaps,
-            (true, false) => Kept::InBoth,
-            (true, true) => Kept::InObjects,
+            (false, _) => AllocationRecords::Bitmaps,
+            (true, false) => AllocationRecords::Both,
+            (true, true) => AllocationRecords::Objects,
         }
     }
 }
@@ -103,19 +103,24 @@ impl Owner {
 pub(crate) struct Addresses {
     objects: Arc<Registry>,
     ranges: Arc<Lister>,
-    kept: Kept,
+    kept: AllocationRecords,
     maps: Vec<AddressMap>,
 }
 
 impl Addresses {
     /// `maps` are those of the configured ranges.
-    pub(super) fn new(objects: Arc<Registry>, ranges: Arc<Lister>, kept: Kept, maps: Vec<AddressMap>) -> Self {
-        let maps = if kept == Kept::InObjects { Vec::new() } else { maps };
+    pub(super) fn new(
+        objects: Arc<Registry>,
+        ranges: Arc<Lister>,
+        kept: AllocationRecords,
+        maps: Vec<AddressMap>,
+    ) -> Self {
+        let maps = if kept == AllocationRecords::Objects { Vec::new() } else { maps };
         Addresses { objects, ranges, kept, maps }
     }
 
     /// Where it is written which addresses are taken.
-    pub(super) fn kept(&self) -> Kept {
+    pub(super) fn kept(&self) -> AllocationRecords {
         self.kept
     }
 
@@ -154,7 +159,7 @@ impl Addresses {
     /// Takes this address for the service.
     pub(crate) async fn take(&self, owner: &Owner, ip: IpAddr) -> Result<(), AddressError> {
         let map = self.map(family(ip));
-        if self.kept == Kept::InMaps {
+        if self.kept == AllocationRecords::Bitmaps {
             return map.ok_or(AddressError::NoRange)?.take(ip).await;
         }
         if !self.covers(ip) {
@@ -166,7 +171,7 @@ impl Addresses {
         }
         let noted = self.note(owner, ip).await;
         if let (Some(map), Err(AddressError::Failed(_))) = (map, &noted) {
-            map.give_back(ip).await;
+            map.release(ip).await;
         }
         noted
     }
@@ -174,7 +179,7 @@ impl Addresses {
     /// Takes any address of this family for the service.
     pub(crate) async fn take_next(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
         match (self.map(wanted), self.kept) {
-            (Some(map), Kept::InMaps) => return map.take_next().await,
+            (Some(map), AllocationRecords::Bitmaps) => return map.take_next().await,
             (Some(map), _) => {
                 // A map without an address left, or one that cannot be changed, leaves the other ranges.
                 while let Ok(ip) = map.take_next().await {
@@ -182,7 +187,7 @@ impl Addresses {
                     match noted {
                         Err(AddressError::Taken) => {} // the map knows it now
                         Err(error) => {
-                            map.give_back(ip).await;
+                            map.release(ip).await;
                             return Err(error);
                         }
                         Ok(()) => return Ok(ip),
@@ -212,7 +217,7 @@ impl Addresses {
         let ranges = self.ranges(wanted);
         for usable in ranges.iter().filter_map(|cidr| Usable::of(*cidr)) {
             for (tried, ip) in usable.from(random()).enumerate() {
-                if tried % PATIENCE == PATIENCE - 1 {
+                if tried % YIELD_AFTER == YIELD_AFTER - 1 {
                     tokio::task::yield_now().await;
                 }
                 if known.get(&self.objects.key("", &ip.to_string())).is_some() {
@@ -230,7 +235,7 @@ impl Addresses {
 
     /// Whether an address may be asked for; takes nothing.
     pub(crate) fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
-        if self.kept == Kept::InMaps {
+        if self.kept == AllocationRecords::Bitmaps {
             return self.map(family(ip)).ok_or(AddressError::NoRange)?.look(ip);
         }
         let ranges = self.ranges(family(ip));
@@ -244,7 +249,7 @@ impl Addresses {
 
     /// What a dry run shows in place of an address.
     pub(crate) fn look_next(&self, wanted: Family) -> Result<IpAddr, AddressError> {
-        if self.kept == Kept::InMaps {
+        if self.kept == AllocationRecords::Bitmaps {
             return self.map(wanted).map(AddressMap::network).ok_or(AddressError::Full);
         }
         self.ranges(wanted).first().map(|cidr| cidr.network()).ok_or(AddressError::Full)
@@ -270,11 +275,11 @@ impl Addresses {
     }
 
     /// Gives an address back that the service has; one that is somebody else's stays.
-    pub(crate) async fn give_back(&self, owner: &Owner, ip: IpAddr) {
+    pub(crate) async fn release(&self, owner: &Owner, ip: IpAddr) {
         if let Some(map) = self.map(family(ip)).filter(|map| map.contains(ip)) {
-            map.give_back(ip).await;
+            map.release(ip).await;
         }
-        if self.kept != Kept::InMaps {
+        if self.kept != AllocationRecords::Bitmaps {
             self.remove(owner, ip).await;
         }
     }
@@ -353,7 +358,7 @@ mod tests {
     async fn server(store: &Arc<late::Late>) -> (Addresses, Arc<Registry>) {
         let ranges = registry(store, "servicecidrs").await;
         let objects = registry(store, "ipaddresses").await;
-        (Addresses::new(objects, ranges.lister().clone(), Kept::InObjects, Vec::new()), ranges)
+        (Addresses::new(objects, ranges.lister().clone(), AllocationRecords::Objects, Vec::new()), ranges)
     }
 
     #[tokio::test]
@@ -373,7 +378,7 @@ mod tests {
         assert!(matches!(one.take_next(&service("c"), Family::V4).await, Err(AddressError::Full)));
 
         stores[0].hold();
-        other.give_back(&service("a"), first).await;
+        other.release(&service("a"), first).await;
         assert_eq!(one.take_next(&service("c"), Family::V4).await.expect("the one that was given back"), first);
     }
 }

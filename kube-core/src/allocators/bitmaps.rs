@@ -14,7 +14,7 @@ use super::{
 /// Where the bitmap of the first range is, and that of the second.
 const NAMES: [&str; 2] = ["serviceips", "secondaryserviceips"];
 /// An IPv6 network has more addresses than a bitmap has bits: so many of them are used, with the network's own.
-const MOST: u128 = 1 << 16;
+const MAX_ADDRESSES: u128 = 1 << 16;
 
 /// The addresses of a range and the map that says which are taken.
 pub(super) struct AddressMap {
@@ -93,9 +93,9 @@ impl AddressMap {
     }
 
     /// Gives an address back. What fails here, the repair finds.
-    pub(super) async fn give_back(&self, ip: IpAddr) {
+    pub(super) async fn release(&self, ip: IpAddr) {
         let change = |bits: &mut Bits, _| {
-            bits.give_back(number(ip));
+            bits.release(number(ip));
             Ok::<_, AddressError>(())
         };
         if let Err(error) = self.map.change(change).await {
@@ -118,7 +118,7 @@ fn name(range: Cidr) -> String {
 /// The bitmap of a range, with nothing taken.
 fn free(range: Cidr) -> Bits {
     let (first, size, aside) = Usable::of(range).map_or((0, 0, 0), |usable| {
-        let size = if family(range.ip) == Family::V6 { usable.size().min(MOST - 1) } else { usable.size() };
+        let size = if family(range.ip) == Family::V6 { usable.size().min(MAX_ADDRESSES - 1) } else { usable.size() };
         (usable.first(), size, usable.set_aside())
     });
     let small = |number: u128| usize::try_from(number).unwrap_or(usize::MAX);

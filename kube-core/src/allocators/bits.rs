@@ -43,11 +43,6 @@ impl Bits {
         Bits { range, first, taken: vec![false; size], aside: aside.min(size) }
     }
 
-    /// The same range, with nothing taken.
-    pub(super) fn emptied(&self) -> Self {
-        Bits { taken: vec![false; self.taken.len()], ..self.clone() }
-    }
-
     fn slot(&self, number: u128) -> Option<usize> {
         let slot = number.checked_sub(self.first).and_then(|slot| usize::try_from(slot).ok());
         slot.filter(|slot| *slot < self.taken.len())
@@ -67,7 +62,7 @@ impl Bits {
     }
 
     /// Numbers that are not in the range were never taken.
-    pub(super) fn give_back(&mut self, number: u128) {
+    pub(super) fn release(&mut self, number: u128) {
         if let Some(slot) = self.slot(number) {
             self.taken[slot] = false;
         }
@@ -233,14 +228,15 @@ mod tests {
 
     #[test]
     fn bits_are_one_big_endian_number() {
-        let mut bits = Bits::new("30000-32767".into(), 30000, 2768, 0);
+        let empty = Bits::new("30000-32767".into(), 30000, 2768, 0);
+        let mut bits = empty.clone();
         for number in [30000, 30009, 32705] {
             bits.take(number).expect("free");
         }
         let bytes = bits.to_bytes();
         assert_eq!((bytes.len(), bytes[0], bytes[337], bytes[338]), (339, 2, 2, 1));
-        assert_eq!(bits.emptied().to_bytes(), Vec::<u8>::new());
-        let mut read = bits.emptied();
+        assert_eq!(empty.to_bytes(), Vec::<u8>::new());
+        let mut read = empty;
         read.take_all(30000, &bytes);
         assert_eq!(read, bits);
         let mut narrower = Bits::new("30009-30020".into(), 30009, 12, 0);
@@ -256,7 +252,7 @@ mod tests {
         let rest: Vec<u128> = std::iter::from_fn(|| bits.take_next(4)).collect();
         assert_eq!((rest.len(), rest[0]), (31, 30021));
         assert!(rest[15..].iter().all(|number| *number < 30016));
-        bits.give_back(30003);
+        bits.release(30003);
         assert_eq!((bits.has(30003), bits.has(30004), bits.has(1)), (false, true, false));
         assert_eq!((bits.take_next(9), bits.take_next(9)), (Some(30003), None));
     }

@@ -12,7 +12,7 @@ use registry::Registry;
 
 const NAME: &str = "kubernetes";
 /// How soon a range that somebody has removed is there again.
-const PAUSE: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Makes the range, and says that it is ready.
 pub(super) fn task(ranges: Arc<Registry>, cidrs: Vec<Cidr>) -> Task {
@@ -26,7 +26,7 @@ pub(super) fn task(ranges: Arc<Registry>, cidrs: Vec<Cidr>) -> Task {
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => return Ok(()),
-                    () = tokio::time::sleep(PAUSE) => {}
+                    () = tokio::time::sleep(INTERVAL) => {}
                 }
             }
         }

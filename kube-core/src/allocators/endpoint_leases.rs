@@ -11,14 +11,14 @@ use storage::{Error, Expect, Range, Store};
 const TTL: Duration = Duration::from_secs(15);
 
 /// The addresses of running servers.
-pub(super) struct ApiServers {
+pub(super) struct EndpointLeases {
     store: Arc<dyn Store>,
     prefix: String,
 }
 
-impl ApiServers {
+impl EndpointLeases {
     pub(super) fn new(backing: &Backing) -> Self {
-        ApiServers { store: backing.store.clone(), prefix: format!("{}/masterleases/", backing.root) }
+        EndpointLeases { store: backing.store.clone(), prefix: format!("{}/masterleases/", backing.root) }
     }
 
     /// Says that the server at this address runs, for the time of a lease.

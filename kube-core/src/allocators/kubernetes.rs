@@ -10,7 +10,7 @@ use apimachinery::{
 use generic_server::tasks::{Task, TaskResult};
 use registry::{Backing, Registry};
 
-use super::{NetworkSettings, Reconciler, endpoint_leases::ApiServers, range::Usable};
+use super::{NetworkSettings, Reconciler, endpoint_leases::EndpointLeases, range::Usable};
 
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
@@ -28,7 +28,7 @@ pub(super) struct Published {
 
 /// Keeps the service and its endpoints.
 pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSettings) -> Task {
-    let servers = Arc::new(ApiServers::new(backing));
+    let servers = Arc::new(EndpointLeases::new(backing));
     let task = Task::new("bootstrap-controller", move |cx| {
         let (published, servers, settings) = (published.clone(), servers.clone(), settings.clone());
         async move {
@@ -49,7 +49,7 @@ pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSet
 }
 
 impl Published {
-    async fn keep(&self, servers: &ApiServers, settings: &NetworkSettings) -> TaskResult {
+    async fn keep(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
         self.keep_service(settings).await?;
         let own = settings.address.to_string();
         let addresses = match settings.reconciler {
@@ -71,7 +71,7 @@ impl Published {
     }
 
     /// This server ends: its clients should go to the others.
-    async fn leave(&self, servers: &ApiServers, settings: &NetworkSettings) -> TaskResult {
+    async fn leave(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
         let own = settings.address.to_string();
         let left = match settings.reconciler {
             Reconciler::None => return Ok(()),

@@ -14,7 +14,7 @@ pub(crate) mod service;
 
 use std::{net::IpAddr, sync::Arc};
 
-use addresses::Kept;
+use addresses::AllocationRecords;
 pub(crate) use addresses::{AddressError, Addresses, Owner};
 use apimachinery::meta::ip::{Cidr, Family, family};
 use bitmaps::AddressMap;
@@ -75,8 +75,8 @@ pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries:
     let registry = |group: &str, plural: &str| registries.of(group, plural).clone();
     let objects = registry("networking.k8s.io", "ipaddresses");
     let ranges = registry("networking.k8s.io", "servicecidrs").lister().clone();
-    let kept = Kept::by(&backing.settings.features);
-    let maps = AddressMap::all(backing, &settings.ranges, kept == Kept::InBoth);
+    let kept = AllocationRecords::by(&backing.settings.features);
+    let maps = AddressMap::all(backing, &settings.ranges, kept == AllocationRecords::Both);
     Arc::new(Network {
         families: settings.families(),
         addresses: Addresses::new(objects, ranges, kept, maps),
@@ -102,8 +102,8 @@ pub(crate) fn tasks(
     };
     let kubernetes = kubernetes::task(published, backing, settings.clone());
     let mut tasks = vec![repair::ports(network.clone(), services.clone(), events.clone(), metrics)];
-    if network.addresses.kept() == Kept::InMaps {
-        tasks.push(repair::bitmaps(network.clone(), services, events));
+    if network.addresses.kept() == AllocationRecords::Bitmaps {
+        tasks.push(repair::maps(network.clone(), services, events));
         tasks.push(kubernetes.after("start-service-ip-repair-controllers"));
     } else {
         let ranges = registry("networking.k8s.io", "servicecidrs");

@@ -66,10 +66,10 @@ fn number(port: i64) -> u128 {
 
 /// How many ports at the start are left to those who ask for a certain one, as long as there are others.
 fn set_aside(size: usize) -> usize {
-    const LEAST: usize = 16;
-    const MOST: usize = 128;
+    const MIN: usize = 16;
+    const MAX: usize = 128;
     const SHARE: usize = 32;
-    if size <= LEAST { 0 } else { (size / SHARE).clamp(LEAST, MOST) }
+    if size <= MIN { 0 } else { (size / SHARE).clamp(MIN, MAX) }
 }
 
 /// What one service does to the ports.
@@ -143,12 +143,12 @@ impl NodePorts {
     }
 
     /// Gives ports back. What fails here, the repair finds.
-    pub(crate) async fn give_back(&self, ports: &[i64]) {
+    pub(crate) async fn release(&self, ports: &[i64]) {
         if ports.is_empty() {
             return;
         }
         let change = |bits: &mut Bits, _| {
-            ports.iter().for_each(|port| bits.give_back(number(*port)));
+            ports.iter().for_each(|port| bits.release(number(*port)));
             Ok::<_, Status>(())
         };
         if let Err(status) = self.map.change(change).await {

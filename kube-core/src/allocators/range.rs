@@ -44,12 +44,12 @@ impl Usable {
 
     /// How many addresses at the start are left to those who ask for a certain one, as long as there are others.
     pub(super) fn set_aside(&self) -> u128 {
-        const LEAST: u128 = 16;
-        const MOST: u128 = 256;
+        const MIN: u128 = 16;
+        const MAX: u128 = 256;
         const SHARE: u128 = 16;
         // Networks are counted whole, with the addresses that nobody can have.
         let size = (self.last - self.first).saturating_add(if self.family == Family::V4 { 3 } else { 2 });
-        if size <= LEAST { 0 } else { (size / SHARE).clamp(LEAST, MOST) }
+        if size <= MIN { 0 } else { (size / SHARE).clamp(MIN, MAX) }
     }
 
     /// All addresses in the order in which they are tried: the upper part from somewhere in it, then the lower part.

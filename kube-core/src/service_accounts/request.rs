@@ -15,7 +15,7 @@ use storage::cache::ReadAt;
 use super::{TokenSettings, claims::NewToken, lookup::Lookup};
 use crate::{
     defaults::{part, pointer},
-    subresources::create_only::Posted,
+    subresources::create_only::CreateOnlyRequest,
 };
 
 const KIND: GvkRef<'static> = GvkRef::new("authentication.k8s.io", "v1", "TokenRequest");
@@ -48,7 +48,7 @@ struct Binding {
 impl Endpoint for TokenRequests {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         let accounts = &self.accounts;
-        let mut posted = Posted::read(request, &accounts.row, KIND).await?;
+        let mut posted = CreateOnlyRequest::read(request, &accounts.row, KIND).await?;
         let made = self.make(&mut posted).await;
         Ok(posted.answer(made))
     }
@@ -56,7 +56,7 @@ impl Endpoint for TokenRequests {
 
 impl TokenRequests {
     /// The document with a token, if there is one to be had.
-    async fn make(&self, posted: &mut Posted) -> Result<Value, Status> {
+    async fn make(&self, posted: &mut CreateOnlyRequest) -> Result<Value, Status> {
         let accounts = &self.accounts;
         let (name, namespace) = (posted.request.info.name.clone(), posted.request.info.namespace.clone());
         pointer(part(&mut posted.document, "spec"), "expirationSeconds", DEFAULT_SECONDS);
@@ -156,7 +156,7 @@ impl TokenRequests {
     }
 
     /// Brings the validity down to the longest one allowed; answers it, in seconds.
-    fn limit(&self, posted: &mut Posted) -> i64 {
+    fn limit(&self, posted: &mut CreateOnlyRequest) -> i64 {
         let (asked, max) = (seconds(&posted.document), self.settings.max_expiration_seconds);
         if max == 0 || asked <= max {
             return asked;

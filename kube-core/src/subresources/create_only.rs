@@ -25,7 +25,7 @@ use registry::{
 };
 
 /// A request with such a document, read.
-pub(crate) struct Posted {
+pub(crate) struct CreateOnlyRequest {
     /// The request.
     pub(crate) request: Request,
     /// The document, of its kind and defaulted.
@@ -41,7 +41,7 @@ pub(crate) struct Posted {
 
 type Kind = GvkRef<'static>;
 
-impl Posted {
+impl CreateOnlyRequest {
     /// Reads a request. `row` is the resource's, `kind` the document's .
     pub(crate) async fn read(mut request: Request, row: &Resource, kind: Kind) -> Result<Self, Status> {
         if request.info.verb != Verb::Create {
@@ -52,7 +52,7 @@ impl Posted {
         let mut warnings = Vec::new();
         let document = read_object(&mut request, row, kind, options.field_validation, &mut warnings).await?;
         check_namespace(&document, &request.info.namespace, true)?;
-        Ok(Posted { request, document, options, warnings, kind, accepted })
+        Ok(CreateOnlyRequest { request, document, options, warnings, kind, accepted })
     }
 
     /// Drops what only the server sets on objects: a document that is posted is made anew.
@@ -64,7 +64,7 @@ impl Posted {
     pub(crate) fn track(&mut self) {
         let info = &self.request.info;
         self.document.set(&["metadata", "namespace"], &info.namespace);
-        registry::field_manager::track_posted(self.kind, &info.subresource, &self.options, &mut self.document);
+        field_manager::track_posted(self.kind, &info.subresource, &self.options, &mut self.document);
     }
 
     /// Lets admission see the document, as something made through `row` for the object `name` of `parent`.
@@ -73,7 +73,7 @@ impl Posted {
         self.validate(parent, row, name).await
     }
 
-    /// The first half of [`Posted::admit`], for documents that are completed after it.
+    /// The first half of [`CreateOnlyRequest::admit`], for documents that are completed after it.
     pub(crate) async fn mutate(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         let (mut write, document) = self.write(row);
         parent.mutate_posted(&mut write, name, document).await

@@ -1,11 +1,11 @@
 //! How each kind's rules of updates look at the metadata, where they do not look at what changed alone.
 
-use registry::resource::SecondLook;
+use registry::resource::MetadataRevalidation;
 
 /// Kinds by `group/Kind`.
-const LOOKS: &[(SecondLook, &[&str])] = &[
+const LOOKS: &[(MetadataRevalidation, &[&str])] = &[
     (
-        SecondLook::ChangesThenWhole,
+        MetadataRevalidation::ChangesThenWhole,
         &[
             "/ConfigMap",
             "/Endpoints",
@@ -20,7 +20,7 @@ const LOOKS: &[(SecondLook, &[&str])] = &[
         ],
     ),
     (
-        SecondLook::WholeThenChanges,
+        MetadataRevalidation::WholeThenChanges,
         &[
             "/Namespace",
             "/Node",
@@ -42,7 +42,7 @@ const LOOKS: &[(SecondLook, &[&str])] = &[
         ],
     ),
     (
-        SecondLook::Whole,
+        MetadataRevalidation::Whole,
         &[
             "/LimitRange",
             "admissionregistration.k8s.io/MutatingAdmissionPolicy",
@@ -58,15 +58,18 @@ const LOOKS: &[(SecondLook, &[&str])] = &[
             "storage.k8s.io/VolumeAttachment",
         ],
     ),
-    (SecondLook::WholeTwice, &["/PersistentVolume"]),
-    (SecondLook::Nothing, &["/Event", "internal.apiserver.k8s.io/StorageVersion", "policy/PodDisruptionBudget"]),
+    (MetadataRevalidation::WholeTwice, &["/PersistentVolume"]),
+    (
+        MetadataRevalidation::Nothing,
+        &["/Event", "internal.apiserver.k8s.io/StorageVersion", "policy/PodDisruptionBudget"],
+    ),
 ];
 
 /// What a kind's rules of updates look at in the metadata.
-pub(crate) fn second_look(group: &str, kind: &str) -> SecondLook {
+pub(crate) fn metadata_revalidation(group: &str, kind: &str) -> MetadataRevalidation {
     let is_named = |name: &&str| name.split_once('/') == Some((group, kind));
     let found = LOOKS.iter().find(|(_, kinds)| kinds.iter().any(is_named));
-    found.map_or(SecondLook::Changes, |(look, _)| *look)
+    found.map_or(MetadataRevalidation::Changes, |(look, _)| *look)
 }
 
 #[cfg(test)]
@@ -75,8 +78,8 @@ mod tests {
 
     #[test]
     fn kinds_that_are_not_listed_look_at_changes() {
-        assert_eq!(second_look("", "ConfigMap"), SecondLook::ChangesThenWhole);
-        assert_eq!(second_look("apps", "Deployment"), SecondLook::Changes);
-        assert_eq!(second_look("other", "ConfigMap"), SecondLook::Changes);
+        assert_eq!(metadata_revalidation("", "ConfigMap"), MetadataRevalidation::ChangesThenWhole);
+        assert_eq!(metadata_revalidation("apps", "Deployment"), MetadataRevalidation::Changes);
+        assert_eq!(metadata_revalidation("other", "ConfigMap"), MetadataRevalidation::Changes);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) use apimachinery::value::{Content, Seen, repeated};
 pub(crate) use errors::Errors;
 pub(crate) use field::Field;
 pub(crate) use go_format::{Go, Member, not_an_int64, shown, shown_of, shown_selector};
-pub(crate) use metadata::second_look;
+pub(crate) use metadata::metadata_revalidation;
 pub(crate) use quantities::{
     amount, container_resource_name, is_extended_resource, is_huge_pages, is_native, is_quota_resource,
     may_be_overcommitted, quota_resource_name, resource_amount, resource_name,

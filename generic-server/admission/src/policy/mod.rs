@@ -2,5 +2,4 @@
 
 pub(crate) mod metrics;
 pub(crate) mod mutating;
-mod patch;
 pub(crate) mod validating;

@@ -14,9 +14,10 @@ use crate::{
     attributes::Request,
     compile::{Compiler, ExpectedType},
     conditions::Verdict,
-    engine::{Engine, Invocation, MatchedWrite, Seen, Step},
-    policy::{metrics::Metrics, patch, patch::Failure},
-    source::{Binding, Policy, PolicySource, Work},
+    engine::{BoundContext, Engine, EvaluationStep, Invocation, MatchedWrite},
+    patch::{self, Failure},
+    policy::metrics::Metrics,
+    source::{Binding, Policy, PolicyProgram, PolicySource},
 };
 
 /// The plugin's name, by which it remembers what it has done.
@@ -35,7 +36,7 @@ struct Mutation {
     wanted: ExpectedType,
 }
 
-impl Work for Mutations {
+impl PolicyProgram for Mutations {
     fn of(spec: &Value, compiler: &mut Compiler) -> Self {
         let mutations = spec.get("mutations").and_then(Value::as_array).unwrap_or_default().iter();
         let mutations = mutations.map(|mutation| {
@@ -56,7 +57,7 @@ impl Mutation {
         &self,
         found: &MatchedWrite<'_>,
         invocation: &Invocation<'_, Mutations>,
-        seen: &Seen<'_>,
+        seen: &BoundContext<'_>,
     ) -> Result<Value, Failure> {
         let (policy, matched) = (invocation.policy, &invocation.matched);
         if let Err(fault) = &self.expression.program {
@@ -123,11 +124,11 @@ impl Admission for Mutating {
         let before = found.documents.object.clone();
         for step in steps {
             match step {
-                Step::Misconfigured(policy, binding, why) => {
+                EvaluationStep::Misconfigured(policy, binding, why) => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
                     refusals.add(policy, binding, &format!("failed to configure {what}: {why}"), "");
                 }
-                Step::Evaluate(invocation) => self.invoke(&mut found, &invocation, &mut refusals).await?,
+                EvaluationStep::Evaluate(invocation) => self.invoke(&mut found, &invocation, &mut refusals).await?,
             }
         }
         refusals.into_result(a, object)?;
@@ -156,7 +157,7 @@ impl Mutating {
         };
         let namespace = self.engine.namespace_object(found).await?;
         let asker = self.engine.asker(found);
-        let seen = Seen { documents: &documents, namespace: &namespace, asker: &asker };
+        let seen = BoundContext { documents: &documents, namespace: &namespace, asker: &asker };
         match asker.with_answers(|| seen.judge(found, invocation)).await {
             Verdict::Matches => {}
             Verdict::Differs => return Ok(()),
@@ -176,7 +177,7 @@ impl Mutating {
                 continue;
             }
             let begun = Instant::now();
-            let seen = Seen { documents: &documents, namespace: &namespace, asker: &asker };
+            let seen = BoundContext { documents: &documents, namespace: &namespace, asker: &asker };
             let result = asker.with_answers(|| mutation.run(found, invocation, &seen)).await;
             let observe = |error| self.metrics.observe(&policy.name, binding, error, None, begun.elapsed());
             match result {

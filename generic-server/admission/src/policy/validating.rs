@@ -20,17 +20,17 @@ use crate::{
     attributes::Request,
     compile::{Compiler, ExpectedType},
     conditions::Verdict,
-    engine::{Engine, Invocation, MatchedWrite, Seen, Step},
+    engine::{BoundContext, Engine, EvaluationStep, Invocation, MatchedWrite},
     policy::metrics::Metrics,
-    source::{Binding, Policy, PolicySource, Work},
+    source::{Binding, Policy, PolicyProgram, PolicySource},
 };
 
 /// The longest message that an expression can make, in bytes.
-const LONGEST_MESSAGE: usize = 5 * 1024;
+const MAX_MESSAGE: usize = 5 * 1024;
 /// The annotation of a check that does not hold: of the first one.
 const FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
 /// The longest audit annotation, in bytes.
-const LONGEST_NOTE: usize = 10 * 1024;
+const MAX_NOTE: usize = 10 * 1024;
 
 /// What a policy checks.
 pub(crate) struct Validations {
@@ -48,7 +48,7 @@ struct Validation {
     reason: Str,
 }
 
-impl Work for Validations {
+impl PolicyProgram for Validations {
     fn of(spec: &Value, compiler: &mut Compiler) -> Self {
         let list = |key: &str| spec.get(key).and_then(Value::as_array).unwrap_or_default();
         let validations = list("validations").iter().map(|validation| {
@@ -107,7 +107,12 @@ impl Findings {
 }
 
 impl Policy<Validations> {
-    fn check(&self, found: &MatchedWrite<'_>, invocation: &Invocation<'_, Validations>, seen: &Seen<'_>) -> Findings {
+    fn check(
+        &self,
+        found: &MatchedWrite<'_>,
+        invocation: &Invocation<'_, Validations>,
+        seen: &BoundContext<'_>,
+    ) -> Findings {
         let matched = &invocation.matched;
         let request = Request::new(&found.subject, &matched.kind, &matched.resource);
         match seen.judge(found, invocation) {
@@ -212,12 +217,12 @@ impl Validation {
 /// A message that can be told: one line, neither empty nor too long.
 fn usable(text: &str) -> Option<String> {
     let text = text.trim();
-    (!text.is_empty() && text.len() <= LONGEST_MESSAGE && !text.contains('\n')).then(|| text.to_owned())
+    (!text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n')).then(|| text.to_owned())
 }
 
 /// As much of an audit annotation as is recorded.
 fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(LONGEST_NOTE)]
+    &text[..text.floor_char_boundary(MAX_NOTE)]
 }
 
 /// What a policy's bindings have to say in the audit log: each value of a key once, in order.
@@ -310,12 +315,12 @@ impl Admission for Validating {
         let (mut refusal, mut notes) = (Refusal::default(), Notes::default());
         for step in self.engine.plan(&mut found, &hooks).await {
             match step {
-                Step::Misconfigured(policy, binding, why) if policy.fail => {
+                EvaluationStep::Misconfigured(policy, binding, why) if policy.fail => {
                     let what = if binding.is_some() { "binding" } else { "policy" };
                     refusal.add(&policy.name, binding, &format!("failed to configure {what}: {why}"), "");
                 }
-                Step::Misconfigured(..) => {}
-                Step::Evaluate(invocation) => {
+                EvaluationStep::Misconfigured(..) => {}
+                EvaluationStep::Evaluate(invocation) => {
                     self.evaluate(&mut found, &invocation, warnings, (&mut refusal, &mut notes)).await?;
                 }
             }
@@ -347,7 +352,7 @@ impl Validating {
         };
         let namespace = self.engine.namespace_object(found).await?;
         let asker = self.engine.asker(found);
-        let seen = Seen { documents: &documents, namespace: &namespace, asker: &asker };
+        let seen = BoundContext { documents: &documents, namespace: &namespace, asker: &asker };
         let begun = Instant::now();
         let findings = asker.with_answers(|| policy.check(found, invocation, &seen)).await;
         let elapsed = begun.elapsed();

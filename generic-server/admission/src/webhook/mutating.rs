@@ -8,7 +8,7 @@ use registry::admission::{Admission, Attributes, Steps};
 
 use crate::{
     engine::MatchedWrite,
-    policy::patch::conformed,
+    patch::conformed,
     webhook::{Target, Webhooks, annotations, call::Failure, review::Answer, source::Hook},
 };
 

@@ -4,7 +4,7 @@ mod rows;
 
 use std::sync::Arc;
 
-use admission::{Manifests, Policies, Tables};
+use admission::{Manifests, Policies, RestMapper};
 use apimachinery::Value;
 use arc_swap::ArcSwap;
 use auth::{Authorizer, Mode};
@@ -42,7 +42,7 @@ pub(crate) async fn serving(objects: &[(&str, &str, Value)]) -> (Policies, Vec<R
     let admission: Arc<dyn Admission> = Arc::new(Chain::default());
     let registries = Registries::new(&listers, &admission);
     let entries = entries(rows.clone(), &backing.settings, &registries, &Endpoints::new());
-    let tables = Tables(vec![Arc::new(ArcSwap::from_pointee(ResourceTable::new(entries)))]);
+    let tables = RestMapper(vec![Arc::new(ArcSwap::from_pointee(ResourceTable::new(entries)))]);
     let authorizer: Arc<dyn Authorizer> = Arc::new(Mode::AlwaysAllow);
     (Policies::new(&listers, tables, authorizer, listers.services(false, outbound::egress::Egress::default())), rows)
 }

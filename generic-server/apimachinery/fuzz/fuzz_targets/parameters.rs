@@ -12,7 +12,7 @@ mod negotiate;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use continue_token::Continuation;
+use continue_token::ContinueToken;
 use libfuzzer_sys::fuzz_target;
 use apimachinery::meta::FieldSelector;
 use apimachinery::meta::GoDuration;
@@ -76,10 +76,10 @@ fn request(text: &str) {
     let _ = negotiate::request_media(Some(text), Offer::OBJECTS.media);
     // Either the token, or what a token holds: nobody guesses base64.
     for token in [text.to_owned(), URL_SAFE_NO_PAD.encode(text)] {
-        if let Ok(open) = Continuation::open(&token) {
+        if let Ok(open) = ContinueToken::open(&token) {
             assert!(open.start.split('/').all(|part| part != ".."));
             if !open.start.is_empty() {
-                assert_eq!(Continuation::open(&open.token()).as_ref().ok(), Some(&open));
+                assert_eq!(ContinueToken::open(&open.token()).as_ref().ok(), Some(&open));
             }
         }
     }

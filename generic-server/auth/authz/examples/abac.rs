@@ -10,7 +10,7 @@ async fn main() -> Result<(), PolicyFileError> {
     let user = User { name: "alice".into(), ..User::default() };
     for method in ["GET", "DELETE"] {
         let info = resolve(method, "/api/v1/namespaces/default/pods/web", &Query::default());
-        println!("{method}: {:?}", policy.authorize(Attributes { user: &user, info: &info }).await.verdict);
+        println!("{method}: {:?}", policy.authorize(&Attributes { user: &user, info: &info }).await.verdict);
     }
     Ok(())
 }

@@ -219,7 +219,8 @@ mod tests {
             ],
         );
         check(&["1"; 65], &["c: Too many: 65: must have at most 64 items"]);
-        let errors = Conditions::compile(&["request.foo".into()], "c").map(|_| ()).expect_err("wrong");
+        let errors =
+            Conditions::compile(&["request.foo".into()], "c", SelectorSupport::On).map(|_| ()).expect_err("wrong");
         assert!(
             errors[0].to_string().contains("compilation failed: ERROR: <input>:1:8: undefined field 'foo'"),
             "{errors:?}"

@@ -26,7 +26,7 @@ pub trait Authorize: Send + Sync + std::fmt::Debug {
 }
 
 /// Whether authorizers are told what a collection is selected by (the gate AuthorizeWithSelectors).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum SelectorSupport {
     /// They are.
     #[default]

@@ -9,7 +9,7 @@ use crate::{
 /// Digits of a fraction that are written where no number is given.
 const DIGITS: usize = 6;
 /// The most digits of a fraction that may be asked for.
-const MOST_DIGITS: usize = 1000;
+const MAX_DIGITS: usize = 1000;
 
 /// Fills in a form.
 pub(super) fn format(form: &str, items: &[Value]) -> Result<String> {
@@ -49,8 +49,8 @@ fn precision(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Opt
     let precision: usize = digits
         .parse()
         .map_err(|_| unparsed("error while parsing precision: could not find end of precision specifier"))?;
-    if precision > MOST_DIGITS {
-        return Err(unparsed(&format!("precision {precision} exceeds maximum of {MOST_DIGITS}")));
+    if precision > MAX_DIGITS {
+        return Err(unparsed(&format!("precision {precision} exceeds maximum of {MAX_DIGITS}")));
     }
     Ok(Some(precision))
 }

@@ -12,7 +12,7 @@ use crate::{
 
 const T: Type = Type::Param("T");
 /// The longest list that `lists.range` makes.
-const LONGEST_RANGE: i64 = 1_000_000;
+const MAX_RANGE: i64 = 1_000_000;
 
 pub(super) fn add(library: &mut Library) {
     let comparable =
@@ -92,8 +92,8 @@ fn general(library: &mut Library) {
     );
     library.global("lists.range", "lists_range", &[Type::Int], Type::list(Type::Int), |a| {
         args!(a, Value::Int(n) => match n {
-            ..=LONGEST_RANGE => Ok(Value::list((0..*n).map(Value::Int).collect())),
-            _ => Err(Error::Failed(format!("lists.range: {n} exceeds the limit of {LONGEST_RANGE}"))),
+            ..=MAX_RANGE => Ok(Value::list((0..*n).map(Value::Int).collect())),
+            _ => Err(Error::Failed(format!("lists.range: {n} exceeds the limit of {MAX_RANGE}"))),
         })
     });
 }

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Code points that an expression may have.
-const LONGEST: usize = 100_000;
+const MAX_CODE_POINTS: usize = 100_000;
 /// How deep expressions nest, and how many operators of one rank follow each other.
 const DEEPEST: usize = 250;
 /// What an operand may begin with, as syntax errors tell it.
@@ -32,8 +32,8 @@ pub struct Parsed {
 /// Reads an expression.
 pub fn parse(text: &str) -> Result<Parsed, Issues> {
     let length = text.chars().count();
-    if length > LONGEST {
-        let message = format!("expression code point size exceeds limit: size: {length}, limit {LONGEST}");
+    if length > MAX_CODE_POINTS {
+        let message = format!("expression code point size exceeds limit: size: {length}, limit {MAX_CODE_POINTS}");
         return Err(Issues::new("", vec![Issue::new(0, message)]));
     }
     let mut issues = Vec::new();

@@ -30,10 +30,10 @@ use crate::{
 };
 
 /// The most requests, and (beyond the first) bytes of them, that are written as one.
-const MOST_REQUESTS: usize = 1024;
-const MOST_BYTES: usize = 1 << 20;
+const MAX_REQUESTS: usize = 1024;
+const MAX_BYTES: usize = 1 << 20;
 /// How long to leave a store alone that failed, before a lease is tried again.
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 
 /// What the store tells of its writes: among it the values that they replace.
 #[derive(Debug, Default)]
@@ -129,7 +129,7 @@ impl Applier {
                     self.alone(work);
                 }
             }
-            let more = bytes < MOST_BYTES && together.len() < MOST_REQUESTS && !self.lost;
+            let more = bytes < MAX_BYTES && together.len() < MAX_REQUESTS && !self.lost;
             next = if more { self.requests.try_recv().ok() } else { None };
         }
         self.apply(together);
@@ -248,7 +248,7 @@ impl Applier {
         let Some(id) = self.shared.leases().expired(now) else { return };
         if let Err(refusal) = self.revoke(id) {
             tracing::warn!(lease = id, %refusal, "a lease that has expired cannot be revoked yet");
-            self.shared.leases().postpone(id, now + PAUSE);
+            self.shared.leases().postpone(id, now + BACKOFF);
         }
     }
 

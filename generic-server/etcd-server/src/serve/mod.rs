@@ -47,12 +47,12 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// How long answers that are on their way may take when the server stops.
 const FAREWELL: Duration = Duration::from_secs(2);
 /// After an accept that failed for want of descriptors, so that the loop does not spin.
-const PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Duration = Duration::from_millis(50);
 /// How often a quiet connection is asked whether somebody is there, and how long the answer may take.
 const PING: Duration = Duration::from_secs(60);
 const PONG: Duration = Duration::from_secs(20);
 /// Calls at once on a connection, and bytes on their way to one.
-const MOST_STREAMS: u32 = 10_000;
+const MAX_STREAMS: u32 = 10_000;
 const WINDOW: u32 = 1 << 20;
 
 /// An address where clients connect.
@@ -215,7 +215,7 @@ async fn accept(
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(BACKOFF).await;
             }
         }
     }
@@ -251,7 +251,7 @@ where
     let mut http2 = builder.http2();
     http2.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PONG);
     http2
-        .max_concurrent_streams(MOST_STREAMS)
+        .max_concurrent_streams(MAX_STREAMS)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(4 * WINDOW);
     let served = watcher.watch(builder.serve_connection(TokioIo::new(stream), service).into_owned()).await;

@@ -28,9 +28,9 @@ use crate::{
 /// The number of a watch that was not made, and of progress that all watchers have made.
 const NONE: i64 = -1;
 /// Bytes of events that go into one response, unless one revision has more.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 /// Watchers of a stream.
-const MOST_WATCHERS: usize = 100_000;
+const MAX_WATCHERS: usize = 100_000;
 
 /// Responses on their way to the client.
 pub(crate) type Responses = mpsc::Sender<Result<WatchResponse, Status>>;
@@ -129,7 +129,7 @@ impl Stream {
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Gone> {
         let revision = self.database.revision();
         let refused = match request.watch_id {
-            _ if self.watchers.len() >= MOST_WATCHERS => Some("etcdserver: too many watchers on one stream"),
+            _ if self.watchers.len() >= MAX_WATCHERS => Some("etcdserver: too many watchers on one stream"),
             id if id != 0 && self.watchers.contains_key(&id) => {
                 Some("mvcc: duplicate watch ID provided on the WatchStream")
             }
@@ -194,7 +194,7 @@ impl Stream {
             events.extend(group.events.iter().filter_map(|event| watcher.picks(event)));
             bytes += events[before..].iter().map(event_bytes).sum::<usize>();
             revision = group.revision;
-            if bytes >= MOST_BYTES {
+            if bytes >= MAX_BYTES {
                 self.send_events(id, revision, std::mem::take(&mut events)).await?;
                 bytes = 0;
             }

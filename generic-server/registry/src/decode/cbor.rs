@@ -12,7 +12,7 @@ use super::{Expected, conform_text};
 use crate::options::FieldValidation;
 
 /// The apiVersion and the kind of a document, as it says, or why it does not.
-pub(crate) fn type_of(bytes: &[u8]) -> Result<(Str, Str), String> {
+pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), String> {
     let meta = cbor::type_meta(bytes);
     let (api_version, kind) = meta.map_err(|error| format!("unable to determine group/version/kind: {error}"))?;
     // A group version that is none counts as not said.

@@ -3,14 +3,14 @@
 use apimachinery::{Value, codec::json::scan, meta::go_text::json_type_name};
 
 /// Go's words for a kind or apiVersion that is no text, where a document's type is looked for.
-pub(crate) fn no_text_in(document: &Value) -> Option<String> {
+pub fn no_text_in(document: &Value) -> Option<String> {
     ["apiVersion", "kind"].into_iter().find_map(|key| type_text(document, key, None).err())
 }
 
 /// A document's `kind` or `apiVersion`; empty if it has none. Where Go looks for a document's type alone, a member may be
 /// called by the name in any case, and of several the last one counts: of `text` if the document was read from JSON, else in
 /// the order of their names.
-pub(crate) fn type_text(document: &Value, key: &str, text: Option<&[u8]>) -> Result<String, String> {
+pub fn type_text(document: &Value, key: &str, text: Option<&[u8]>) -> Result<String, String> {
     let members = document.as_object().into_iter().flatten();
     let named = members.map(|(name, value)| (name.as_str(), value)).filter(|(name, _)| is_called(name, key));
     let mut named: Vec<(&str, &Value)> = named.collect();

@@ -18,5 +18,5 @@ pub use enablement::{Enablement, EnablementError};
 pub use registered::REGISTERED;
 pub use row::{Availability, Deprecation, Resource, SelectableField, Subresource, SubresourceKind, UnknownField};
 pub use strategy::{Strategy, WriteContext};
-pub use traits::{Generation, KindTraits, SecondLook};
+pub use traits::{Generation, KindTraits, MetadataRevalidation};
 pub use version_name::compare_versions;

@@ -5,7 +5,7 @@ use apimachinery::{Value, meta::names};
 /// What a kind's own rules of updates look at in the metadata, after the look that every update gets. Findings of each look
 /// reach the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SecondLook {
+pub enum MetadataRevalidation {
     /// Nothing.
     Nothing,
     /// What changed.
@@ -52,7 +52,7 @@ pub struct KindTraits {
     /// A new object's metadata are looked at when nothing else is wrong with it, and only then.
     pub judges_metadata_last: bool,
     /// What the rules of updates look at in the metadata.
-    pub second_look: SecondLook,
+    pub metadata_revalidation: MetadataRevalidation,
     /// Objects may have dependents: if not, what a deletion says of them is passed over.
     pub may_have_dependents: bool,
     /// A DELETE without a propagation policy leaves dependents alone.
@@ -82,7 +82,7 @@ impl KindTraits {
         allows_create_on_update: false,
         allows_unconditional_update: true,
         judges_metadata_last: false,
-        second_look: SecondLook::Changes,
+        metadata_revalidation: MetadataRevalidation::Changes,
         may_have_dependents: true,
         orphans_by_default: false,
         orphan_warning: None,

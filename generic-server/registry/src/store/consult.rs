@@ -9,7 +9,7 @@ use super::{Registry, Write};
 
 /// A write that is about to be judged.
 #[derive(Clone, Copy, Debug)]
-pub struct Judged<'a> {
+pub struct ValidationRequest<'a> {
     /// What is done: [`Verb::Create`], [`Verb::Update`] or [`Verb::Patch`].
     pub verb: Verb,
     /// The namespace; empty for cluster-scoped resources.
@@ -24,7 +24,7 @@ pub struct Judged<'a> {
 #[async_trait]
 pub trait Consult: Send + Sync {
     /// What is wrong. It is told before what the strategy finds. Objects are in the storage version, prepared.
-    async fn findings(&self, write: Judged<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
+    async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
 }
 
 impl Registry {
@@ -37,7 +37,8 @@ impl Registry {
         old: Option<&Value>,
     ) -> Vec<FieldError> {
         let Some(rules) = &self.consult else { return Vec::new() };
-        let judged = Judged { verb, namespace: write.namespace, subresource: write.subresource, user: write.user };
+        let judged =
+            ValidationRequest { verb, namespace: write.namespace, subresource: write.subresource, user: write.user };
         rules.findings(judged, new, old).await
     }
 }

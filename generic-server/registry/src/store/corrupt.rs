@@ -17,7 +17,7 @@ use super::{Deleted, Lister, Registry, Write};
 use crate::admission::{Attributes, Operation};
 
 /// A list names so many of them.
-const MOST_NAMED: usize = 100;
+const MAX_NAMED: usize = 100;
 
 impl Lister {
     /// What a get or a delete says of an object that cannot be read.
@@ -51,10 +51,10 @@ impl Lister {
         }
         let resource = self.group_resource();
         let mut causes: Vec<Cause> = broken
-            .take(MOST_NAMED)
+            .take(MAX_NAMED)
             .map(|b| Cause { field: b.key.to_string(), ..Cause::new("UnexpectedServerResponse", corrupt(&b.key, b)) })
             .collect();
-        if entries.len() > MOST_NAMED {
+        if entries.len() > MAX_NAMED {
             causes.push(Cause::new("FieldValueTooMany", "too many errors, the list is truncated"));
         }
         let message = format!("failed to read one or more {resource} from the storage");
@@ -68,8 +68,8 @@ impl Lister {
     }
 
     /// How many a list looks for.
-    pub(crate) fn most_unreadable(&self) -> usize {
-        if self.settings.deletes_unreadable { MOST_NAMED + 1 } else { 1 }
+    pub fn most_unreadable(&self) -> usize {
+        if self.settings.deletes_unreadable { MAX_NAMED + 1 } else { 1 }
     }
 
     /// The key without the prefix that all keys have, with which upstream's storage is asked.

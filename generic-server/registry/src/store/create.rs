@@ -17,12 +17,13 @@ use storage::{
 use traces::Span;
 
 use super::{
-    Change, Registry, Write, Written, guaranteed_update::Attempt, is_too_large, metadata, reserve::Held, validate,
+    Change, Registry, Write, Written, guaranteed_update::Attempt, is_too_large, metadata, reserve::HeldReservation,
+    validate,
 };
 use crate::{admission::Operation, store::field_manager};
 
 /// How often a generated name is tried anew when it is taken.
-const NAME_TRIES: usize = 8;
+const NAME_ATTEMPTS: usize = 8;
 
 impl Registry {
     /// Makes an object. `object` is decoded and defaulted, in the version of `write.row`.
@@ -73,7 +74,7 @@ impl Registry {
             match self.create_once(write, object.clone(), change).await {
                 Ok(Attempt::Conflict(_)) if generated => {
                     tries += 1;
-                    if tries == NAME_TRIES {
+                    if tries == NAME_ATTEMPTS {
                         let base = metadata::text(&object, "generateName");
                         return Err(Status::generate_name_conflict(&self.group_resource(), base, 1));
                     }
@@ -113,7 +114,7 @@ impl Registry {
         write: &mut Write<'_>,
         mut object: Value,
         change: Option<&dyn Change>,
-        held: &mut Held,
+        held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
         // Some kinds write their uid and name elsewhere in the object (jobs), so that both come first.

@@ -178,7 +178,7 @@ pub fn track_posted(kind: GvkRef<'_>, subresource: &str, options: &WriteOptions,
 }
 
 /// Reads an applied configuration: an object (nothing is an empty one), and keys that the document repeats.
-pub(crate) fn read_applied(
+pub fn read_applied(
     bytes: &Bytes,
     media: Media,
     validation: FieldValidation,

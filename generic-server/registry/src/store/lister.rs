@@ -16,7 +16,7 @@ use storage::{
     cache::{Cache, CacheEntry, CacheError, CacheOptions, Object, ReadAt},
 };
 
-use super::{Backing, RegistrySettings, StoredForm, versions::Doors};
+use super::{Backing, RegistrySettings, StoredForm, versions::ConversionLocks};
 use crate::resource::Resource;
 
 /// One stored resource, to read. All versions of a resource share one lister; it speaks the storage version.
@@ -31,7 +31,7 @@ pub struct Lister {
     pub(super) prefix: Str,
     /// The rows of all versions, if there are several.
     versions: Vec<Resource>,
-    pub(super) doors: Doors,
+    pub(super) conversion_locks: ConversionLocks,
 }
 
 impl Lister {
@@ -72,7 +72,7 @@ impl Lister {
             form: Arc::new(form),
             settings: backing.settings.clone(),
             versions: if versions.len() > 1 { versions } else { Vec::new() },
-            doors: Doors::default(),
+            conversion_locks: ConversionLocks::default(),
         })
     }
 
@@ -194,13 +194,13 @@ impl Lister {
     }
 
     /// What is stored, as far as a cache that runs knows.
-    pub(crate) fn stored(&self) -> flowcontrol::Stored {
+    pub fn stored(&self) -> flowcontrol::Stored {
         let (objects, bytes) = self.cache.get().map_or((0, 0), |cache| cache.volume());
         flowcontrol::Stored { objects, bytes }
     }
 
     /// How many watchers a change of this object would reach.
-    pub(crate) fn watchers_of(&self, namespace: &str, name: &str) -> u64 {
+    pub fn watchers_of(&self, namespace: &str, name: &str) -> u64 {
         self.cache.get().map_or(0, |cache| cache.watchers_of(&self.key(namespace, name)))
     }
 

@@ -127,7 +127,7 @@ pub(super) fn asked_version(object: &Value) -> Result<u64, String> {
 }
 
 /// A resourceVersion as a number, or the error that Go's strconv gives.
-pub(crate) fn parse_version(text: &str) -> Result<u64, String> {
+pub fn parse_version(text: &str) -> Result<u64, String> {
     let digits = if text.starts_with('+') { "" } else { text };
     digits.parse().map_err(|e: std::num::ParseIntError| {
         let why = match e.kind() {

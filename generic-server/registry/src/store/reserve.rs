@@ -49,13 +49,13 @@ pub trait Reservation: Send {
 }
 
 /// A write's reservation, if its kind has pools.
-pub(super) struct Held {
+pub(super) struct HeldReservation {
     reservation: Option<Box<dyn Reservation>>,
     /// The write is on its way, and nobody knows yet whether it happened.
     in_doubt: bool,
 }
 
-impl Held {
+impl HeldReservation {
     /// The write goes to the store now.
     pub(super) fn writing(&mut self) {
         self.in_doubt = true;
@@ -93,7 +93,7 @@ impl Held {
 }
 
 /// The request was given up halfway.
-impl Drop for Held {
+impl Drop for HeldReservation {
     fn drop(&mut self) {
         if let Some(reservation) = self.reservation.take()
             && !self.in_doubt
@@ -111,12 +111,12 @@ impl Registry {
         write: &Write<'_>,
         new: &mut Value,
         old: Option<&Value>,
-    ) -> Result<Held, Status> {
+    ) -> Result<HeldReservation, Status> {
         let reservation = match &self.reserve {
             Some(pools) if write.subresource.is_empty() => Some(pools.reserve(new, old, write.options.dry_run).await?),
             _ => None,
         };
-        Ok(Held { reservation, in_doubt: false })
+        Ok(HeldReservation { reservation, in_doubt: false })
     }
 
     /// Gives back what an object held that is gone.

@@ -47,7 +47,7 @@ impl Registry {
 
 impl Lister {
     /// The key of an object as upstream's storage is asked for it.
-    pub(crate) fn shown_key(&self, namespace: &str, name: &str) -> String {
+    pub fn shown_key(&self, namespace: &str, name: &str) -> String {
         self.below_root(&self.key(namespace, name)).to_owned()
     }
 }

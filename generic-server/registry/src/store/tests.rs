@@ -18,8 +18,8 @@ use auth::User;
 use storage::{Memory, cache::ReadAt};
 
 use super::{
-    Backing, Consult, Deleted, Judged, Lister, Listers, Registries, Registry, RegistrySettings, Replace, Reservation,
-    Reserve, Write, Written,
+    Backing, Consult, Deleted, Lister, Listers, Registries, Registry, RegistrySettings, Replace, Reservation, Reserve,
+    ValidationRequest, Write, Written,
 };
 use crate::{
     admission::{Admission, Attributes, Chain, Steps},
@@ -257,7 +257,7 @@ struct Critic;
 
 #[async_trait]
 impl Consult for Critic {
-    async fn findings(&self, _: Judged<'_>, _: &Value, _: Option<&Value>) -> Vec<FieldError> {
+    async fn findings(&self, _: ValidationRequest<'_>, _: &Value, _: Option<&Value>) -> Vec<FieldError> {
         vec![FieldError::forbidden(Path::ROOT.field("data"), "not today")]
     }
 }

@@ -19,11 +19,11 @@ use super::{
     Registry, Write, Written,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
-    reserve::Held,
+    reserve::HeldReservation,
 };
 use crate::{
     admission::Operation,
-    resource::{SecondLook, WriteContext},
+    resource::{MetadataRevalidation, WriteContext},
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
 
@@ -167,7 +167,7 @@ impl Registry {
         update: &Update<'_>,
         (mut new, old): (Value, &Value),
         current: &Current,
-        held: &mut Held,
+        held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
         self.prepare(write, &mut new, old);
@@ -320,10 +320,10 @@ impl Registry {
     /// A kind's rules look at the metadata once more, and both findings reach the client.
     fn look_again(&self, cx: &WriteContext<'_>, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         let strategy = &self.row.strategy;
-        let look = match strategy.traits().second_look {
+        let look = match strategy.traits().metadata_revalidation {
             look if cx.subresource.is_empty() => look,
-            SecondLook::Nothing | SecondLook::Whole => SecondLook::Nothing,
-            _ => SecondLook::Changes,
+            MetadataRevalidation::Nothing | MetadataRevalidation::Whole => MetadataRevalidation::Nothing,
+            _ => MetadataRevalidation::Changes,
         };
         let path = Path::ROOT.field("metadata");
         let (meta, old_meta) = (Meta::of(new), Meta::of(old));
@@ -342,12 +342,12 @@ impl Registry {
         };
         let rules = || strategy.revalidate(cx, new, old);
         let looks: &[&dyn Fn() -> Vec<FieldError>] = match look {
-            SecondLook::Nothing => &[],
-            SecondLook::Changes => &[&changes],
-            SecondLook::Whole => &[&whole],
-            SecondLook::ChangesThenWhole => &[&changes, &whole],
-            SecondLook::WholeThenChanges => &[&whole, &rules, &changes],
-            SecondLook::WholeTwice => &[&whole, &rules, &whole],
+            MetadataRevalidation::Nothing => &[],
+            MetadataRevalidation::Changes => &[&changes],
+            MetadataRevalidation::Whole => &[&whole],
+            MetadataRevalidation::ChangesThenWhole => &[&changes, &whole],
+            MetadataRevalidation::WholeThenChanges => &[&whole, &rules, &changes],
+            MetadataRevalidation::WholeTwice => &[&whole, &rules, &whole],
         };
         errors.extend(looks.iter().flat_map(|look| look()));
     }

@@ -23,14 +23,14 @@ const BATCHES: usize = 2;
 /// Where an object says which state it is; what is stored does not.
 const RESOURCE_VERSION: [&str; 2] = ["metadata", "resourceVersion"];
 /// Those who wait for the same object meet at one of so many doors.
-const DOORS: usize = 16;
+const LOCKS: usize = 16;
 
 /// Lets one of those who want the same object in the same version ask for it; the others find what it has brought.
-pub(super) struct Doors([Semaphore; DOORS]);
+pub(super) struct ConversionLocks([Semaphore; LOCKS]);
 
-impl Default for Doors {
+impl Default for ConversionLocks {
     fn default() -> Self {
-        Doors(std::array::from_fn(|_| Semaphore::new(1)))
+        ConversionLocks(std::array::from_fn(|_| Semaphore::new(1)))
     }
 }
 
@@ -90,7 +90,7 @@ impl Lister {
             Converter::Rule(rule) => return self.keep_in(version, object, self.by_rule(version, &**rule, object)?),
             Converter::Remote(remote) => remote,
         };
-        let door = &self.doors.0[object.revision() as usize % DOORS];
+        let door = &self.conversion_locks.0[object.revision() as usize % LOCKS];
         let _turn = door.acquire().await.map_err(Status::internal_error)?;
         if let Some(bytes) = self.known_in(version, object) {
             return Ok(bytes);

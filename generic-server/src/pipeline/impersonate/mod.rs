@@ -23,7 +23,7 @@ use self::{
     mode::{Attempt, Mode},
     recent::Recent,
 };
-use crate::{metrics::Step, request::Request};
+use crate::{metrics::PipelineStep, request::Request};
 
 /// How impersonation is judged.
 pub struct Impersonation {
@@ -41,8 +41,8 @@ impl Impersonation {
     }
 
     /// The step as it is timed.
-    pub(super) fn step(&self) -> Step {
-        if self.constrained { Step::ConstrainedImpersonation } else { Step::Impersonation }
+    pub(super) fn step(&self) -> PipelineStep {
+        if self.constrained { PipelineStep::ConstrainedImpersonation } else { PipelineStep::Impersonation }
     }
 
     /// What the step is called.

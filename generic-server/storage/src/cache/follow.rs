@@ -9,7 +9,7 @@ use super::{
     watcher::{Scope, Start, WatchOptions, Watcher},
 };
 
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 /// What a follower learns.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Follower {
                 match self.begin().await {
                     Ok(snapshot) => return Some(Followed::Reset(snapshot)),
                     Err(CacheError::Stopped) => return None,
-                    Err(_) => tokio::time::sleep(PAUSE).await,
+                    Err(_) => tokio::time::sleep(BACKOFF).await,
                 }
                 continue;
             };

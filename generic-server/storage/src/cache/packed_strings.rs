@@ -4,9 +4,9 @@ use std::fmt;
 
 /// Strings, one after the other, each behind its length.
 #[derive(Clone, Default, PartialEq, Eq)]
-struct Texts(Box<[u8]>);
+struct PackedStrings(Box<[u8]>);
 
-impl Texts {
+impl PackedStrings {
     fn collect<'a>(texts: impl Iterator<Item = &'a str>) -> Self {
         let mut bytes = Vec::new();
         for text in texts {
@@ -19,7 +19,7 @@ impl Texts {
             bytes.push(rest as u8);
             bytes.extend_from_slice(text.as_bytes());
         }
-        Texts(bytes.into_boxed_slice())
+        PackedStrings(bytes.into_boxed_slice())
     }
 
     fn iter(&self) -> Iter<'_> {
@@ -61,7 +61,7 @@ fn text(bytes: &[u8]) -> &str {
 
 /// Labels: few, sorted, compact.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Labels(Texts);
+pub struct Labels(PackedStrings);
 
 impl Labels {
     /// The value of a label.
@@ -99,7 +99,7 @@ impl<K: AsRef<str>, V: AsRef<str>> FromIterator<(K, V)> for Labels {
         all.reverse();
         all.sort_by(|(a, _), (b, _)| a.as_ref().cmp(b.as_ref()));
         all.dedup_by(|(later, _), (first, _)| later.as_ref() == first.as_ref());
-        Labels(Texts::collect(all.iter().flat_map(|(k, v)| [k.as_ref(), v.as_ref()])))
+        Labels(PackedStrings::collect(all.iter().flat_map(|(k, v)| [k.as_ref(), v.as_ref()])))
     }
 }
 
@@ -111,7 +111,7 @@ impl fmt::Debug for Labels {
 
 /// The values of the resource's selectable fields, in the order of the resource's table.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Fields(Texts);
+pub struct Fields(PackedStrings);
 
 impl Fields {
     /// The value of field number `index`, if the table has such a row.
@@ -132,7 +132,7 @@ impl Fields {
 impl<V: AsRef<str>> FromIterator<V> for Fields {
     fn from_iter<I: IntoIterator<Item = V>>(iter: I) -> Self {
         let all: Vec<_> = iter.into_iter().collect();
-        Fields(Texts::collect(all.iter().map(AsRef::as_ref)))
+        Fields(PackedStrings::collect(all.iter().map(AsRef::as_ref)))
     }
 }
 

@@ -10,11 +10,11 @@ use tokio::{sync::Mutex, time::Instant};
 use crate::{Error, Revision, Store};
 
 /// The least time between two requests for progress.
-const PROGRESS_PAUSE: Duration = Duration::from_millis(10);
+const PROGRESS_BACKOFF: Duration = Duration::from_millis(10);
 
 /// At most one question of a kind is under way; an answer serves all who came before it was asked.
 #[derive(Default)]
-pub(super) struct Asking {
+pub(super) struct ProgressRequests {
     tickets: AtomicU64,
     revision: Mutex<Option<Answer>>,
     progress: Mutex<Option<Instant>>,
@@ -26,7 +26,7 @@ struct Answer {
     revision: Revision,
 }
 
-impl Asking {
+impl ProgressRequests {
     /// The store's revision at some moment after this call began.
     pub(super) async fn revision(&self, store: &dyn Store) -> Result<Revision, Error> {
         let arrived = self.tickets.fetch_add(1, Ordering::SeqCst);
@@ -44,7 +44,7 @@ impl Asking {
     pub(super) async fn progress(&self, store: &dyn Store, prefix: &str) {
         let mut last = self.progress.lock().await;
         if let Some(asked) = *last {
-            tokio::time::sleep_until(asked + PROGRESS_PAUSE).await;
+            tokio::time::sleep_until(asked + PROGRESS_BACKOFF).await;
         }
         *last = Some(Instant::now());
         if let Err(error) = store.request_progress(prefix).await {

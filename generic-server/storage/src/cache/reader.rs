@@ -17,7 +17,7 @@ use super::{
     CacheOptions, FoundBy, Metrics,
     encodings::FormId,
     object::{CacheEntry, Decode, Object},
-    progress_requests::Asking,
+    progress_requests::ProgressRequests,
     reflector,
     reflector::list,
     snapshot::{Snapshot, Tree},
@@ -35,7 +35,7 @@ const MANY_CHANGES: usize = 1000;
 /// A past snapshot that nobody asked for in this time is dropped.
 const PAST_KEPT: Duration = Duration::from_secs(60);
 /// How often a waiting read asks the store for progress, as upstream.
-const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Which state a read wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +95,7 @@ impl CacheError {
 pub struct Cache {
     pub(super) shared: Arc<Shared>,
     store: Arc<dyn Store>,
-    asking: Asking,
+    asking: ProgressRequests,
     keeper: AbortHandle,
     past: Mutex<VecDeque<Past>>,
     /// One read from the store at a time: it may hold a whole second state of the resource.
@@ -116,7 +116,7 @@ impl Cache {
         Arc::new(Cache {
             shared,
             store,
-            asking: Asking::default(),
+            asking: ProgressRequests::default(),
             keeper,
             past: Mutex::default(),
             past_reads: Semaphore::new(1),
@@ -366,7 +366,7 @@ impl Cache {
                 // Without an answer the deadline decides.
                 let _ = tokio::time::timeout_at(deadline, asking).await;
             }
-            let _ = tokio::time::timeout_at(deadline.min(Instant::now() + PROGRESS_EVERY), fresh).await;
+            let _ = tokio::time::timeout_at(deadline.min(Instant::now() + PROGRESS_INTERVAL), fresh).await;
         }
     }
 

@@ -10,14 +10,14 @@ use super::{
 };
 use crate::{Error, Range, Revision, Store};
 
-const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// A watcher's time to send an event, roughly.
 const TIME_TO_SEND: Duration = Duration::from_micros(10);
 /// The longest time between two wakes.
-const LONGEST_LULL: Duration = Duration::from_millis(5);
+const MAX_WAKE_DELAY: Duration = Duration::from_millis(5);
 /// The shortest time between two looks at the window's oldest changes.
-const SHORTEST_AGING: Duration = Duration::from_secs(1);
+const MIN_AGING: Duration = Duration::from_secs(1);
 /// A watch that lived so long was fine; the next pause is the shortest again.
 const FINE_AFTER: Duration = Duration::from_secs(30);
 
@@ -35,14 +35,14 @@ pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
 async fn wake(shared: &Shared) {
     loop {
         let woken = u32::try_from(shared.wake_many().await).unwrap_or(u32::MAX);
-        tokio::time::sleep(TIME_TO_SEND.saturating_mul(woken).min(LONGEST_LULL)).await;
+        tokio::time::sleep(TIME_TO_SEND.saturating_mul(woken).min(MAX_WAKE_DELAY)).await;
     }
 }
 
 /// Gives back what the window holds of changes that are too old, while no new ones come that would push them out.
 async fn age(shared: &Arc<Shared>) {
     loop {
-        tokio::time::sleep((shared.options.window.max_age / 2).max(SHORTEST_AGING)).await;
+        tokio::time::sleep((shared.options.window.max_age / 2).max(MIN_AGING)).await;
         if shared.window.has_aged(std::time::Instant::now()) {
             let shared = shared.clone();
             // They may be many. That a runtime at its end frees nothing more is no failure.
@@ -52,7 +52,7 @@ async fn age(shared: &Arc<Shared>) {
 }
 
 async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
-    let mut pause = SHORTEST_PAUSE;
+    let mut pause = MIN_BACKOFF;
     let mut listed = false;
     loop {
         let begun = Instant::now();
@@ -71,10 +71,10 @@ async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
             _ => tracing::warn!(prefix = shared.prefix, %error, "the watch cache lost its feed and starts it again"),
         }
         if begun.elapsed() > FINE_AFTER {
-            pause = SHORTEST_PAUSE;
+            pause = MIN_BACKOFF;
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::{
     format::Lifetime,
-    index::{Found, Index},
+    index::{Index, IndexedKey},
     memtable::Entry,
     read::Past,
 };
@@ -43,7 +43,7 @@ pub(crate) struct Planned {
 
 /// A write that does not find what it expects, and what is there.
 pub(crate) struct Refused {
-    pub(crate) current: Option<Found>,
+    pub(crate) current: Option<IndexedKey>,
     pub(crate) answer: oneshot::Sender<Result<Revision, Error>>,
 }
 
@@ -56,9 +56,9 @@ pub(crate) struct Batch {
 
 impl Batch {
     /// Decides writes in the order they came, each seeing what those before it do.
-    pub(crate) fn decide(&mut self, index: &Index, now: u64, expired: &[Found], writes: Vec<Write>) {
+    pub(crate) fn decide(&mut self, index: &Index, now: u64, expired: &[IndexedKey], writes: Vec<Write>) {
         let mut revision = index.revision;
-        let mut seen: HashMap<Arc<str>, Option<Found>> = HashMap::new();
+        let mut seen: HashMap<Arc<str>, Option<IndexedKey>> = HashMap::new();
         let many = expired.len() + writes.len() > 1 || matches!(&*writes, [Write { change: Change::All(_), .. }]);
         for found in expired {
             revision += 1;
@@ -92,7 +92,7 @@ impl Batch {
             let key = current.map_or(key, |current| current.key);
             if many {
                 let revision = revision + then.len() as Revision;
-                let found = put.is_some().then(|| Found { key: key.clone(), revision, create_revision });
+                let found = put.is_some().then(|| IndexedKey { key: key.clone(), revision, create_revision });
                 seen.insert(key.clone(), found);
             }
             let ttl = put.as_ref().and_then(|(_, _, ttl)| *ttl);
@@ -116,7 +116,7 @@ impl Batch {
         &mut self,
         index: &Index,
         (mut revision, now): (Revision, u64),
-        seen: &mut HashMap<Arc<str>, Option<Found>>,
+        seen: &mut HashMap<Arc<str>, Option<IndexedKey>>,
         writes: Writes,
         mut answer: Option<oneshot::Sender<Result<Revision, Error>>>,
     ) -> Revision {
@@ -127,7 +127,10 @@ impl Batch {
             let create_revision = current.as_ref().map_or(revision, |current| current.create_revision);
             let previous = current.as_ref().map_or(0, |current| current.revision);
             let key = current.map_or(key, |current| current.key);
-            seen.insert(key.clone(), value.is_some().then(|| Found { key: key.clone(), revision, create_revision }));
+            seen.insert(
+                key.clone(),
+                value.is_some().then(|| IndexedKey { key: key.clone(), revision, create_revision }),
+            );
             let entry = Entry { key, value, create_revision, previous, written: now, lifetime: None };
             self.planned.push(Planned { revision, entry, answer: answer.take() });
         }

@@ -31,14 +31,14 @@ use crate::{Error, Revision};
 /// other is full.
 const DUE_BYTES: usize = SEGMENT / 2;
 /// The most old records dropped at once; and while the index is locked for it.
-const MOST_DROPPED: usize = 8192;
+const MAX_DROPPED: usize = 8192;
 const DROPPED_AT_ONCE: usize = 256;
 /// How long to leave a database alone that failed.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 /// After so many panics in a row the store ends, for it cannot be healed from within.
-const MOST_PANICS: u32 = 5;
+const MAX_PANICS: u32 = 5;
 /// How often a commit of unknown outcome is tried.
-const MOST_TRIES: u32 = 50;
+const MAX_ATTEMPTS: u32 = 50;
 
 /// What is to go into the database.
 pub(crate) struct Checkpoint {
@@ -273,7 +273,7 @@ impl Checkpoints {
             Done::Adopted(adopted) => adopted.map(|()| 0),
             Done::Panicked(error) => Err(error),
         };
-        self.retry_at = taken.is_err().then(|| Instant::now() + PAUSE);
+        self.retry_at = taken.is_err().then(|| Instant::now() + BACKOFF);
         if self.retry_at.is_some() {
             self.due_at = self.retry_at;
         }
@@ -282,7 +282,7 @@ impl Checkpoints {
 
     /// Why the store cannot go on.
     pub(crate) fn fatal(&self) -> Option<Error> {
-        (self.panics >= MOST_PANICS).then(|| Error::Unavailable("the database panics again and again".into()))
+        (self.panics >= MAX_PANICS).then(|| Error::Unavailable("the database panics again and again".into()))
     }
 
     /// Whether it is at work, or a copy is being made.
@@ -363,7 +363,7 @@ impl Writer {
         let upto = entries.get_max().map_or(0, |(last, _)| *last);
         let oldest = self.shared.index().oldest;
         self.floor = self.floor.max(upto);
-        for _ in 0..MOST_TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             self.checkpoints.sweeping = false;
             let (entries, floor) = (entries.clone(), self.floor);
             let checkpoint = Checkpoint { entries, dropped: Vec::new(), upto, oldest, floor };
@@ -373,7 +373,7 @@ impl Writer {
             if applied.is_ok_and(|applied| applied < upto) {
                 return Err(error);
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(BACKOFF);
         }
         let error = Error::Unavailable("whether the database has what was to be restored cannot be found out".into());
         self.fatal = Some(error.clone());
@@ -403,7 +403,7 @@ impl Writer {
         let revision = self.shared.index().revision;
         let upto = entries.get_max().map_or(revision, |(last, _)| *last);
         if self.checkpoints.unswept.is_empty() && !self.checkpoints.copying {
-            while self.checkpoints.unswept.len() < MOST_DROPPED {
+            while self.checkpoints.unswept.len() < MAX_DROPPED {
                 let dropped = self.shared.index_mut().drop_garbage(DROPPED_AT_ONCE, upto);
                 if dropped.is_empty() {
                     break;

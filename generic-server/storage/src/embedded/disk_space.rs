@@ -15,7 +15,7 @@ const FACTOR: u64 = 3;
 /// Refuses with [`Error::NoSpace`] when there is hardly room for `bytes` more of values, beside what the journal holds
 /// for the database already.
 pub(crate) fn check(shared: &Shared, bytes: u64) -> Result<(), Error> {
-    let needed = COMMIT + FACTOR * (bytes + shared.pending().bytes());
+    let needed = COMMIT + FACTOR * (bytes + shared.memtable().bytes());
     // A file system that cannot tell its free room is taken to have some: the write itself shows.
     let Ok(free) = shared.folder.files.free(&shared.folder.dir) else { return Ok(()) };
     if free >= needed {

@@ -12,7 +12,7 @@ use crate::{Error, Revision};
 
 /// Where a key's value is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct IndexedKey {
     pub(crate) key: Arc<str>,
     pub(crate) revision: Revision,
     pub(crate) create_revision: Revision,
@@ -95,7 +95,7 @@ impl Index {
     }
 
     /// The key as it is now.
-    pub(crate) fn latest(&self, key: &str) -> Option<Found> {
+    pub(crate) fn latest(&self, key: &str) -> Option<IndexedKey> {
         let (key, versions) = self.keys.get_key_value(key)?;
         versions.last.exists().then(|| versions.last.found(key))
     }
@@ -107,7 +107,7 @@ impl Index {
 
     /// The keys with `prefix`, from `start` on, as they were at `at`; with a limit other than 0 at most so many, and how
     /// many more there are.
-    pub(crate) fn range(&self, prefix: &str, start: &str, limit: usize, at: Revision) -> (Vec<Found>, usize) {
+    pub(crate) fn range(&self, prefix: &str, start: &str, limit: usize, at: Revision) -> (Vec<IndexedKey>, usize) {
         let (mut found, mut remaining) = (Vec::new(), 0);
         let from = if start > prefix { start } else { prefix };
         for (key, versions) in self.keys.range::<str, _>((Bound::Included(from), Bound::Unbounded)) {
@@ -125,7 +125,7 @@ impl Index {
     }
 
     /// The key as it was at a revision.
-    pub(crate) fn at(&self, key: &str, at: Revision) -> Option<Found> {
+    pub(crate) fn at(&self, key: &str, at: Revision) -> Option<IndexedKey> {
         let (key, versions) = self.keys.get_key_value(key)?;
         versions.at(at).filter(Version::exists).map(|version| version.found(key))
     }
@@ -136,7 +136,7 @@ impl Index {
     }
 
     /// All keys as they are now.
-    pub(crate) fn all(&self) -> Vec<Found> {
+    pub(crate) fn all(&self) -> Vec<IndexedKey> {
         self.range("", "", 0, self.revision).0
     }
 
@@ -198,7 +198,7 @@ impl Index {
     }
 
     /// Takes up to `most` keys that have expired by `now`.
-    pub(crate) fn take_expired(&mut self, now: u64, most: usize) -> Vec<Found> {
+    pub(crate) fn take_expired(&mut self, now: u64, most: usize) -> Vec<IndexedKey> {
         let mut expired = Vec::new();
         while expired.len() < most {
             let Some(Reverse((deadline, ..))) = self.deadlines.peek() else { break };
@@ -218,7 +218,7 @@ impl Index {
     }
 
     /// Puts keys back that were taken and could not be deleted, to be tried again at `at`.
-    pub(crate) fn put_back(&mut self, expired: Vec<Found>, at: u64) {
+    pub(crate) fn put_back(&mut self, expired: Vec<IndexedKey>, at: u64) {
         self.deadlines.extend(expired.into_iter().map(|found| Reverse((at, found.revision, found.key))));
     }
 }
@@ -238,8 +238,8 @@ impl Versions {
 }
 
 impl Version {
-    fn found(&self, key: &Arc<str>) -> Found {
-        Found { key: key.clone(), revision: self.revision, create_revision: self.create_revision }
+    fn found(&self, key: &Arc<str>) -> IndexedKey {
+        IndexedKey { key: key.clone(), revision: self.revision, create_revision: self.create_revision }
     }
 }
 
@@ -256,7 +256,7 @@ mod tests {
         index.apply(index.revision + 1, &record, key.into());
     }
 
-    fn keys(found: &[Found]) -> Vec<(&str, Revision)> {
+    fn keys(found: &[IndexedKey]) -> Vec<(&str, Revision)> {
         found.iter().map(|found| (&*found.key, found.revision)).collect()
     }
 

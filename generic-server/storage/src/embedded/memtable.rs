@@ -27,7 +27,7 @@ pub(crate) type Entries = OrdMap<Revision, Entry>;
 
 /// All entries that the database does not yet have. A clone costs nothing and stays as it is.
 #[derive(Clone, Default)]
-pub(crate) struct Pending {
+pub(crate) struct Memtable {
     /// On their way into the database.
     settling: Entries,
     /// Later ones.
@@ -51,7 +51,7 @@ impl Entry {
     }
 }
 
-impl Pending {
+impl Memtable {
     pub(crate) fn insert(&mut self, revision: Revision, entry: Entry) {
         self.bytes[1] += entry.record().stored();
         self.fresh.insert(revision, entry);
@@ -98,20 +98,20 @@ mod tests {
 
     #[test]
     fn entries_stay_visible_until_the_database_has_them() {
-        let mut pending = Pending::default();
-        pending.insert(2, entry("a"));
-        pending.insert(3, entry("b"));
-        assert_eq!(pending.settle().len(), 2);
-        pending.insert(4, entry("c"));
-        let revisions = |pending: &Pending, after| pending.after(after).map(|(at, _)| at).collect::<Vec<_>>();
-        assert_eq!(revisions(&pending, 2), [3, 4]);
-        assert_eq!(pending.settle().len(), 2, "what failed is tried again, alone");
-        let seen = pending.clone();
-        assert_eq!(pending.settled().len(), 2);
-        assert_eq!((revisions(&pending, 0), revisions(&seen, 0)), (vec![4], vec![2, 3, 4]));
-        assert!(pending.get(3).is_none() && seen.get(3).is_some());
-        pending.settle();
-        pending.settled();
-        assert_eq!((pending.bytes(), revisions(&pending, 0)), (0, vec![]));
+        let mut memtable = Memtable::default();
+        memtable.insert(2, entry("a"));
+        memtable.insert(3, entry("b"));
+        assert_eq!(memtable.settle().len(), 2);
+        memtable.insert(4, entry("c"));
+        let revisions = |memtable: &Memtable, after| memtable.after(after).map(|(at, _)| at).collect::<Vec<_>>();
+        assert_eq!(revisions(&memtable, 2), [3, 4]);
+        assert_eq!(memtable.settle().len(), 2, "what failed is tried again, alone");
+        let seen = memtable.clone();
+        assert_eq!(memtable.settled().len(), 2);
+        assert_eq!((revisions(&memtable, 0), revisions(&seen, 0)), (vec![4], vec![2, 3, 4]));
+        assert!(memtable.get(3).is_none() && seen.get(3).is_some());
+        memtable.settle();
+        memtable.settled();
+        assert_eq!((memtable.bytes(), revisions(&memtable, 0)), (0, vec![]));
     }
 }

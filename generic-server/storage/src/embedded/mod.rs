@@ -53,7 +53,7 @@ use self::{
     data_dir::{DATABASE, Folder, Opened, read_state},
     disk::{Unsynced, close, failed, open_database},
     index::Index,
-    memtable::Pending,
+    memtable::Memtable,
     queue::Queue,
     request::Request,
     trouble::{Part, Troubles},
@@ -132,7 +132,7 @@ struct Shared {
     folder: Folder,
     index: RwLock<Index>,
     /// What was answered, or soon is, and the database does not yet have.
-    pending: RwLock<Pending>,
+    memtable: RwLock<Memtable>,
     /// The database has all up to this revision.
     applied: AtomicU64,
     /// `None` after a failure, until it is open again, and in the end.
@@ -163,11 +163,11 @@ impl Embedded {
         };
         let applied = loaded.state.applied;
         let found = recover::recover(journal.store(), journal.contents(), applied)?;
-        let (mut pending, known) = (Pending::default(), loaded.index.revision);
+        let (mut memtable, known) = (Memtable::default(), loaded.index.revision);
         for (revision, entry) in found.entries {
             let key = loaded.index.key(&entry.key).unwrap_or_else(|| entry.key.clone());
             loaded.take(revision, &entry.record(), key);
-            pending.insert(revision, entry);
+            memtable.insert(revision, entry);
         }
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
@@ -176,7 +176,7 @@ impl Embedded {
             delivered: AtomicU64::new(revision),
             replaced: AtomicU64::new(0),
             index: RwLock::new(loaded.index),
-            pending: RwLock::new(pending),
+            memtable: RwLock::new(memtable),
             applied: AtomicU64::new(applied),
             engine: RwLock::new(Some(database)),
             queue: Queue::new(),
@@ -232,12 +232,12 @@ impl Shared {
         self.engine.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn pending(&self) -> RwLockReadGuard<'_, Pending> {
-        self.pending.read().unwrap_or_else(PoisonError::into_inner)
+    fn memtable(&self) -> RwLockReadGuard<'_, Memtable> {
+        self.memtable.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn pending_mut(&self) -> RwLockWriteGuard<'_, Pending> {
-        self.pending.write().unwrap_or_else(PoisonError::into_inner)
+    fn pending_mut(&self) -> RwLockWriteGuard<'_, Memtable> {
+        self.memtable.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn applied(&self) -> Revision {

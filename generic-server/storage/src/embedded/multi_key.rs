@@ -15,7 +15,7 @@ use super::{
     memtable::Entries,
     read::{Values, changes},
     request::Request,
-    writer::{MOST_BYTES, Writer},
+    writer::{MAX_BYTES, Writer},
 };
 use crate::{Error, Event, Revision};
 
@@ -47,7 +47,7 @@ impl Embedded {
         let writes: Writes = writes.into_iter().map(|(key, value)| (key, value.map(summed))).collect();
         let Some((key, _)) = writes.first() else { return Ok(self.shared.index().revision + 1) };
         let (answer, answered) = oneshot::channel();
-        let request = match size(&writes) <= MOST_BYTES {
+        let request = match size(&writes) <= MAX_BYTES {
             true => Request::Write(Write { key: key.clone(), change: Change::All(writes), answer }),
             false => Request::WriteWhole { writes, answer },
         };

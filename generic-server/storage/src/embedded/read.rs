@@ -10,21 +10,21 @@ use super::{
     data_dir::in_table,
     disk::{failed, sound},
     format::{LOG, Record, VALUES, decode_value},
-    index::{Found, Index},
-    memtable::{Entry, Pending},
+    index::{Index, IndexedKey},
+    memtable::{Entry, Memtable},
 };
 use crate::{Error, Event, KeyValue, Range, RangeResult, Revision};
 
 /// All values, as they were at some moment.
 pub(crate) struct View {
-    pub(crate) pending: Pending,
+    pub(crate) memtable: Memtable,
     pub(crate) read: ReadTransaction,
 }
 
 impl View {
     /// What a database has that nobody writes to.
     pub(crate) fn of(read: ReadTransaction) -> View {
-        View { pending: Pending::default(), read }
+        View { memtable: Memtable::default(), read }
     }
 }
 
@@ -32,8 +32,8 @@ impl Shared {
     /// All values as they are now. What leaves the entries in memory is in the database before, so they are looked at
     /// first.
     pub(crate) fn view(&self) -> Result<View, Error> {
-        let pending = self.pending().clone();
-        Ok(View { pending, read: self.begin_read()? })
+        let memtable = self.memtable().clone();
+        Ok(View { memtable, read: self.begin_read()? })
     }
 
     /// Asks the index, and takes a view that has all that the index then has: revisions come into the view before they
@@ -75,18 +75,18 @@ impl Shared {
 
 /// The values of a view.
 pub(crate) struct Values {
-    pending: Pending,
+    memtable: Memtable,
     table: redb::ReadOnlyTable<u64, &'static [u8]>,
 }
 
 impl Values {
     pub(crate) fn open(view: &View) -> Result<Self, Error> {
-        Ok(Values { pending: view.pending.clone(), table: view.read.open_table(VALUES).map_err(failed)? })
+        Ok(Values { memtable: view.memtable.clone(), table: view.read.open_table(VALUES).map_err(failed)? })
     }
 
     /// The value that the index found; [`Error::Corrupt`] if it is not there or damaged.
-    pub(crate) fn key_value(&self, found: Found) -> Result<KeyValue, Error> {
-        let Found { key, revision, create_revision } = found;
+    pub(crate) fn key_value(&self, found: IndexedKey) -> Result<KeyValue, Error> {
+        let IndexedKey { key, revision, create_revision } = found;
         match self.value(revision) {
             Ok(Some(value)) => Ok(KeyValue { key, value, create_revision, mod_revision: revision }),
             Ok(None) => Err(Error::Corrupt(format!("table values: {key} at revision {revision} is missing"))),
@@ -96,7 +96,7 @@ impl Values {
     }
 
     /// The values that the index found, in its order.
-    pub(crate) fn key_values(&self, found: Vec<Found>) -> Result<Vec<KeyValue>, Error> {
+    pub(crate) fn key_values(&self, found: Vec<IndexedKey>) -> Result<Vec<KeyValue>, Error> {
         // Read in the order of revisions, which is the order on the disk: neighbours share pages.
         let mut order: Vec<usize> = (0..found.len()).collect();
         order.sort_unstable_by_key(|at| found[*at].revision);
@@ -108,7 +108,7 @@ impl Values {
     }
 
     pub(crate) fn value(&self, revision: Revision) -> Result<Option<Bytes>, Error> {
-        if let Some(entry) = self.pending.get(revision) {
+        if let Some(entry) = self.memtable.get(revision) {
             return Ok(entry.value.as_ref().map(|(value, _)| value.clone()));
         }
         sound("table values", || {
@@ -121,7 +121,7 @@ impl Values {
         let create_revision = record.create_revision;
         let mut value = None;
         if !record.delete {
-            value = Some(self.key_value(Found { key: key.clone(), revision, create_revision })?.value);
+            value = Some(self.key_value(IndexedKey { key: key.clone(), revision, create_revision })?.value);
         }
         let previous = match record.previous {
             0 => None,
@@ -166,7 +166,7 @@ impl<'a> Past<'a> {
         if entry.previous == 0 {
             return Ok(None);
         }
-        let known = self.shared.pending().get(entry.previous).and_then(|entry| entry.value.clone());
+        let known = self.shared.memtable().get(entry.previous).and_then(|entry| entry.value.clone());
         let value = match known {
             Some((value, _)) => Some(value),
             None => self.read(|values| values.value(entry.previous))?,
@@ -205,7 +205,7 @@ pub(crate) fn changes(
         }
         Ok(())
     })?;
-    for (revision, entry) in view.pending.after(changes.last.unwrap_or(after)).take(most - seen) {
+    for (revision, entry) in view.memtable.after(changes.last.unwrap_or(after)).take(most - seen) {
         if entry.key.starts_with(prefix) {
             changes.events.push(values.event(revision, &entry.record(), entry.key.clone())?);
         }

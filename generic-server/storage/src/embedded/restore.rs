@@ -14,7 +14,7 @@ use super::{
     disk::{failed, sound},
     disk_space,
     format::{LOG, Lifetime, Record, value_sum},
-    index::{Found, Index},
+    index::{Index, IndexedKey},
     memtable::{Entries, Entry},
     read::{Values, View},
     request::Request,
@@ -116,10 +116,10 @@ impl Plan {
         self.push(Entry { key, value, create_revision, previous, written: self.now, lifetime });
     }
 
-    fn delete(&mut self, current: Found) {
+    fn delete(&mut self, current: IndexedKey) {
         self.revision += 1;
         self.restored.deleted += 1;
-        let Found { key, revision: previous, create_revision } = current;
+        let IndexedKey { key, revision: previous, create_revision } = current;
         self.push(Entry { key, value: None, create_revision, previous, written: self.now, lifetime: None });
     }
 
@@ -130,9 +130,9 @@ impl Plan {
 
 /// Merges two lists in the order of their keys.
 fn pairs(
-    mut one: Peekable<impl Iterator<Item = Found>>,
-    mut other: Peekable<impl Iterator<Item = Found>>,
-) -> impl Iterator<Item = (Option<Found>, Option<Found>)> {
+    mut one: Peekable<impl Iterator<Item = IndexedKey>>,
+    mut other: Peekable<impl Iterator<Item = IndexedKey>>,
+) -> impl Iterator<Item = (Option<IndexedKey>, Option<IndexedKey>)> {
     std::iter::from_fn(move || {
         let order = match (one.peek(), other.peek()) {
             (None, None) => return None,
@@ -158,7 +158,7 @@ impl Side {
     }
 
     /// A key's value, and when it expires.
-    fn read(&self, found: Found) -> Result<(KeyValue, Option<Lifetime>), Error> {
+    fn read(&self, found: IndexedKey) -> Result<(KeyValue, Option<Lifetime>), Error> {
         let revision = found.revision;
         let lifetime = sound("table log", || {
             let record = self.log.get(revision).map_err(|error| in_table("log", error))?;

@@ -71,7 +71,7 @@ impl<'a> Records<'a> {
             Ok(false)
         })?;
         if !enough {
-            for (revision, entry) in self.view.pending.after(next.saturating_sub(1)) {
+            for (revision, entry) in self.view.memtable.after(next.saturating_sub(1)) {
                 if !each(revision, &entry.record()) {
                     break;
                 }
@@ -125,7 +125,7 @@ impl Shared {
                 if revision > to {
                     return false;
                 }
-                if seen == MOST {
+                if seen == MAX_RECORDS {
                     found.next = Some(revision);
                     return false;
                 }
@@ -170,7 +170,7 @@ impl Shared {
 }
 
 /// The most records looked at at once.
-const MOST: usize = 500;
+const MAX_RECORDS: usize = 500;
 
 impl Embedded {
     /// The keys with `prefix` that differ between the states at two revisions, from the write at revision `next` on: some of

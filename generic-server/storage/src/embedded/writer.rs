@@ -19,8 +19,8 @@ use crate::{
 };
 
 /// The most writes, and (beyond the first) bytes of keys and values, in one frame of the journal.
-const MOST_WRITES: usize = 1024;
-pub(crate) const MOST_BYTES: usize = 2 << 20;
+const MAX_WRITES: usize = 1024;
+pub(crate) const MAX_BYTES: usize = 2 << 20;
 /// How often the clock of expiry is looked at: sleeping threads do not count the time that the machine sleeps.
 const CLOCK_CHECK: Duration = Duration::from_secs(10);
 
@@ -101,7 +101,7 @@ impl Writer {
         let mut requests = Vec::new();
         while !self.stopping {
             self.shared.queue.wait(self.patience(), self.gather);
-            self.shared.queue.take(&mut requests, MOST_WRITES, MOST_BYTES);
+            self.shared.queue.take(&mut requests, MAX_WRITES, MAX_BYTES);
             self.turn(&mut requests);
             self.fatal = self.fatal.take().or_else(|| self.checkpoints.fatal());
             if self.fatal.is_some() {

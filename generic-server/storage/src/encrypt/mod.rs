@@ -37,7 +37,7 @@ pub fn broken(value: &[u8]) -> Option<&str> {
 }
 
 /// How long the KMS providers of a new configuration may take until they are well (upstream: the same).
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An encryption configuration in use.
 pub struct Encryption {
@@ -93,7 +93,7 @@ impl Encryption {
     pub async fn replace(&self, text: String) -> Result<(), EncryptionError> {
         let next = Loaded::read(text, self.allowed, Some(&self.current.load_full()));
         let next = next.map_err(|fault| EncryptionError::File { file: self.file.clone(), fault })?;
-        next.wait_until_well(PATIENCE).await?;
+        next.wait_until_well(TIMEOUT).await?;
         self.current.store(Arc::new(next));
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::{BROKEN, ENCRYPTED, Encryption, Provider, error::DecryptError};
 use crate::{Error, KeyValue};
 
 /// So many values that could not be decrypted are tried again; one is enough to find out that a key is back.
-const MOST_SAMPLES: usize = 64;
+const MAX_SAMPLES: usize = 64;
 
 /// One resource's rule, in whatever configuration is current.
 pub(super) struct Rule {
@@ -57,7 +57,7 @@ impl Rule {
 
     fn note_failure(&self, key: &str, stored: &Bytes) {
         let mut samples = self.failed.samples();
-        if samples.len() < MOST_SAMPLES && !samples.iter().any(|(known, value)| **known == *key && value == stored) {
+        if samples.len() < MAX_SAMPLES && !samples.iter().any(|(known, value)| **known == *key && value == stored) {
             samples.push((key.into(), stored.clone()));
             drop(samples);
             self.failed.news.notify_one();

@@ -10,7 +10,7 @@ use crate::{Error, tally::LEASE_KEYS};
 /// A lease may be used for new keys for this part of its TTL, and at most for as long as the options say.
 const REUSE_PART: u32 = 20;
 /// How many keys a lease may have: all go in one transaction in the end.
-const MOST_KEYS: usize = 1000;
+const MAX_KEYS: usize = 1000;
 
 /// The leases in use, by TTL in seconds.
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl Leases {
         let mut leases = self.0.lock().await;
         let now = Instant::now();
         leases.retain(|_, lease| {
-            let goes_on = lease.until > now && lease.keys < MOST_KEYS;
+            let goes_on = lease.until > now && lease.keys < MAX_KEYS;
             if !goes_on {
                 LEASE_KEYS.note(lease.keys as f64);
             }

@@ -33,9 +33,9 @@ use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, 
 /// Keys asked for at once; longer ranges are read in parts, at one revision.
 const PAGE: usize = 2000;
 /// How long to wait before a request is tried on another server.
-const PAUSE: Duration = Duration::from_millis(50);
+const BACKOFF: Duration = Duration::from_millis(50);
 /// Responses may be this large: a page of the largest values.
-const MOST_BYTES: usize = 1 << 31;
+const MAX_BYTES: usize = 1 << 31;
 
 /// How to reach etcd.
 #[derive(Clone)]
@@ -106,7 +106,7 @@ impl Etcd {
         let client = connect(&options).await?;
         let told = watch::progress_of(&client, options.health_timeout).await;
         let shared = Arc::new(Shared {
-            kv: client.kv_client().max_decoding_message_size(MOST_BYTES),
+            kv: client.kv_client().max_decoding_message_size(MAX_BYTES),
             client,
             leases: Leases::default(),
             reach: Reach::default(),
@@ -188,10 +188,10 @@ impl Shared {
                 tracing::warn!(endpoints = self.options.servers.join(","), %error, "etcd cannot be reached");
             }
             let retry = failed.unsent || (again && matches!(failed.error, Some(Error::Unavailable(_))));
-            if !retry || Instant::now() + PAUSE >= end {
+            if !retry || Instant::now() + BACKOFF >= end {
                 return Err(failed);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BACKOFF).await;
         }
     }
 

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use super::{
-    MOST_BYTES, Shared,
+    MAX_BYTES, Shared,
     convert::{event, failure, prefix_end, revision_of},
 };
 use crate::{
@@ -22,8 +22,8 @@ use crate::{
 };
 
 /// Between attempts to open a lost watch again: at first, and at most.
-const PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// etcd looks every 100 ms after watches that are behind; one that asked for history has it after a few of these.
 const SETTLED: Duration = Duration::from_millis(500);
 /// A request for progress without an answer for so long is taken for ignored: servers from 3.4.31 and 3.5.13 on do so
@@ -133,7 +133,7 @@ enum Left {
 
 impl Feed {
     async fn run(mut self, mut stream: Stream) {
-        let mut pause = PAUSE;
+        let mut pause = BACKOFF;
         let closed = self.shared.closed.clone();
         loop {
             let before = self.watcher.after;
@@ -146,14 +146,14 @@ impl Feed {
                 Left::Lost(reason) => tracing::debug!(prefix = self.prefix, reason, "a watch is opened again"),
             }
             if self.watcher.after > before {
-                pause = PAUSE;
+                pause = BACKOFF;
             }
             loop {
                 tokio::select! {
                     () = tokio::time::sleep(pause) => {}
                     () = closed.cancelled() => return self.watcher.close(Error::Closed),
                 }
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                pause = (pause * 2).min(MAX_BACKOFF);
                 match self.connect().await {
                     Ok(again) => break stream = again,
                     Err(Error::Closed) => return self.watcher.close(Error::Closed),
@@ -171,7 +171,7 @@ impl Feed {
             .with_progress_notify();
         let key = if self.prefix.is_empty() { "\0" } else { &self.prefix };
         let stream = self.shared.call(true, || {
-            let mut client = self.shared.client.watch_client().max_decoding_message_size(MOST_BYTES);
+            let mut client = self.shared.client.watch_client().max_decoding_message_size(MAX_BYTES);
             let options = options.clone();
             async move { client.watch(key, Some(options)).await }
         });

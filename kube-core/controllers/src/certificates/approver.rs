@@ -12,7 +12,7 @@ use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, pa
 use crate::{
     authorities::KUBELET_CLIENT,
     client::Client,
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -27,12 +27,12 @@ const GRANTS: [(&str, bool, &str); 2] = [
 ];
 
 /// Approves them as they come.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "certificate_approving", resource: REQUESTS, workers: WORKERS, concerns: |_| true };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(mut request) = objects::read(shared, REQUESTS, key).await? else { return Ok(Outcome::Done) };
     let is_decided = has_condition(&request, "Approved") || has_condition(&request, "Denied");
     if has_certificate(&request) || is_decided || signer_of(&request) != KUBELET_CLIENT {

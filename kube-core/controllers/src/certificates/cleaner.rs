@@ -13,7 +13,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use super::REQUESTS;
 use crate::{
     client::Deletion,
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -24,12 +24,12 @@ const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 
 /// Deletes them in time.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "certificate_request_cleaner", resource: REQUESTS, workers: 1, concerns: |_| true };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(request) = objects::read(shared, REQUESTS, key).await? else { return Ok(Outcome::Done) };
     let Some(ends) = ends_at(&request) else { return Ok(Outcome::Done) };
     let left = ends.saturating_sub(Timestamp::now().seconds());

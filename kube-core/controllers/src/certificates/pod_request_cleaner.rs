@@ -9,7 +9,7 @@ use apimachinery::{
 
 use crate::{
     client::Deletion,
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -20,7 +20,7 @@ const REQUESTS: GrRef<'static> = GrRef::new("certificates.k8s.io", "podcertifica
 const LIFETIME: i64 = 15 * 60;
 
 /// Deletes them in time, where there are such.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     if shared.listers.get(REQUESTS.group, REQUESTS.resource).is_none() {
         tracing::debug!("PodCertificateRequests are not served: there is nothing to delete");
         ready.synced();
@@ -30,7 +30,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(request) = objects::read(shared, REQUESTS, key).await? else { return Ok(Outcome::Done) };
     let left = left(&request, Timestamp::now().seconds());
     if left > 0 {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     client::{Client, Deletion, segment},
-    context::Shared,
+    context::ControllerContext,
     families::Families,
     follow::follow,
     kinds::StoredKind,
@@ -60,7 +60,7 @@ impl Metrics {
 }
 
 /// Keeps the bundle, and none but it.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let Some(kind) = served(&shared) else {
         tracing::debug!("ClusterTrustBundles are not served: there is nothing to publish");
         ready.synced();
@@ -99,7 +99,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
 }
 
 /// The resource, in the version that is written.
-fn served(shared: &Shared) -> Option<Arc<Served>> {
+fn served(shared: &ControllerContext) -> Option<Arc<Served>> {
     let list = shared.kinds.list();
     let kind: &Arc<StoredKind> = list.resource(BUNDLES)?;
     let version = VERSIONS.into_iter().find(|version| kind.versions.iter().any(|served| served == version))?;
@@ -115,7 +115,7 @@ fn is_ours(bundle: &Object) -> bool {
     apimachinery::json::scan::text(bundle.bytes(), &["spec", "signerName"]).as_deref() == Some(SIGNER)
 }
 
-async fn sync(shared: &Shared, served: &Served) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, Status> {
     let (client, lister) = (shared.client(), &served.lister);
     let bundles = format!("/apis/{}/{}/{}", BUNDLES.group, served.version, BUNDLES.resource);
     let (authority, name) = (shared.root_ca.clone(), name(&shared.root_ca));

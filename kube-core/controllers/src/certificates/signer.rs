@@ -12,7 +12,7 @@ use x509::{CertificateRequest, Issuer, Terms};
 use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, parsed, signer_of, usages};
 use crate::{
     authorities::{API_SERVER_CLIENT, AuthorityFiles, KUBELET_CLIENT, KUBELET_SERVING},
-    context::Shared,
+    context::ControllerContext,
     objects,
     objects::{Each, Key},
     ready::Ready,
@@ -28,12 +28,12 @@ const SHORT: i64 = 8 * 3600;
 const MIN: i64 = 600;
 
 /// Signs requests as they are approved.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "certificate", resource: REQUESTS, workers: WORKERS, concerns: |_| true };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
 }
 
-async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(mut request) = objects::read(shared, REQUESTS, key).await? else { return Ok(Outcome::Done) };
     let waits = has_condition(&request, "Approved") && !has_condition(&request, "Denied");
     if !waits || has_certificate(&request) || has_condition(&request, "Failed") {

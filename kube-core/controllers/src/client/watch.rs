@@ -6,7 +6,7 @@ use generic_server::Body;
 use http_body_util::BodyExt;
 
 /// No event is longer; one that is would be kept in memory.
-const LONGEST: usize = 16 << 20;
+const MAX_EVENT_BYTES: usize = 16 << 20;
 
 /// The body of a watch.
 pub(crate) struct Watch {
@@ -34,8 +34,8 @@ impl Watch {
                 return Some(json::decode(&line).map_err(Status::internal_error));
             }
             looked = self.begun.len();
-            if looked > LONGEST {
-                return Some(Err(Status::internal_error(format!("an event of more than {LONGEST} bytes"))));
+            if looked > MAX_EVENT_BYTES {
+                return Some(Err(Status::internal_error(format!("an event of more than {MAX_EVENT_BYTES} bytes"))));
             }
             match self.body.frame().await? {
                 Ok(frame) => {

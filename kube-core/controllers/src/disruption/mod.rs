@@ -19,7 +19,7 @@ use status::Counts;
 use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     events::{About, Events},
     follow::follow,
     objects,
@@ -35,14 +35,14 @@ const WORKERS: usize = 1;
 type Selectors = HashMap<Str, HashMap<Str, LabelSelector>>;
 
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     queue: Queue<Key>,
     selectors: Mutex<Selectors>,
     events: Events,
 }
 
 /// Keeps it up to date.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("disruption", Backoff::default(), &shared.metrics);
     let stale = Queue::new("stale_pod_disruption", Backoff::default(), &shared.metrics);
     let (budgets, pods) = (shared.lister(BUDGETS.group, BUDGETS.resource).clone(), shared.lister("", "pods").clone());

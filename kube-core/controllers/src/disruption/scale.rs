@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{GrRef, Meta, OwnerReference, status::Status},
 };
 
-use crate::context::Shared;
+use crate::context::ControllerContext;
 
 /// The sum over all controllers.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Scale {
 }
 
 /// Looks for the controller of each pod.
-pub(super) async fn of_all(shared: &Shared, pods: &[Value], namespace: &str) -> Result<Scale, String> {
+pub(super) async fn of_all(shared: &ControllerContext, pods: &[Value], namespace: &str) -> Result<Scale, String> {
     let mut scale = Scale::default();
     // What controls them by the uid that the pods name; several of these may have one controller themselves.
     let mut seen: HashMap<Str, Str> = HashMap::new();
@@ -43,7 +43,11 @@ pub(super) async fn of_all(shared: &Shared, pods: &[Value], namespace: &str) -> 
 }
 
 /// Who scales the pods of a controller, by uid, and how many it wants.
-async fn find(shared: &Shared, controller: OwnerReference<'_>, namespace: &str) -> Result<Option<(Str, i64)>, String> {
+async fn find(
+    shared: &ControllerContext,
+    controller: OwnerReference<'_>,
+    namespace: &str,
+) -> Result<Option<(Str, i64)>, String> {
     let group = controller.api_version().split_once('/').map_or("", |(group, _)| group);
     let known = match (group, controller.kind()) {
         ("", "ReplicationController") => Some(GrRef::new("", "replicationcontrollers")),
@@ -69,7 +73,7 @@ async fn find(shared: &Shared, controller: OwnerReference<'_>, namespace: &str) 
 
 /// The object that a reference means, if it is there.
 async fn owner(
-    shared: &Shared,
+    shared: &ControllerContext,
     resource: GrRef<'static>,
     reference: OwnerReference<'_>,
     namespace: &str,
@@ -88,7 +92,7 @@ fn replicas_of(object: &Value) -> (Str, i64) {
 
 /// Asks the scale of any other controller.
 async fn of_subresource(
-    shared: &Shared,
+    shared: &ControllerContext,
     controller: OwnerReference<'_>,
     namespace: &str,
 ) -> Result<Option<(Str, i64)>, String> {

@@ -10,7 +10,7 @@ use apimachinery::{
 };
 use storage::cache::Object;
 
-use crate::{context::Shared, objects, objects::Key, workqueue::Outcome};
+use crate::{context::ControllerContext, objects, objects::Key, workqueue::Outcome};
 
 const TARGET: &str = "DisruptionTarget";
 /// Seconds until a condition is stale.
@@ -37,7 +37,7 @@ fn left(pod: &Value, now: i64) -> Option<i64> {
 }
 
 /// Takes it back in time.
-pub(super) async fn sync(shared: &Shared, key: &Key) -> Result<Outcome, Status> {
+pub(super) async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(mut pod) = objects::read(shared, GrRef::new("", "pods"), key).await? else { return Ok(Outcome::Done) };
     let now = Timestamp::now();
     match left(&pod, now.seconds()) {

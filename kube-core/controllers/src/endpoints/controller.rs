@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     client::{Deletion, segment},
-    context::Shared,
+    context::ControllerContext,
     events::{About, Events},
     follow::follow,
     kinds::collection,
@@ -40,14 +40,14 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 const WORKERS: usize = 5;
 
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     events: Events,
     times: TriggerTimes,
     pods: Pods,
 }
 
 /// Keeps Endpoints as services and pods are.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint", Backoff::default(), &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
     let (services, pods, endpoints) = (lister(SERVICES), lister(GrRef::new("", "pods")), lister(ENDPOINTS));

@@ -18,24 +18,24 @@ use super::{
     owners::{Owner, Owners, Unresolved},
     remotes::Remotes,
     source::Source,
-    warnings::{Told, shown},
+    warnings::{Warnings, shown},
 };
 use crate::{
     client::{Client, Deletion},
-    context::Shared,
+    context::ControllerContext,
     workqueue::Outcome,
 };
 
 /// So many dependents forget an owner at once.
-const AT_ONCE: usize = 20;
+const ORPHAN_CONCURRENCY: usize = 20;
 /// So often a write is tried whose object has changed meanwhile.
 const MAX_ATTEMPTS: usize = 5;
 
 /// So long an owner waits for a dependent that its own finalizers hold before that is told.
-const PATIENCE: i64 = 10;
+const FINALIZER_WARNING_SECONDS: i64 = 10;
 
 /// When servers that are down are asked again for dependents that are to be orphaned.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
+const REMOTE_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Acts.
 pub(super) struct Collector {
@@ -44,7 +44,7 @@ pub(super) struct Collector {
     remotes: Arc<Remotes>,
     queues: Queues,
     owners: Owners,
-    told: Arc<Told>,
+    warnings: Arc<Warnings>,
 }
 
 /// The owners of an object by what has become of them.
@@ -61,10 +61,15 @@ fn shown_dependent(Place { kind, namespace, name }: &Place<Source>, uid: &str) -
 }
 
 impl Collector {
-    pub(super) fn new(shared: &Shared, monitors: Arc<Monitors>, remotes: Arc<Remotes>, queues: Queues) -> Self {
-        let told = Arc::new(Told::new(shared.events("garbage-collector-controller")));
-        let owners = Owners::new(shared.client(), shared.kinds.clone(), told.clone());
-        Collector { client: shared.client(), monitors, remotes, queues, owners, told }
+    pub(super) fn new(
+        shared: &ControllerContext,
+        monitors: Arc<Monitors>,
+        remotes: Arc<Remotes>,
+        queues: Queues,
+    ) -> Self {
+        let warnings = Arc::new(Warnings::new(shared.events("garbage-collector-controller")));
+        let owners = Owners::new(shared.client(), shared.kinds.clone(), warnings.clone());
+        Collector { client: shared.client(), monitors, remotes, queues, owners, warnings }
     }
 
     /// Looks at an object; if it cannot be deleted, its owners that wait for it tell.
@@ -87,7 +92,7 @@ impl Collector {
         };
         let message = format!("the dependent {what} blocks the deletion and cannot be deleted: {}", status.message);
         for (owner, uid) in waiting {
-            self.told.about(&owner, &uid, "DependentNotDeleted", &message).await;
+            self.warnings.about(&owner, &uid, "DependentNotDeleted", &message).await;
         }
     }
 
@@ -140,7 +145,7 @@ impl Collector {
     }
 
     fn gone(&self, uid: &str) {
-        self.told.forget(uid);
+        self.warnings.forget(uid);
         self.monitors.removed(uid);
     }
 
@@ -171,11 +176,11 @@ impl Collector {
         match why {
             Unresolved::NoKind => {
                 let message = format!("ownerRef {owner} is of a kind that is not served: the object stays");
-                self.told.once(place, uid, "OwnerRefUnknownKind", &message).await;
+                self.warnings.once(place, uid, "OwnerRefUnknownKind", &message).await;
             }
             Unresolved::Failed(status) => {
                 let message = format!("ownerRef {owner} cannot be looked for, the object stays: {}", status.message);
-                self.told.once(place, uid, "OwnerRefUnreachable", &message).await;
+                self.warnings.once(place, uid, "OwnerRefUnreachable", &message).await;
             }
             Unresolved::InNamespace => {}
         }
@@ -209,7 +214,7 @@ impl Collector {
         let since =
             Meta::of(&owner_now).deletion_timestamp().and_then(|at| Timestamp::parse(at, TimeForm::Seconds).ok());
         let waited = since.map_or(0, |since| Timestamp::now().seconds() - since.seconds());
-        if let Ok(left @ 1..) = u64::try_from(PATIENCE - waited) {
+        if let Ok(left @ 1..) = u64::try_from(FINALIZER_WARNING_SECONDS - waited) {
             return Ok(Outcome::After(Duration::from_secs(left)));
         }
         let Some(live) = self.read(&place, &dependent).await? else { return Ok(Outcome::Done) };
@@ -219,7 +224,7 @@ impl Collector {
             let (what, finalizers) = (shown_dependent(&place, &dependent), finalizers.join(", "));
             let message =
                 format!("the dependent {what} blocks the deletion and waits for its finalizers: {finalizers}");
-            self.told.once(owner, uid, "DependentNotDeleted", &message).await;
+            self.warnings.once(owner, uid, "DependentNotDeleted", &message).await;
         }
         Ok(Outcome::Done)
     }
@@ -353,8 +358,8 @@ impl Collector {
                 return Ok(Outcome::Done);
             };
             let message = format!("dependents in other API servers are not known, they are waited for: {why}");
-            self.told.about(&place, uid, "DependentsUnknown", &message).await;
-            return Ok(Outcome::After(ASK_AGAIN));
+            self.warnings.about(&place, uid, "DependentsUnknown", &message).await;
+            return Ok(Outcome::After(REMOTE_BACKOFF));
         }
         let (node, dependents) = {
             let graph = self.monitors.graph();
@@ -364,7 +369,7 @@ impl Collector {
             (node, dependents)
         };
         let forget = stream::iter(dependents).map(|(dependent, place)| self.forget_owner(place, dependent, uid));
-        let outcomes: Vec<_> = forget.buffer_unordered(AT_ONCE).collect().await;
+        let outcomes: Vec<_> = forget.buffer_unordered(ORPHAN_CONCURRENCY).collect().await;
         for outcome in outcomes {
             if outcome? != Outcome::Done {
                 return Ok(Outcome::Retry);

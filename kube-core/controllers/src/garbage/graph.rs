@@ -179,7 +179,7 @@ mod tests {
 
     /// A graph of kinds that are words, and what it has said.
     #[derive(Default)]
-    struct Told {
+    struct Fixture {
         graph: Graph<&'static str>,
         work: Vec<Work>,
     }
@@ -188,7 +188,7 @@ mod tests {
         Reference { uid: uid.into(), name: uid.into(), kind: "Map".into(), api_version: "v1".into(), blocks }
     }
 
-    impl Told {
+    impl Fixture {
         fn observe(&mut self, uid: &'static str, owners: &[Reference], finalizer: &str, known: bool) -> String {
             let facts = Facts {
                 uid: uid.into(),
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn what_has_no_owners_is_not_held() {
-        let mut t = Told::default();
+        let mut t = Fixture::default();
         assert_eq!(t.observe("a", &[], "", true), "");
         assert_eq!(t.observe("b", &[], "other", true), "");
         assert_eq!((t.graph.len(), t.remove("a").as_str()), (0, ""));
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn dependents_are_looked_at_when_an_owner_goes_or_is_not_there() {
-        let mut t = Told::default();
+        let mut t = Fixture::default();
         assert_eq!(t.observe("d1", &[owner("o", false)], "", true), "");
         assert_eq!(t.observe("d2", &[owner("o", false), owner("p", false)], "", true), "");
         assert_eq!(t.observe("d3", &[owner("gone", false)], "", false), "delete d3");
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn an_owner_waits_for_those_that_block_it() {
-        let mut t = Told::default();
+        let mut t = Fixture::default();
         t.observe("d1", &[owner("o", true)], "", true);
         t.observe("d2", &[owner("o", false)], "", true);
         assert_eq!(t.observe("o", &[], "foreground", true), "delete d1, delete d2, delete o");
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn orphaning_comes_before_waiting() {
-        let mut t = Told::default();
+        let mut t = Fixture::default();
         t.observe("d", &[owner("o", true)], "", true);
         assert_eq!(t.observe("o", &[], "orphan", true), "orphan o");
         assert_eq!(t.observe("o", &[], "orphan", true), "");
@@ -265,7 +265,7 @@ mod tests {
 
     #[test]
     fn objects_of_a_kind_that_is_gone_are_forgotten() {
-        let mut t = Told::default();
+        let mut t = Fixture::default();
         t.observe("d", &[owner("o", true)], "", true);
         t.graph.forget_kind(|kind| *kind == "maps", &mut t.work);
         assert_eq!((t.graph.len(), t.graph.dependents.len(), t.remove("o").as_str()), (0, 0, ""));

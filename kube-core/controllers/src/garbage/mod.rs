@@ -28,7 +28,7 @@ use monitors::Monitors;
 use remotes::Remotes;
 
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     ready::Ready,
     workqueue::{Backoff, Queue},
 };
@@ -55,7 +55,7 @@ impl Queues {
 }
 
 /// Collects garbage.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = |name| Queue::new(name, Backoff::default(), &shared.metrics);
     let queues = Queues {
         delete: queue("garbage_collector_attempt_to_delete"),

@@ -26,7 +26,7 @@ use crate::kinds::{Kinds, List, StoredKind};
 /// So many objects are looked at before others get their turn.
 const BATCH: usize = 128;
 /// When a kind's cache has ended, its successor is looked for so often, so many times.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_LOOKS: usize = 100;
 
 /// The graph, and who feeds it.
@@ -137,7 +137,7 @@ impl Monitors {
 
     async fn look_for_successor(self: Arc<Self>, kind: Arc<StoredKind>, again: mpsc::UnboundedSender<Arc<StoredKind>>) {
         for _ in 0..MAX_LOOKS {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             if !self.is_served(&kind) {
                 let _ = again.send(kind);
                 return;

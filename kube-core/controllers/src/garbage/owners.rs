@@ -19,7 +19,7 @@ use super::{
     facts::{Facts, Reference},
     graph::Place,
     source::Source,
-    warnings::{Told, shown},
+    warnings::{Warnings, shown},
 };
 use crate::{
     client::{Client, segment},
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// All namespaces are searched for a misplaced owner no more often, whatever the number of its dependents.
-const SEARCH_EVERY: Duration = Duration::from_secs(10);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// So many owners that were searched for are remembered.
 const SEARCHED: usize = 1024;
 
@@ -57,14 +57,14 @@ pub(super) enum Unresolved {
 pub(super) struct Owners {
     client: Client,
     kinds: Arc<Kinds>,
-    told: Arc<Told>,
+    warnings: Arc<Warnings>,
     /// By uid: when an owner was searched for in all namespaces, and whether it was found.
     searched: Mutex<HashMap<Str, (Instant, bool)>>,
 }
 
 impl Owners {
-    pub(super) fn new(client: Client, kinds: Arc<Kinds>, told: Arc<Told>) -> Self {
-        Owners { client, kinds, told, searched: Mutex::default() }
+    pub(super) fn new(client: Client, kinds: Arc<Kinds>, warnings: Arc<Warnings>) -> Self {
+        Owners { client, kinds, warnings, searched: Mutex::default() }
     }
 
     /// What has become of an owner of the object at this place, whose uid is `dependent`.
@@ -144,13 +144,13 @@ impl Owners {
         }
         let namespace = place.namespace.as_str();
         let message = format!("ownerRef {} does not exist in namespace {namespace:?}", shown(reference, namespace));
-        self.told.about(place, dependent, "OwnerRefInvalidNamespace", &message).await;
+        self.warnings.about(place, dependent, "OwnerRefInvalidNamespace", &message).await;
     }
 
     fn is_elsewhere(&self, kind: &StoredKind, reference: &Reference) -> bool {
         let now = Instant::now();
         let mut searched = self.searched.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, found)) = searched.get(&reference.uid).filter(|(at, _)| now - *at < SEARCH_EVERY) {
+        if let Some((_, found)) = searched.get(&reference.uid).filter(|(at, _)| now - *at < SEARCH_INTERVAL) {
             return *found;
         }
         let found = self.search(kind, reference);

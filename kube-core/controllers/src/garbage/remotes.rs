@@ -31,17 +31,17 @@ use crate::{
 /// What can be collected (upstream: the same).
 const WANTED: &[Verb] = &[Verb::Delete, Verb::List, Verb::Watch];
 /// How often servers are asked what they have (upstream: the same).
-const LOOK_EVERY: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// A watch is ended and begun anew after so long,
 const WATCH: Duration = Duration::from_secs(300);
 /// and given up when it says nothing at all for longer than that.
 const GRACE: Duration = Duration::from_secs(30);
 /// Between attempts, and twice as long after each failure, up to
-const PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_secs(1);
 /// so long.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// All servers together may take so long to be asked before an object is orphaned.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The uids of the objects that the graph was told of: those that a list has no more are gone.
 type Known = Arc<tokio::sync::Mutex<HashSet<Str>>>;
@@ -94,7 +94,7 @@ impl Remotes {
             }
             let again = async {
                 match others {
-                    true => sleep(LOOK_EVERY).await,
+                    true => sleep(POLL_INTERVAL).await,
                     false => std::future::pending().await,
                 }
             };
@@ -146,19 +146,19 @@ impl Remotes {
     }
 
     async fn follow(&self, resource: &Arc<Resource>, known: &Known) {
-        let mut pause = PAUSE;
+        let mut pause = BACKOFF;
         loop {
             match self.list(resource, known).await {
                 Ok(version) => {
-                    pause = PAUSE;
+                    pause = BACKOFF;
                     self.watch(resource, known, version).await;
                 }
                 Err(status) => {
-                    if pause == PAUSE {
+                    if pause == BACKOFF {
                         let resource = format!("{}.{}", resource.plural, resource.group);
                         tracing::warn!(resource, error = status.message, "cannot see the objects of another server");
                     }
-                    pause = (pause * 2).min(MAX_PAUSE);
+                    pause = (pause * 2).min(MAX_BACKOFF);
                 }
             }
             sleep(pause).await;
@@ -212,7 +212,7 @@ impl Remotes {
                 Meta::of(object).resource_version().clone_into(&mut version);
             }
             // One that ends each watch at once is asked for no others at once.
-            if began.elapsed() < PAUSE {
+            if began.elapsed() < BACKOFF {
                 return;
             }
         }
@@ -243,7 +243,7 @@ impl Remotes {
             }
             Ok(())
         };
-        timeout(PATIENCE, all).await.unwrap_or_else(|_| Err("they did not answer in time".to_owned()))
+        timeout(TIMEOUT, all).await.unwrap_or_else(|_| Err("they did not answer in time".to_owned()))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::events::{About, Events};
 const REMEMBERED: usize = 1024;
 
 /// Who tells.
-pub(super) struct Told {
+pub(super) struct Warnings {
     events: Events,
     once: Mutex<HashSet<(Str, &'static str)>>,
 }
@@ -25,9 +25,9 @@ pub(super) fn shown(reference: &Reference, namespace: &str) -> String {
     format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]")
 }
 
-impl Told {
+impl Warnings {
     pub(super) fn new(events: Events) -> Self {
-        Told { events, once: Mutex::default() }
+        Warnings { events, once: Mutex::default() }
     }
 
     /// Tells by a warning about the object with this uid at this place.

@@ -10,20 +10,20 @@ use bytes::Bytes;
 use http::Method;
 
 use super::Resource;
-use crate::{client::segment, context::Shared};
+use crate::{client::segment, context::ControllerContext};
 
 const MANAGER: &str = "migration-runner-controller";
 const MIGRATING: &str = "StorageMigrating";
 
 /// The definition of a resource; none of one that has none.
-async fn find(shared: &Shared, resource: &Resource) -> Result<Option<Value>, Status> {
+async fn find(shared: &ControllerContext, resource: &Resource) -> Result<Option<Value>, Status> {
     let name = format!("{}.{}", resource.plural, resource.group);
     let Some(definition) = shared.definitions.find("", &name).await? else { return Ok(None) };
     shared.definitions.decode(definition.bytes()).map(Some)
 }
 
 /// Says that a migration runs.
-pub(super) async fn begin(shared: &Shared, resource: &Resource, migration: &str) -> Result<(), Status> {
+pub(super) async fn begin(shared: &ControllerContext, resource: &Resource, migration: &str) -> Result<(), Status> {
     let Some(definition) = find(shared, resource).await? else { return Ok(()) };
     let message = format!("Migration {migration} is running");
     let status = object! { "conditions" => vec![condition(&definition, "True", "MigrationRunning", &message)] };
@@ -31,7 +31,7 @@ pub(super) async fn begin(shared: &Shared, resource: &Resource, migration: &str)
 }
 
 /// Says how it went. Versions are forgotten if the definition is as it was when it began.
-pub(super) async fn end(shared: &Shared, resource: &Resource, succeeded: bool) -> Result<(), Status> {
+pub(super) async fn end(shared: &ControllerContext, resource: &Resource, succeeded: bool) -> Result<(), Status> {
     let Some(definition) = find(shared, resource).await? else { return Ok(()) };
     let status = ended(&definition, succeeded);
     apply(shared, &definition, status).await
@@ -68,7 +68,7 @@ fn condition(definition: &Value, status: &str, reason: &str, message: &str) -> V
 }
 
 /// Applies a status, if the definition has not changed.
-async fn apply(shared: &Shared, definition: &Value, status: Value) -> Result<(), Status> {
+async fn apply(shared: &ControllerContext, definition: &Value, status: Value) -> Result<(), Status> {
     let meta = Meta::of(definition);
     let config = object! {
         "kind" => "CustomResourceDefinition", "apiVersion" => "apiextensions.k8s.io/v1",

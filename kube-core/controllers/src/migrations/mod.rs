@@ -19,7 +19,7 @@ use storage::cache::{CacheEntry, Object, ReadAt};
 
 use crate::{
     client::segment,
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     objects::written,
     ready::Ready,
@@ -31,7 +31,7 @@ const NAME: &str = "storage-version-migrator-controller";
 /// Resources that are migrated at once.
 const WORKERS: usize = 5;
 /// Seconds in which a resource may still come.
-const PATIENCE: i64 = 60;
+const TIMEOUT_SECONDS: i64 = 60;
 const RETRY: Duration = Duration::from_secs(5);
 
 /// A resource that is to be migrated.
@@ -42,7 +42,7 @@ struct Resource {
 }
 
 /// Runs migrations.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let Some(lister) = shared.listers.get(MIGRATIONS.group, MIGRATIONS.resource).cloned() else {
         tracing::debug!("StorageVersionMigrations are not served: there is nothing to migrate");
         ready.synced();
@@ -68,7 +68,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
 }
 
 /// The migrations of a resource.
-async fn all(shared: &Shared, resource: &Resource) -> Result<Vec<Value>, Status> {
+async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Value>, Status> {
     let lister = shared.lister(MIGRATIONS.group, MIGRATIONS.resource);
     let snapshot = lister.cache().read(ReadAt::Latest).await;
     let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
@@ -83,7 +83,7 @@ async fn all(shared: &Shared, resource: &Resource) -> Result<Vec<Value>, Status>
 }
 
 /// Does the next step for a resource. What it writes calls for the one after it.
-async fn sync(shared: &Shared, resource: &Resource) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, resource: &Resource) -> Result<Outcome, Status> {
     let migrations = all(shared, resource).await?;
     for migration in migrations.iter().filter(|migration| state::is_running(migration) && state::is_over(migration)) {
         if is_stale(definition::end(shared, resource, state::has_succeeded(migration)).await)? {
@@ -115,19 +115,19 @@ fn is_stale(result: Result<(), Status>) -> Result<bool, Status> {
     }
 }
 
-async fn write(shared: &Shared, migration: &Value) -> Result<Outcome, Status> {
+async fn write(shared: &ControllerContext, migration: &Value) -> Result<Outcome, Status> {
     let name = segment(Meta::of(migration).name()).to_string();
     let path = format!("/apis/{}/v1beta1/{}/{name}/status", MIGRATIONS.group, MIGRATIONS.resource);
     written(shared.client().update(&path, migration).await)
 }
 
-async fn fail(shared: &Shared, mut migration: Value, why: &str) -> Result<Outcome, Status> {
+async fn fail(shared: &ControllerContext, mut migration: Value, why: &str) -> Result<Outcome, Status> {
     state::add(&mut migration, state::FAILED, "StorageVersionMigrationFailed", why);
     write(shared, &migration).await
 }
 
 /// Goes on with the migration whose turn it is.
-async fn proceed(shared: &Shared, resource: &Resource, mut migration: Value) -> Result<Outcome, Status> {
+async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration: Value) -> Result<Outcome, Status> {
     let kind = match objects::find(shared, resource) {
         Ok(kind) => kind,
         Err(objects::Unfit::Absent) => {
@@ -135,7 +135,7 @@ async fn proceed(shared: &Shared, resource: &Resource, mut migration: Value) -> 
                 .creation_timestamp()
                 .and_then(|text| Timestamp::parse(text, apimachinery::meta::TimeForm::Seconds).ok());
             // It may be that the resource comes later.
-            if made.is_some_and(|made| made.seconds() + PATIENCE > Timestamp::now().seconds()) {
+            if made.is_some_and(|made| made.seconds() + TIMEOUT_SECONDS > Timestamp::now().seconds()) {
                 return Ok(Outcome::After(RETRY));
             }
             return fail(shared, migration, "resource does not exist in discovery").await;

@@ -13,7 +13,7 @@ use http::Method;
 use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
 
 use super::{NAME, Resource};
-use crate::{client::Client, context::Shared, kinds::StoredKind};
+use crate::{client::Client, context::ControllerContext, kinds::StoredKind};
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
@@ -24,7 +24,7 @@ pub(super) enum Unfit {
 }
 
 /// The kind of a resource.
-pub(super) fn find(shared: &Shared, resource: &Resource) -> Result<Arc<StoredKind>, Unfit> {
+pub(super) fn find(shared: &ControllerContext, resource: &Resource) -> Result<Arc<StoredKind>, Unfit> {
     let lacks = |version: &str| {
         let place = format!("{}/{version}, Resource={}", resource.group, resource.plural);
         Unfit::Verbs(format!("resource {place:?} does not support discovery operations: [update patch list]"))
@@ -46,7 +46,11 @@ pub(super) async fn latest(kind: &StoredKind) -> Result<Snapshot, Status> {
 
 /// Writes the objects that were written last at this revision or before; why that cannot be done, if it cannot. What has changed
 /// since needs it no more.
-pub(super) async fn migrate(shared: &Shared, kind: &StoredKind, until: u64) -> Result<Option<String>, Status> {
+pub(super) async fn migrate(
+    shared: &ControllerContext,
+    kind: &StoredKind,
+    until: u64,
+) -> Result<Option<String>, Status> {
     let snapshot = latest(kind).await?;
     let client = shared.client();
     for object in snapshot.range("", None).filter_map(CacheEntry::object).filter(|object| object.revision() <= until) {

@@ -23,7 +23,7 @@ use storage::cache::{Object, ReadAt};
 
 use crate::{
     client::{Client, segment},
-    context::Shared,
+    context::ControllerContext,
     follow::follow,
     kinds::StoredKind,
     ready::Ready,
@@ -43,13 +43,13 @@ const FINALIZER: &str = "kubernetes";
 
 /// The controller.
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     client: Client,
     watchers: Watchers,
 }
 
 /// Deletes what is in namespaces that are being deleted.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("namespace", BACKOFF, &shared.metrics);
     let namespaces = shared.lister("", "namespaces").clone();
     let delay = if shared.single { Duration::ZERO } else { SETTLE };

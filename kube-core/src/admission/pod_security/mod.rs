@@ -31,8 +31,8 @@ use storage::cache::Object;
 use super::parsed::Parsed;
 
 /// How many pods of a namespace are looked at when its policy changes, and for how long (upstream: the same).
-const MOST_PODS: usize = 3000;
-const LONGEST_LOOK: Duration = Duration::from_secs(1);
+const MAX_PODS: usize = 3000;
+const MAX_LOOK: Duration = Duration::from_secs(1);
 
 /// Subresources of pods that cannot change what a pod may do.
 const HARMLESS: [&str; 8] = ["attach", "binding", "eviction", "exec", "log", "portforward", "proxy", "status"];
@@ -204,7 +204,7 @@ impl PodSecurity {
 
     /// What is wrong with the pods that a namespace has already.
     async fn look_at_pods(&self, namespace: &str, demand: Demand) -> Result<Vec<String>, Status> {
-        let deadline = Instant::now() + LONGEST_LOOK;
+        let deadline = Instant::now() + MAX_LOOK;
         self.pods.ready().await?;
         let snapshot = self.pods.cache().latest();
         let entries = snapshot.range(&self.pods.namespace_prefix(namespace), None);
@@ -212,7 +212,7 @@ impl PodSecurity {
         let mut looked_at = 0;
         // By their findings: the first of the pods that have them, and how many have.
         let mut found: BTreeMap<String, (Str, usize)> = BTreeMap::new();
-        for object in pods.iter().take(MOST_PODS) {
+        for object in pods.iter().take(MAX_PODS) {
             looked_at += 1;
             let pod = self.pods.decode(object.bytes())?;
             let seen = Pod::of(&pod);

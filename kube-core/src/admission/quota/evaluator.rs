@@ -15,7 +15,7 @@ use super::{pods, scopes, scopes::Scope};
 use crate::groups::core::pods::Amounts;
 
 /// More devices than a claim can ever get.
-const MOST_DEVICES: i64 = 32;
+const MAX_DEVICES: i64 = 32;
 /// Entries for devices of a class end so.
 const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
 /// Entries for the storage of a class have this between the class and the resource.
@@ -264,7 +264,7 @@ fn device_claim(claim: &Value) -> Amounts {
 fn devices(request: &Value) -> Quantity {
     number(match request.str_at(&["allocationMode"]) {
         Some("ExactCount") => request.get("count").and_then(Value::as_i64).unwrap_or(0),
-        Some("All") => MOST_DEVICES,
+        Some("All") => MAX_DEVICES,
         _ => 0,
     })
 }

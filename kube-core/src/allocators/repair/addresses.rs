@@ -15,7 +15,7 @@ use registry::{Registry, options::DeleteOptions};
 use storage::cache::{Everything, Followed, Scope, Snapshot, WatchEvent};
 use tokio::time::Instant;
 
-use super::{PERIOD, all, delay_queue::Due, events::Complaints};
+use super::{PERIOD, all, delay_queue::DelayQueue, events::RepairEvents};
 use crate::allocators::{
     AddressError, Network, Owner,
     addresses::{MANAGED_BY, MANAGED_BY_LABEL, is_labelled},
@@ -40,8 +40,8 @@ enum Key {
 /// Keeps the addresses right.
 pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>, events: Arc<Registry>) -> Task {
     let task = Task::new("start-service-ip-repair-controllers", move |cx| {
-        let complaints = Complaints::new(events.clone(), "ipallocator-repair-controller");
-        let repair = Repair { network: network.clone(), services: services.clone(), complaints, due: Due::new() };
+        let events = RepairEvents::new(events.clone(), "ipallocator-repair-controller");
+        let repair = Repair { network: network.clone(), services: services.clone(), events, due: DelayQueue::new() };
         async move { repair.run(&cx).await }
     });
     task.after("start-kubernetes-service-cidr-controller")
@@ -50,8 +50,8 @@ pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>
 struct Repair {
     network: Arc<Network>,
     services: Arc<Registry>,
-    complaints: Complaints,
-    due: Due<Key>,
+    events: RepairEvents,
+    due: DelayQueue<Key>,
 }
 
 impl Repair {
@@ -166,7 +166,7 @@ impl Repair {
         if !self.network.addresses.covers(ip) {
             let note =
                 format!("Cluster IP [{of}]: {ip} is not within any configured Service CIDR; please recreate service");
-            self.complaints.make(service, ("ClusterIPOutOfRange", OF_SERVICE), note).await;
+            self.events.make(service, ("ClusterIPOutOfRange", OF_SERVICE), note).await;
             return Ok(());
         }
         let Some(address) = self.address(&ip.to_string()) else {
@@ -177,7 +177,7 @@ impl Repair {
             let done = self.note(owner, ip).await?;
             if done {
                 let note = format!("Cluster IP [{of}]: {ip} is not allocated; repairing");
-                self.complaints.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
+                self.events.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
             }
             return Ok(());
         };
@@ -188,7 +188,7 @@ impl Repair {
         let theirs = named.as_ref().and_then(|other| self.service(other));
         if theirs.is_some_and(|theirs| Service(&theirs).addresses().any(|held| held == ip)) {
             let note = format!("Cluster IP [{of}]:{ip} was assigned to multiple services; please recreate service");
-            self.complaints.make(service, ("ClusterIPAlreadyAllocated", OF_SERVICE), note).await;
+            self.events.make(service, ("ClusterIPAlreadyAllocated", OF_SERVICE), note).await;
             return Ok(());
         }
         if !self.still_holds(owner, ip).await? {
@@ -198,7 +198,7 @@ impl Repair {
             "the ClusterIP [{of}]: {ip} for Service {}/{} has a wrong reference; repairing",
             owner.namespace, owner.name
         );
-        self.complaints.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
+        self.events.make(service, ("ClusterIPNotAllocated", OF_SERVICE), note).await;
         self.replace(owner, ip, &address).await
     }
 
@@ -246,7 +246,7 @@ impl Repair {
             let note = format!(
                 "IPAddress {name} appears to have been modified, not referencing a Service {named}: cleaning up"
             );
-            self.complaints.make(&address, ("IPAddressNotAllocated", OF_ADDRESS), note).await;
+            self.events.make(&address, ("IPAddressNotAllocated", OF_ADDRESS), note).await;
             self.remove(&address).await?;
             return Ok(());
         };
@@ -271,7 +271,7 @@ impl Repair {
             None => ("IPAddressNotAllocated", format!("{of} appears to have leaked: cleaning up")),
             Some(_) => ("IPAddressWrongReference", format!("{of} has a wrong reference; cleaning up")),
         };
-        self.complaints.make(&address, (reason, OF_ADDRESS), note).await;
+        self.events.make(&address, (reason, OF_ADDRESS), note).await;
         self.remove(&address).await?;
         Ok(())
     }

@@ -6,7 +6,7 @@ use apimachinery::meta::ip::{Family, family};
 use generic_server::tasks::{Task, TaskResult};
 use registry::Registry;
 
-use super::{PERIOD, all, events::Complaints, leaks::Leaks};
+use super::{PERIOD, all, events::RepairEvents, leaks::Leaks};
 use crate::allocators::{
     Network,
     bitmaps::AddressMap,
@@ -21,9 +21,9 @@ pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>
         async move {
             services.cache().ready().await?;
             let mut leaks = HashMap::new();
-            let mut complaints = Complaints::new(events, "ipallocator-repair-controller");
+            let mut events = RepairEvents::new(events, "ipallocator-repair-controller");
             loop {
-                repair(&network, &services, &mut leaks, &mut complaints).await?;
+                repair(&network, &services, &mut leaks, &mut events).await?;
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => return Ok(()),
@@ -38,7 +38,7 @@ async fn repair(
     network: &Network,
     services: &Registry,
     leaks: &mut HashMap<Family, Leaks>,
-    complaints: &mut Complaints,
+    events: &mut RepairEvents,
 ) -> TaskResult {
     let mut states: HashMap<Family, (&AddressMap, Bits, Bits)> = HashMap::new();
     for map in network.addresses.maps() {
@@ -52,7 +52,7 @@ async fn repair(
                 let note = format!(
                     "Cluster IP {ip}({of}) is of ip family that is no longer configured on cluster; please recreate service"
                 );
-                complaints.make(&service, ("ClusterIPNotValid", "ClusterIPValidation"), note).await;
+                events.make(&service, ("ClusterIPNotValid", "ClusterIPValidation"), note).await;
                 continue;
             };
             let (reason, said) = match held.take(number) {
@@ -66,7 +66,7 @@ async fn repair(
                     format!("is not within the service CIDR {}; please recreate service", map.name()),
                 ),
             };
-            complaints.make(&service, (reason, "ClusterIPAllocation"), format!("Cluster IP [{of}]:{ip} {said}")).await;
+            events.make(&service, (reason, "ClusterIPAllocation"), format!("Cluster IP [{of}]:{ip} {said}")).await;
         }
     }
     for (of, (map, _, held)) in &states {

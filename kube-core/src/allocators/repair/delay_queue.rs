@@ -8,14 +8,14 @@ use std::{
 use tokio::time::Instant;
 
 /// Keys by the time at which they are due.
-pub(super) struct Due<K> {
+pub(super) struct DelayQueue<K> {
     times: HashMap<K, Instant>,
     order: BTreeSet<(Instant, K)>,
 }
 
-impl<K: Clone + Eq + Hash + Ord> Due<K> {
+impl<K: Clone + Eq + Hash + Ord> DelayQueue<K> {
     pub(super) fn new() -> Self {
-        Due { times: HashMap::new(), order: BTreeSet::new() }
+        DelayQueue { times: HashMap::new(), order: BTreeSet::new() }
     }
 
     /// Asks for a look at `key` at this time, or before if that was asked for.
@@ -59,7 +59,7 @@ mod tests {
     fn each_key_is_due_once_at_the_earliest_time() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let mut due = Due::new();
+        let mut due = DelayQueue::new();
         due.add("late", at(60));
         due.add("a", at(2));
         due.add("a", at(1));

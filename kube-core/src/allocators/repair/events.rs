@@ -10,18 +10,18 @@ use apimachinery::{
 use registry::Registry;
 
 /// So many complaints are remembered, so that none is made twice.
-const MOST: usize = 10_000;
+const MAX_REMEMBERED: usize = 10_000;
 
 /// Who complains, and what was complained about already.
-pub(super) struct Complaints {
+pub(super) struct RepairEvents {
     events: Arc<Registry>,
     reporter: &'static str,
     made: HashSet<(String, String)>,
 }
 
-impl Complaints {
+impl RepairEvents {
     pub(super) fn new(events: Arc<Registry>, reporter: &'static str) -> Self {
-        Complaints { events, reporter, made: HashSet::new() }
+        RepairEvents { events, reporter, made: HashSet::new() }
     }
 
     /// Makes a warning event about the object, and logs it. What was said before is not said again.
@@ -30,7 +30,7 @@ impl Complaints {
         if !self.made.insert((text("uid").to_owned(), note.clone())) {
             return;
         }
-        if self.made.len() > MOST {
+        if self.made.len() > MAX_REMEMBERED {
             self.made.clear();
         }
         tracing::warn!(namespace = text("namespace"), name = text("name"), reason, "{note}");

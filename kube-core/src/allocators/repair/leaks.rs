@@ -21,7 +21,7 @@ impl Leaks {
             if wanted.take(number).is_ok() {
                 let rounds = self.0.get(&number).copied().unwrap_or(0) + 1;
                 if rounds >= ROUNDS {
-                    wanted.give_back(number);
+                    wanted.release(number);
                 } else {
                     now.insert(number, rounds);
                 }

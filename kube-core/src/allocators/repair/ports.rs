@@ -6,7 +6,7 @@ use generic_server::tasks::{Task, TaskResult};
 use prometheus::IntCounter;
 use registry::Registry;
 
-use super::{PERIOD, all, events::Complaints, leaks::Leaks};
+use super::{PERIOD, all, events::RepairEvents, leaks::Leaks};
 use crate::allocators::{Network, PortError, service::Service};
 
 /// Keeps the node ports right.
@@ -26,9 +26,9 @@ pub(in crate::allocators) fn task(
         async move {
             services.cache().ready().await?;
             let mut leaks = Leaks::default();
-            let mut complaints = Complaints::new(events, "portallocator-repair-controller");
+            let mut events = RepairEvents::new(events, "portallocator-repair-controller");
             loop {
-                let repaired = repair(&network, &services, &mut leaks, &mut complaints).await;
+                let repaired = repair(&network, &services, &mut leaks, &mut events).await;
                 repaired.inspect_err(|_| failures.inc())?;
                 cx.ready();
                 tokio::select! {
@@ -40,7 +40,7 @@ pub(in crate::allocators) fn task(
     })
 }
 
-async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, complaints: &mut Complaints) -> TaskResult {
+async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, events: &mut RepairEvents) -> TaskResult {
     const ACTION: &str = "PortAllocation";
     let stored = network.ports.taken().await?;
     let mut held = network.ports.empty();
@@ -60,7 +60,7 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, compl
                 ),
                 Err(PortError::Full) => continue, // of a certain port nobody says so
             };
-            complaints.make(&service, (reason, ACTION), note).await;
+            events.make(&service, (reason, ACTION), note).await;
         }
     }
     let mut next = Leaks::default();

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, User};
 use generic_server::{server::GenericServer, table::ResourceTable};
-use registry::{Consult, Judged, Lister};
+use registry::{Consult, Lister, ValidationRequest};
 
 /// The resources of kinds, and who decides.
 #[derive(Clone)]
@@ -74,7 +74,7 @@ fn member<'v>(object: &'v Value, name: &str) -> Option<&'v Value> {
 
 #[async_trait]
 impl Consult for PolicyGrants {
-    async fn findings(&self, write: Judged<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let Some(kind) = member(new, "paramKind") else { return Vec::new() };
         let kept = old.and_then(|old| member(old, "paramKind")) == Some(kind);
         if kept || write.subresource == "status" || write.user.in_group(User::MASTERS) {
@@ -96,7 +96,7 @@ impl Consult for PolicyGrants {
 
 #[async_trait]
 impl Consult for BindingGrants {
-    async fn findings(&self, write: Judged<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let Some(param) = member(new, "paramRef") else { return Vec::new() };
         let policy = new.str_at(&["spec", "policyName"]).unwrap_or_default();
         let kept = old.is_some_and(|old| {

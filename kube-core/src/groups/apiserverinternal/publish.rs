@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use admission::Tables;
+use admission::RestMapper;
 use apimachinery::{
     Str, Value,
     meta::{Status, TimeForm, Timestamp},
@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(600);
 const EQUAL: &str = "AllEncodingVersionsEqual";
 
 /// Writes a StorageVersion for each built-in resource that the tables serve.
-pub fn storage_versions(registry: &Arc<Registry>, tables: Tables, host: &str) -> Task {
+pub fn storage_versions(registry: &Arc<Registry>, tables: RestMapper, host: &str) -> Task {
     let (registry, server) = (registry.clone(), Str::from(server_name(host)));
     Task::new("built-in-resources-storage-version-updater", move |cx| {
         let (registry, tables, server) = (registry.clone(), tables.clone(), server.clone());
@@ -47,7 +47,7 @@ pub fn storage_versions(registry: &Arc<Registry>, tables: Tables, host: &str) ->
 
 /// What this server says of each resource, by the object's name. Resources that share their place in the store are one, that
 /// of the group that they are stored as.
-fn says(tables: &Tables, server: &Str) -> BTreeMap<String, Value> {
+fn says(tables: &RestMapper, server: &Str) -> BTreeMap<String, Value> {
     let loaded: Vec<_> = tables.0.iter().map(|table| table.load_full()).collect();
     let rows: Vec<&Resource> = loaded
         .iter()

@@ -26,7 +26,7 @@ const PROXY_CA: &str = "requestheader-client-ca-file";
 
 /// Whom this server believes.
 #[derive(Clone, Debug, Default)]
-pub struct Trust {
+pub struct ClusterAuthenticationInfo {
     /// Authorities of client certificates, as PEM.
     pub client_ca: String,
     /// Authorities of front proxies, as PEM; empty: nobody may name users in headers.
@@ -44,13 +44,13 @@ pub struct Trust {
 }
 
 /// Keeps the config map up to date.
-pub(crate) fn task(config_maps: &Arc<Registry>, trust: Trust) -> Task {
+pub(crate) fn task(config_maps: &Arc<Registry>, trust: ClusterAuthenticationInfo) -> Task {
     let (config_maps, trust) = (config_maps.clone(), Arc::new(trust));
     let run = move |cx| keep(config_maps.clone(), trust.clone(), cx);
     Task::new("start-cluster-authentication-info-controller", run).after("start-system-namespaces-controller")
 }
 
-async fn keep(config_maps: Arc<Registry>, trust: Arc<Trust>, cx: TaskContext) -> TaskResult {
+async fn keep(config_maps: Arc<Registry>, trust: Arc<ClusterAuthenticationInfo>, cx: TaskContext) -> TaskResult {
     let place = Scope::Object { namespace: Some(Str::new_static(NAMESPACE)), name: Str::new_static(NAME) };
     let mut changes = config_maps.cache().follow(place, Arc::new(Everything));
     loop {
@@ -66,7 +66,7 @@ async fn keep(config_maps: Arc<Registry>, trust: Arc<Trust>, cx: TaskContext) ->
     }
 }
 
-async fn publish(config_maps: &Arc<Registry>, trust: &Trust) -> TaskResult {
+async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo) -> TaskResult {
     let now = Timestamp::now().seconds();
     let snapshot = config_maps.cache().latest();
     let current = snapshot.get(&config_maps.key(NAMESPACE, NAME)).and_then(|entry| entry.object());
@@ -100,7 +100,7 @@ async fn publish(config_maps: &Arc<Registry>, trust: &Trust) -> TaskResult {
     }
 }
 
-impl Trust {
+impl ClusterAuthenticationInfo {
     /// The config map's data when this server's trust is added to what `data` says.
     fn joined(&self, data: &Value, now: i64) -> Result<Value, String> {
         let text = |key: &str| data.str_at(&[key]).unwrap_or_default();
@@ -192,7 +192,7 @@ mod tests {
     fn each_server_adds_to_what_others_wrote() {
         let (a, b, old) = (certificate("a", 2040), certificate("b", 2040), certificate("old", 2020));
         let text = |text: &str| Str::from(text);
-        let trust = Trust {
+        let trust = ClusterAuthenticationInfo {
             client_ca: a.clone(),
             proxy_ca: b.clone(),
             allowed_names: vec![text("front"), text("proxy")],
@@ -212,24 +212,28 @@ mod tests {
         assert_eq!(first, expect);
         assert_eq!(trust.joined(&first, NOW).unwrap(), first, "it settles");
 
-        let other =
-            Trust { client_ca: format!("{old}{b}{a}"), uid_headers: Some(vec![text("X-Remote-Uid")]), ..trust.clone() };
+        let other = ClusterAuthenticationInfo {
+            client_ca: format!("{old}{b}{a}"),
+            uid_headers: Some(vec![text("X-Remote-Uid")]),
+            ..trust.clone()
+        };
         let second = other.joined(&first, NOW).unwrap();
         assert_eq!(second.str_at(&["client-ca-file"]), Some(format!("{a}{b}").as_str()));
         assert_eq!(second.str_at(&["requestheader-uid-headers"]), Some(r#"["X-Remote-Uid"]"#));
         assert_eq!(trust.joined(&second, NOW).unwrap(), second, "what the other wrote stays");
 
-        let untold = Trust { uid_headers: None, ..trust.clone() };
+        let untold = ClusterAuthenticationInfo { uid_headers: None, ..trust.clone() };
         assert_eq!(untold.joined(&second, NOW).unwrap().get("requestheader-uid-headers"), None);
 
-        let nobody = Trust { proxy_ca: String::new(), ..trust };
+        let nobody = ClusterAuthenticationInfo { proxy_ca: String::new(), ..trust };
         assert_eq!(nobody.joined(&Value::Null, NOW).unwrap(), object! { "client-ca-file" => a.as_str() });
     }
 
     #[test]
     fn what_cannot_be_read_is_not_overwritten() {
         let check = |key: &str, text: &str| {
-            let trust = Trust { proxy_ca: certificate("a", 2040), ..Trust::default() };
+            let trust =
+                ClusterAuthenticationInfo { proxy_ca: certificate("a", 2040), ..ClusterAuthenticationInfo::default() };
             let why = trust.joined(&object! { key => text }, NOW).unwrap_err();
             assert!(why.starts_with(key), "{why}");
         };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use apimachinery::meta::GroupResource;
 use authn::TokenAuthenticators;
 pub use bearer::BearerTokens;
-pub use cluster_authentication_info::Trust;
+pub use cluster_authentication_info::ClusterAuthenticationInfo;
 pub(crate) use cluster_authentication_info::task as publish;
 use generic_server::table::Endpoints;
 use registry::{admission::Admission, resource::Resource};

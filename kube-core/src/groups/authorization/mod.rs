@@ -11,7 +11,7 @@ use apimachinery::meta::GroupResource;
 use auth::Authorizer;
 use generic_server::table::Endpoints;
 use registry::{admission::Admission, features::Features, resource::Resource};
-use reviews::{AccessReview, Subject};
+use reviews::{AccessReview, ReviewSubject};
 use rules_review::RulesReview;
 
 use crate::{
@@ -42,9 +42,9 @@ pub(crate) fn endpoints(
 ) -> Endpoints {
     let selectors = features.is_on("AuthorizeWithSelectors");
     let subject = |plural: &str| match plural {
-        "subjectaccessreviews" => Some(Subject::Anybody),
-        "localsubjectaccessreviews" => Some(Subject::InNamespace),
-        "selfsubjectaccessreviews" => Some(Subject::Oneself),
+        "subjectaccessreviews" => Some(ReviewSubject::Anybody),
+        "localsubjectaccessreviews" => Some(ReviewSubject::InNamespace),
+        "selfsubjectaccessreviews" => Some(ReviewSubject::Oneself),
         _ => None,
     };
     let mut endpoints = Endpoints::new();

@@ -22,7 +22,7 @@ use crate::{
 
 /// The kinds of reviews.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Subject {
+pub(crate) enum ReviewSubject {
     /// Anybody.
     Anybody,
     /// Anybody, in the namespace of the request.
@@ -33,7 +33,7 @@ pub(crate) enum Subject {
 
 /// One kind of access review.
 pub(crate) struct AccessReview {
-    pub(crate) subject: Subject,
+    pub(crate) subject: ReviewSubject,
     pub(crate) authorizer: Arc<dyn Authorizer>,
     /// Whether it may say what a collection is selected by.
     pub(crate) selectors: bool,
@@ -58,8 +58,8 @@ impl Judge for AccessReview {
         }
         review.admit().await?;
         let user = match self.subject {
-            Subject::Oneself => review.user.clone(),
-            Subject::Anybody | Subject::InNamespace => user_of(&review.object),
+            ReviewSubject::Oneself => review.user.clone(),
+            ReviewSubject::Anybody | ReviewSubject::InNamespace => user_of(&review.object),
         };
         let (info, ignored) = info_of(&review.object);
         let decision = self.authorizer.authorize(&Attributes { user: &user, info: &info }).await;

@@ -7,11 +7,11 @@ use apimachinery::{
     object,
 };
 
-use super::reviews::Subject;
+use super::reviews::ReviewSubject;
 use crate::validation::{Errors, Field};
 
 /// Checks a review that was sent to `namespace` (empty for reviews of the whole cluster).
-pub(super) fn validate(review: &Value, subject: Subject, namespace: &str, errors: &mut Errors) {
+pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, errors: &mut Errors) {
     let review = Field::root(review);
     let spec = review.at("spec");
     let (resource, other) = (spec.at("resourceAttributes"), spec.at("nonResourceAttributes"));
@@ -22,12 +22,12 @@ pub(super) fn validate(review: &Value, subject: Subject, namespace: &str, errors
     if !resource.is_set() && !other.is_set() {
         resource.invalid("exactly one of nonResourceAttributes or resourceAttributes must be specified", errors);
     }
-    if subject != Subject::Oneself && spec.at("user").is_empty() && spec.at("groups").is_empty() {
+    if subject != ReviewSubject::Oneself && spec.at("user").is_empty() && spec.at("groups").is_empty() {
         spec.at("user").invalid_as("", "at least one of user or group must be specified", errors);
     }
     selector(&resource.at("fieldSelector"), field_requirement, errors);
     selector(&resource.at("labelSelector"), label_requirement, errors);
-    let local = subject == Subject::InNamespace;
+    let local = subject == ReviewSubject::InNamespace;
     metadata(&review.at("metadata"), local, errors);
     if local && resource.is_set() && resource.at("namespace").text() != namespace {
         let asked = resource.at("namespace");
@@ -147,7 +147,7 @@ pub(super) fn strings(value: Option<&Value>) -> Vec<Str> {
 mod tests {
     use super::*;
 
-    fn check(review: &str, subject: Subject, expect: &[&str]) {
+    fn check(review: &str, subject: ReviewSubject, expect: &[&str]) {
         let review = json::decode(review.as_bytes()).expect("JSON");
         let mut errors = Errors::default();
         validate(&review, subject, "n", &mut errors);
@@ -159,17 +159,17 @@ mod tests {
     fn a_review_is_about_somebody_and_one_thing() {
         check(
             r#"{"spec": {}}"#,
-            Subject::Anybody,
+            ReviewSubject::Anybody,
             &[
                 "spec.resourceAttributes: Invalid value: null: exactly one of nonResourceAttributes or resourceAttributes must be \
                  specified",
                 "spec.user: Invalid value: \"\": at least one of user or group must be specified",
             ],
         );
-        check(r#"{"spec": {"nonResourceAttributes": {"path": "/x"}}}"#, Subject::Oneself, &[]);
+        check(r#"{"spec": {"nonResourceAttributes": {"path": "/x"}}}"#, ReviewSubject::Oneself, &[]);
         check(
             r#"{"spec": {"user": "u", "nonResourceAttributes": {"path": "/x", "verb": "get"}}}"#,
-            Subject::InNamespace,
+            ReviewSubject::InNamespace,
             &[
                 "spec.nonResourceAttributes: Invalid value: {\"Path\":\"/x\",\"Verb\":\"get\"}: disallowed on this kind of \
                  request",
@@ -181,12 +181,12 @@ mod tests {
     fn it_has_no_metadata() {
         check(
             r#"{"metadata": {"managedFields": [], "name": "x"}, "spec": {"resourceAttributes": {}}}"#,
-            Subject::Oneself,
+            ReviewSubject::Oneself,
             &["metadata: Invalid value: {\"name\":\"x\",\"managedFields\":[]}: must be empty"],
         );
         check(
             r#"{"metadata": {"namespace": "n"}, "spec": {"user": "u", "resourceAttributes": {"namespace": "n"}}}"#,
-            Subject::InNamespace,
+            ReviewSubject::InNamespace,
             &[],
         );
     }
@@ -196,7 +196,7 @@ mod tests {
         check(
             r#"{"spec": {"resourceAttributes": {"fieldSelector": {}, "labelSelector": {"requirements": [
                 {"key": "a", "operator": "In"}, {"key": "a", "operator": "Near", "values": ["x"]}]}}}}"#,
-            Subject::Oneself,
+            ReviewSubject::Oneself,
             &[
                 "spec.resourceAttributes.fieldSelector.requirements: Required value: when \
                  spec.resourceAttributes.fieldSelector is specified, requirements or rawSelector is required",

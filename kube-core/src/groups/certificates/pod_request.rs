@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use auth::Authorizer;
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::{
-    Consult, Judged,
+    Consult, ValidationRequest,
     printer::{Doc, NAME, Table, items, labels, name, text, text_at},
 };
 use x509::{CertificateRequest, KeyKind, SubjectKey};
@@ -148,7 +148,7 @@ pub(crate) struct SigningGrant(pub(crate) Arc<dyn Authorizer>);
 
 #[async_trait]
 impl Consult for SigningGrant {
-    async fn findings(&self, write: Judged<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         let Some(old) = old.filter(|_| write.subresource == "status") else { return Vec::new() };
         let status = |request: &Value| request.get("status").cloned().unwrap_or_default();
         if status(new).semantic_eq(&status(old)) || !self.is_sound(new, old) {

@@ -16,9 +16,9 @@ use super::{
 /// Who writes, and the lease that says which server does.
 const NAME: &str = "leader-election-controller";
 /// How often leases are looked at although nothing has changed: they run out by themselves.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often candidates that have not been heard of are removed.
-const COLLECT_EVERY: Duration = Duration::from_secs(30 * 60);
+const COLLECT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
 /// What the task works on.
 #[derive(Clone)]
@@ -62,7 +62,8 @@ impl Elections {
         let follow = |registry: &Registry| registry.cache().follow(Scope::All, Arc::new(Everything));
         let (mut of_leases, mut of_candidates) = (follow(&self.leases), follow(&self.candidates));
         let mut renewals = tokio::time::interval(leadership.timers.retry);
-        let (mut looks, mut collections) = (tokio::time::interval(LOOK_EVERY), tokio::time::interval(COLLECT_EVERY));
+        let (mut looks, mut collections) =
+            (tokio::time::interval(POLL_INTERVAL), tokio::time::interval(COLLECT_INTERVAL));
         for interval in [&mut renewals, &mut looks, &mut collections] {
             interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         }

@@ -20,9 +20,9 @@ const PEER_ADDRESS: &str = "kubernetes.io/peer-advertise-address";
 /// How long a lease is good for, in seconds.
 const DURATION: i64 = 3600;
 /// How often a server renews its lease.
-const RENEW_EVERY: Duration = Duration::from_secs(10);
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 /// How often leases that have run out are looked for.
-const COLLECT_EVERY: Duration = Duration::from_secs(3600);
+const COLLECT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The lease of one server.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAd
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => return Ok(()),
-                    () = tokio::time::sleep(RENEW_EVERY) => {}
+                    () = tokio::time::sleep(RENEW_INTERVAL) => {}
                 }
             }
         }
@@ -65,7 +65,7 @@ pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAd
                 cx.ready();
                 tokio::select! {
                     () = cx.cancelled() => return Ok(()),
-                    () = tokio::time::sleep(COLLECT_EVERY) => {}
+                    () = tokio::time::sleep(COLLECT_INTERVAL) => {}
                 }
             }
         }

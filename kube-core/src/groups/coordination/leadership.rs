@@ -12,7 +12,7 @@ use super::election::{now, time};
 
 const NAMESPACE: &str = "kube-system";
 /// No server asks more often than this, whatever it was told.
-const SHORTEST_RETRY: Duration = Duration::from_millis(100);
+const MIN_RETRY: Duration = Duration::from_millis(100);
 
 /// How leadership goes on and ends.
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +48,7 @@ pub(super) struct Leadership {
 
 impl Leadership {
     pub(super) fn new(leases: Arc<Registry>, name: &'static str, identity: Str, timers: Timers) -> Self {
-        let timers = Timers { retry: timers.retry.max(SHORTEST_RETRY), ..timers };
+        let timers = Timers { retry: timers.retry.max(MIN_RETRY), ..timers };
         Leadership { leases, name, identity, timers, seen: None, renewed: None }
     }
 

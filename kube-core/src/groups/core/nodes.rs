@@ -20,7 +20,7 @@ pub(super) const RULES: Rules = Rules {
     revalidate: Some(|cx, new, _, errors| nodes_validation::create(cx, new, errors)),
     validate_update: Some(nodes_validation::changes),
     validate_status: nodes_validation::changes,
-    warn,
+    warn: |_, node, old| warn(node, old),
     ..Rules::STATUS
 };
 

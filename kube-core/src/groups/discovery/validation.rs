@@ -13,10 +13,10 @@ use registry::{features::Features, resource::WriteContext};
 use crate::validation::{Errors, Field, Seen};
 
 const CANONICAL: IpRules = IpRules { sloppy: false, canonical: true, family: None };
-const MOST_ENDPOINTS: usize = 1000;
-const MOST_ADDRESSES: usize = 100;
-const MOST_PORTS: usize = 20000;
-const MOST_HINTS: usize = 8;
+const MAX_ENDPOINTS: usize = 1000;
+const MAX_ADDRESSES: usize = 100;
+const MAX_PORTS: usize = 20000;
+const MAX_HINTS: usize = 8;
 
 /// What is wrong with a slice.
 pub(super) fn slice(_cx: &WriteContext<'_>, slice: &Field<'_>, errors: &mut Errors) {
@@ -29,11 +29,11 @@ fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     kind.required_one_of(&["FQDN", "IPv4", "IPv6"], errors);
     let endpoints = slice.at("endpoints");
     let is_old = old.is_some_and(|old| endpoints.same(&old.at("endpoints")));
-    if !is_old && is_short(&endpoints, MOST_ENDPOINTS, errors) {
+    if !is_old && is_short(&endpoints, MAX_ENDPOINTS, errors) {
         endpoints.each(|entry| endpoint(&entry, kind.text(), errors));
     }
     let all = slice.at("ports");
-    if is_short(&all, MOST_PORTS, errors) {
+    if is_short(&all, MAX_PORTS, errors) {
         ports(&all, errors);
     }
 }
@@ -57,7 +57,7 @@ fn endpoint(endpoint: &Field<'_>, kind: &str, errors: &mut Errors) {
     if all.is_empty() {
         all.required("must contain at least 1 address", errors);
     } else {
-        is_short(&all, MOST_ADDRESSES, errors);
+        is_short(&all, MAX_ADDRESSES, errors);
     }
     all.each(|address| match kind {
         "IPv4" => one_address(&address, &all, Family::V4, errors),
@@ -91,7 +91,7 @@ fn one_address(address: &Field<'_>, all: &Field<'_>, wanted: Family, errors: &mu
 }
 
 fn hint_names(hints: &Field<'_>, rule: fn(&str) -> Vec<String>, errors: &mut Errors) {
-    if !is_short(hints, MOST_HINTS, errors) {
+    if !is_short(hints, MAX_HINTS, errors) {
         return;
     }
     let mut seen = Seen::default();

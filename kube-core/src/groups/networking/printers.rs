@@ -33,15 +33,15 @@ pub(super) const INGRESSES: Table = Table::new(
 
 /// The first three hosts; a rule without one is for all.
 fn hosts(rules: &[Value]) -> String {
-    const MOST: usize = 3;
+    const MAX_HOSTS: usize = 3;
     let hosts = rules.iter().map(|rule| rule.str_at(&["host"]).unwrap_or_default());
     let mut named = hosts.enumerate().filter(|(_, host)| !host.is_empty());
-    let shown: Vec<(usize, &str)> = named.by_ref().take(MOST).collect();
+    let shown: Vec<(usize, &str)> = named.by_ref().take(MAX_HOSTS).collect();
     let Some((last, _)) = shown.last() else { return "*".to_owned() };
     // Rules count that come after the last host shown, with or without a host.
-    let more = shown.len() == MOST && last + 1 < rules.len();
+    let more = shown.len() == MAX_HOSTS && last + 1 < rules.len();
     let shown = shown.iter().map(|(_, host)| *host).collect::<Vec<_>>().join(",");
-    if more { format!("{shown} + {} more...", rules.len() - MOST) } else { shown }
+    if more { format!("{shown} + {} more...", rules.len() - MAX_HOSTS) } else { shown }
 }
 
 /// Ingress classes.

@@ -13,7 +13,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use auth::{Authorizer, User, authorize_info, service_account_of_name};
-use registry::{Consult, Judged, Lister};
+use registry::{Consult, Lister, ValidationRequest};
 
 use super::identity::DeviceId;
 
@@ -36,7 +36,7 @@ pub(crate) struct Grants {
 
 #[async_trait]
 impl Consult for Grants {
-    async fn findings(&self, write: Judged<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         match (old, write.subresource) {
             (None, _) => self.admin_request(&write, new).into_iter().collect(),
             (Some(old), "status") => self.status(&write, new, old).await,
@@ -47,14 +47,14 @@ impl Consult for Grants {
 
 impl Grants {
     /// A claim asks for admin access: the first request that does is told.
-    fn admin_request(&self, write: &Judged<'_>, object: &Value) -> Option<FieldError> {
+    fn admin_request(&self, write: &ValidationRequest<'_>, object: &Value) -> Option<FieldError> {
         let requests = object.at(self.devices)?.get("requests")?.as_array()?;
         let admin = |r: &Value| r.at(&["exactly", "adminAccess"]).and_then(Value::as_bool) == Some(true);
         let place = requests.iter().position(admin)?;
         self.admin(write.namespace, format!("spec.devices.requests[{place}].adminAccess"))
     }
 
-    async fn status(&self, write: &Judged<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
+    async fn status(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Vec::new();
         if admin_result(old).is_none()
             && let Some(place) = admin_result(new)
@@ -85,7 +85,7 @@ impl Grants {
     }
 
     /// Whoever allocates and reserves may bind claims, of all namespaces.
-    async fn binding(&self, write: &Judged<'_>, new: &Value, old: &Value) -> Option<FieldError> {
+    async fn binding(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Option<FieldError> {
         let changed = |member: &str| {
             let of = |claim: &Value| claim.at(&["status", member]).cloned().unwrap_or(Value::Null);
             !of(new).semantic_eq(&of(old))
@@ -106,7 +106,7 @@ impl Grants {
     }
 
     /// Whoever reports on a driver's devices may speak for the driver: from the node that has them, or from anywhere.
-    async fn reports(&self, write: &Judged<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
+    async fn reports(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut verbs = vec![format!("arbitrary-node:{}", write.verb.name())];
         if allocated_node(new).is_some_and(|node| is_on(write.user, node)) {
             verbs.insert(0, format!("associated-node:{}", write.verb.name()));
@@ -125,7 +125,7 @@ impl Grants {
     }
 
     /// Why none of the verbs is allowed, if none is.
-    async fn refusal(&self, write: &Judged<'_>, verbs: &[String], driver: &str) -> Option<String> {
+    async fn refusal(&self, write: &ValidationRequest<'_>, verbs: &[String], driver: &str) -> Option<String> {
         let mut first = None;
         for verb in verbs {
             let info = RequestInfo {

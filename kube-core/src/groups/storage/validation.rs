@@ -16,14 +16,14 @@ use crate::{
     validation::{Errors, Field, Seen},
 };
 
-const MOST_PARAMETERS: usize = 512;
-const MOST_PARAMETER_BYTES: usize = 256 * 1024;
+const MAX_PARAMETERS: usize = 512;
+const MAX_PARAMETER_BYTES: usize = 256 * 1024;
 /// Bounds of the life of a token that a driver asks for, in seconds.
-const SHORTEST_TOKEN: i64 = 600;
-const LONGEST_TOKEN: i64 = 1 << 32;
+const MIN_TOKEN: i64 = 600;
+const MAX_TOKEN: i64 = 1 << 32;
 /// How much an attachment may say: of itself, and of what went wrong.
-const MOST_ATTACHMENT_BYTES: usize = 256 * 1024;
-const MOST_ERROR_BYTES: usize = 1024;
+const MAX_ATTACHMENT_BYTES: usize = 256 * 1024;
+const MAX_ERROR_BYTES: usize = 1024;
 const ONE_SOURCE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
 
 /// What is wrong with a storage class.
@@ -93,8 +93,8 @@ fn provisioner(provisioner: &Field<'_>, errors: &mut Errors) {
 }
 
 fn parameters(parameters: &Field<'_>, needed: bool, errors: &mut Errors) {
-    if parameters.len() > MOST_PARAMETERS {
-        errors.push(FieldError::too_long(parameters, MOST_PARAMETERS));
+    if parameters.len() > MAX_PARAMETERS {
+        errors.push(FieldError::too_long(parameters, MAX_PARAMETERS));
         return;
     }
     let mut bytes = 0;
@@ -104,8 +104,8 @@ fn parameters(parameters: &Field<'_>, needed: bool, errors: &mut Errors) {
         }
         bytes += key.len() + value.text().len();
     });
-    if bytes > MOST_PARAMETER_BYTES {
-        errors.push(FieldError::too_long(parameters, MOST_PARAMETER_BYTES));
+    if bytes > MAX_PARAMETER_BYTES {
+        errors.push(FieldError::too_long(parameters, MAX_PARAMETER_BYTES));
     }
     if needed && parameters.is_empty() {
         parameters.required("must contain at least one key/value pair", errors);
@@ -163,8 +163,8 @@ fn token_requests(requests: &Field<'_>, errors: &mut Errors) {
         }
         let seconds = request.at("expirationSeconds");
         match seconds.int() {
-            Some(n) if n < SHORTEST_TOKEN => seconds.invalid("may not specify a duration less than 10 minutes", errors),
-            Some(n) if n > LONGEST_TOKEN => {
+            Some(n) if n < MIN_TOKEN => seconds.invalid("may not specify a duration less than 10 minutes", errors),
+            Some(n) if n > MAX_TOKEN => {
                 seconds.invalid("may not specify a duration larger than 2^32 seconds", errors);
             }
             _ => {}
@@ -263,14 +263,14 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     let metadata = status.at("attachmentMetadata");
     let mut bytes = 0;
     metadata.each_key(|key, value| bytes += key.len() + value.text().len());
-    if bytes > MOST_ATTACHMENT_BYTES {
-        errors.push(FieldError::too_long(metadata, MOST_ATTACHMENT_BYTES));
+    if bytes > MAX_ATTACHMENT_BYTES {
+        errors.push(FieldError::too_long(metadata, MAX_ATTACHMENT_BYTES));
     }
     for member in ["attachError", "detachError"] {
         let error = status.at(member);
-        if error.at("message").text().len() > MOST_ERROR_BYTES {
+        if error.at("message").text().len() > MAX_ERROR_BYTES {
             // Upstream names the other limit.
-            errors.push(FieldError::too_long(error.at("message"), MOST_ATTACHMENT_BYTES));
+            errors.push(FieldError::too_long(error.at("message"), MAX_ATTACHMENT_BYTES));
         }
         let code = error.at("errorCode");
         if code.int().is_some_and(|code| code < 0) {

@@ -5,7 +5,7 @@ use super::style::{Style, is_break, is_printable, style_of};
 /// Lines are folded at the first space beyond this column.
 const BEST_WIDTH: usize = 80;
 /// A longer key is written as `? key`.
-const LONGEST_SIMPLE_KEY: usize = 128;
+const MAX_SIMPLE_KEY: usize = 128;
 
 /// The text so far, and what the next token must know of it.
 #[derive(Default)]
@@ -65,7 +65,7 @@ impl Emitter {
 
     /// Whether a key can be written as `key:`.
     pub(super) fn is_simple_key(text: &str) -> bool {
-        text.len() <= LONGEST_SIMPLE_KEY && !text.contains(is_break)
+        text.len() <= MAX_SIMPLE_KEY && !text.contains(is_break)
     }
 
     /// A string. `indent` is the column of its further lines; a `key` is never folded.

@@ -22,7 +22,7 @@ use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_
 
 /// How long providers of a new configuration may take until they are well, and how often they are asked whether they are.
 const WELL_WITHIN: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_secs(1);
+const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after a change those who judge tokens by the old configuration may need it.
 const GRACE: Duration = Duration::from_secs(60);
 
@@ -107,7 +107,7 @@ impl Issuers {
         let next = Generation::new(&self.options, config, compiled)?;
         let well = async {
             while next.health().is_err() {
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(ASK_INTERVAL).await;
             }
         };
         if tokio::time::timeout(WELL_WITHIN, well).await.is_err() {

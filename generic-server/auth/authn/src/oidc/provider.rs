@@ -16,7 +16,7 @@ use super::{
 };
 
 /// How long after a failure a provider is asked again.
-const RETRY_EVERY: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A provider.
 pub(super) struct Provider {
@@ -100,7 +100,7 @@ impl Provider {
                     *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = error;
                 }
             }
-            tokio::time::sleep(RETRY_EVERY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 

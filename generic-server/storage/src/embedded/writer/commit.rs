@@ -11,7 +11,7 @@ use crate::{
     embedded::{
         batch::{Batch, Planned, Write},
         disk_space,
-        index::Found,
+        index::IndexedKey,
         read::Past,
         request::put_size,
         trouble::Part,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The most keys expired beside the writes of one frame.
-const MOST_EXPIRED: usize = 128;
+const MAX_EXPIRED: usize = 128;
 /// How long relaxed writes may be lost by a crash.
 const RELAXED: Duration = Duration::from_millis(100);
 /// How many revisions the relaxed mode sets aside at once, so that a crash makes it use none twice.
@@ -28,7 +28,7 @@ const SET_ASIDE: Revision = 1_000_000;
 const GATHER: Duration = Duration::from_micros(300);
 const GATHER_PART: u32 = 8;
 /// How long to leave a failed disk alone.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 impl Writer {
     /// Does the writes, and what else is due in the journal.
@@ -43,7 +43,7 @@ impl Writer {
         batch.decide(&self.shared.index(), now, &expired, writes);
         let begun = Instant::now();
         if let Err(error) = self.log(&batch.planned) {
-            self.shared.index_mut().put_back(expired, now + PAUSE.as_millis() as u64);
+            self.shared.index_mut().put_back(expired, now + BACKOFF.as_millis() as u64);
             let planned = batch.planned.into_iter().filter_map(|planned| planned.answer);
             answer_all(planned.chain(batch.refused.into_iter().map(|refused| refused.answer)), &error);
             return Err(error);
@@ -58,12 +58,12 @@ impl Writer {
     }
 
     /// What has expired.
-    fn take_due(&mut self, now: u64) -> Vec<Found> {
+    fn take_due(&mut self, now: u64) -> Vec<IndexedKey> {
         match self.shared.index().next_deadline() {
             Some(deadline) if deadline <= now => {}
             _ => return Vec::new(),
         }
-        self.shared.index_mut().take_expired(now, MOST_EXPIRED)
+        self.shared.index_mut().take_expired(now, MAX_EXPIRED)
     }
 
     /// Puts writes into the journal, and on the disk unless that may wait.
@@ -97,7 +97,7 @@ impl Writer {
         tracing::error!(%error, "the journal could not be written");
         self.renew = true;
         self.sync_at = None;
-        self.retry_at = Some(Instant::now() + PAUSE);
+        self.retry_at = Some(Instant::now() + BACKOFF);
         self.shared.troubles.set(Part::Journal, error.clone());
         error
     }
@@ -107,14 +107,14 @@ impl Writer {
         let now = Instant::now();
         if self.retry_at.is_none() && self.shared.engine().is_none() {
             // A checkpoint opens it again.
-            self.retry_at = Some(now + PAUSE);
+            self.retry_at = Some(now + BACKOFF);
         }
         if self.retry_at.is_some_and(|at| at > now) {
             return Err(self.shared.trouble());
         }
         self.retry_at = None;
         if self.renew {
-            self.renew_journal().inspect_err(|_| self.retry_at = Some(now + PAUSE))?;
+            self.renew_journal().inspect_err(|_| self.retry_at = Some(now + BACKOFF))?;
             self.shared.troubles.clear(Part::Journal);
         }
         Ok(())
@@ -143,11 +143,11 @@ impl Writer {
 
     /// After writing to the journal: memory follows.
     fn logged(&mut self, batch: &Batch) {
-        let mut pending = self.shared.pending_mut();
+        let mut memtable = self.shared.pending_mut();
         for planned in &batch.planned {
-            pending.insert(planned.revision, planned.entry.clone());
+            memtable.insert(planned.revision, planned.entry.clone());
         }
-        drop(pending);
+        drop(memtable);
         self.checkpoints.expect();
         self.publish(batch);
     }

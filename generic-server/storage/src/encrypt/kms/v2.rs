@@ -32,13 +32,13 @@ const POLL_FAILED: Duration = Duration::from_secs(10);
 /// How long a seed is used to write after the last good status.
 const WRITE_FOR: Duration = Duration::from_secs(180);
 /// Bounds on what a plugin says.
-const MOST_KEY_ID: usize = 1024;
-const MOST_SOURCE: usize = 1024;
-const MOST_ANNOTATIONS: usize = 32 * 1024;
+const MAX_KEY_ID: usize = 1024;
+const MAX_SOURCE: usize = 1024;
+const MAX_ANNOTATIONS: usize = 32 * 1024;
 /// So long a failed decryption of a data key is the answer for all values that have the key.
 const FAILED_FOR: Duration = Duration::from_secs(2);
 /// Data keys kept in memory.
-const MOST_KEYS: usize = 4096;
+const MAX_KEYS: usize = 4096;
 
 /// What is stored after a KMS provider's prefix.
 #[derive(Clone, PartialEq, Message)]
@@ -235,19 +235,19 @@ fn check(object: &EncryptedObject) -> Result<(), ObjectError> {
     if ![TYPE_KEY, TYPE_SEED].contains(&object.source_type) {
         return Err(ObjectError::SourceType(object.source_type));
     }
-    if object.source.is_empty() || object.source.len() > MOST_SOURCE {
+    if object.source.is_empty() || object.source.len() > MAX_SOURCE {
         return Err(ObjectError::Source(object.source.len()));
     }
     check_key_id(&object.key_id)?;
     let annotations: usize = object.annotations.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if annotations > MOST_ANNOTATIONS {
+    if annotations > MAX_ANNOTATIONS {
         return Err(ObjectError::Annotations(annotations));
     }
     Ok(())
 }
 
 fn check_key_id(key_id: &str) -> Result<(), ObjectError> {
-    if key_id.is_empty() || key_id.len() > MOST_KEY_ID {
+    if key_id.is_empty() || key_id.len() > MAX_KEY_ID {
         return Err(ObjectError::KeyId(key_id.len()));
     }
     Ok(())
@@ -274,7 +274,7 @@ impl Shared {
 
     fn note_failure(&self, object: &EncryptedObject, error: &KmsError) {
         let mut failures = lock(&self.failures);
-        if failures.len() >= MOST_KEYS {
+        if failures.len() >= MAX_KEYS {
             failures.clear();
         }
         failures.insert(fingerprint(object), (Instant::now(), error.clone()));
@@ -282,7 +282,7 @@ impl Shared {
 
     fn keep(&self, object: &EncryptedObject, key: Arc<Kept>) {
         let mut keys = lock(&self.keys);
-        if keys.len() >= MOST_KEYS {
+        if keys.len() >= MAX_KEYS {
             keys.clear();
         }
         keys.insert(fingerprint(object), key);

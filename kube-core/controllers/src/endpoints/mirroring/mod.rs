@@ -22,7 +22,7 @@ use super::{
     slices::{self, slice::Slice},
 };
 use crate::{
-    context::Shared,
+    context::ControllerContext,
     events::{About, Events},
     follow::follow,
     objects,
@@ -41,13 +41,13 @@ const WORKERS: usize = 5;
 const BACKOFF: Backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(100) };
 
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     events: Events,
     metrics: Metrics,
 }
 
 /// Keeps the mirrors as Endpoints and services are.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint_slice_mirroring", BACKOFF, &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
     let (endpoints, services, slices) = (lister(ENDPOINTS), lister(SERVICES), lister(SLICES));

@@ -35,7 +35,7 @@ use super::{
 };
 use crate::{
     client::{Client, Deletion, segment},
-    context::Shared,
+    context::ControllerContext,
     events::{About, Events},
     follow::follow,
     kinds::collection,
@@ -52,11 +52,11 @@ const MAX_ENDPOINTS: usize = 100;
 /// Services that are looked at at once (`--concurrent-service-endpoint-syncs`).
 const WORKERS: usize = 5;
 /// Changes of slices are gathered for so long.
-const PAUSE: Duration = Duration::from_secs(1);
+const BATCH_PERIOD: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(1000) };
 
 struct Controller {
-    shared: Arc<Shared>,
+    shared: Arc<ControllerContext>,
     events: Events,
     times: TriggerTimes,
     pods: Pods,
@@ -65,7 +65,7 @@ struct Controller {
 }
 
 /// Keeps EndpointSlices as services, pods and nodes are.
-pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
+pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint_slice", BACKOFF, &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
     let (services, pods) = (lister(SERVICES), lister(GrRef::new("", "pods")));
@@ -82,7 +82,7 @@ pub(crate) async fn run(shared: Arc<Shared>, ready: Ready) {
     let slice_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
         for slice in old.into_iter().chain(new) {
             if let Some(key) = service_of(slice, CONTROLLER) {
-                own.add_after(key, PAUSE);
+                own.add_after(key, BATCH_PERIOD);
             }
         }
     };
@@ -148,7 +148,7 @@ fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
 }
 
 /// The slices of a service that a controller manages and that nobody deletes.
-pub(super) async fn managed(shared: &Shared, key: &Key, manager: &str) -> Result<Vec<Slice>, Status> {
+pub(super) async fn managed(shared: &ControllerContext, key: &Key, manager: &str) -> Result<Vec<Slice>, Status> {
     let lister = shared.lister(SLICES.group, SLICES.resource);
     let snapshot = latest(lister).await?;
     let labels = [(SERVICE_NAME, key.name.as_str()), (MANAGED_BY, manager)];

@@ -14,7 +14,7 @@ use registry::{Preconditions, Registry, features::Features, resource::Resource};
 use super::conditions;
 use crate::{
     defaults::is_empty,
-    subresources::create_only::{Posted, done, plainly},
+    subresources::create_only::{CreateOnlyRequest, done, plainly},
 };
 
 /// Serves both: below a pod, and as a collection where the document names the pod.
@@ -27,14 +27,14 @@ pub(crate) struct Binding {
 #[async_trait]
 impl Endpoint for Binding {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let mut posted = Posted::read(request, &self.row, GvkRef::new("", "v1", "Binding")).await?;
+        let mut posted = CreateOnlyRequest::read(request, &self.row, GvkRef::new("", "v1", "Binding")).await?;
         let bound = self.bind(&mut posted).await;
         Ok(posted.answer(bound.map(|()| done())))
     }
 }
 
 impl Binding {
-    async fn bind(&self, posted: &mut Posted) -> Result<(), Status> {
+    async fn bind(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
         let name = Str::from(Meta::of(&posted.document).name());
         let below_pod = !posted.request.info.subresource.is_empty();
         if below_pod && name != posted.request.info.name {

@@ -17,7 +17,7 @@ use registry::{Preconditions, Registry, RegistrySettings, options::DeleteOptions
 use storage::cache::ReadAt;
 
 use super::conditions;
-use crate::subresources::create_only::{Posted, done};
+use crate::subresources::create_only::{CreateOnlyRequest, done};
 
 /// The option to delete what cannot be read: an eviction has to read its pod.
 const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
@@ -26,7 +26,7 @@ const MAX_DISRUPTED_PODS: usize = 2000;
 /// How often an eviction looks at a pod or budget anew that somebody else has changed meanwhile.
 const MAX_ATTEMPTS: usize = 20;
 /// How long it waits before it looks again: what changes an object so fast changes it again at once.
-const PAUSE: Duration = Duration::from_millis(20);
+const BACKOFF: Duration = Duration::from_millis(20);
 
 /// Serves evictions.
 pub(crate) struct Eviction {
@@ -37,14 +37,15 @@ pub(crate) struct Eviction {
 #[async_trait]
 impl Endpoint for Eviction {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let mut posted = Posted::read(request, &self.pods.row, GvkRef::new("policy", "v1", "Eviction")).await?;
+        let mut posted =
+            CreateOnlyRequest::read(request, &self.pods.row, GvkRef::new("policy", "v1", "Eviction")).await?;
         let evicted = self.evict_posted(&mut posted).await;
         Ok(posted.answer(evicted.map(|()| done())))
     }
 }
 
 impl Eviction {
-    async fn evict_posted(&self, posted: &mut Posted) -> Result<(), Status> {
+    async fn evict_posted(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
         let name = posted.request.info.name.clone();
         posted.wipe();
         posted.track();
@@ -71,7 +72,7 @@ impl Eviction {
 }
 
 /// Has the options of a deletion that do not say so ask for the dry run that the request asks for.
-fn propagate_dry_run(posted: &mut Posted) -> Result<(), Status> {
+fn propagate_dry_run(posted: &mut CreateOnlyRequest) -> Result<(), Status> {
     let asked = match posted.options.dry_run {
         true => vec![Value::from("All")],
         false => Vec::new(),
@@ -91,7 +92,7 @@ fn propagate_dry_run(posted: &mut Posted) -> Result<(), Status> {
 }
 
 /// The options of the deletion: the document's, or else the request's dry run.
-fn delete_options(posted: &Posted, settings: &RegistrySettings) -> Result<DeleteOptions, Status> {
+fn delete_options(posted: &CreateOnlyRequest, settings: &RegistrySettings) -> Result<DeleteOptions, Status> {
     let body = posted.document.get("deleteOptions").cloned().unwrap_or_else(Value::object);
     let mut options = DeleteOptions::read(&posted.request.query, Some(body), settings.deletes_unreadable)?;
     options.dry_run |= posted.options.dry_run;
@@ -114,7 +115,7 @@ impl Eviction {
                 Attempt::Again(status) if pinned => return Err(status),
                 Attempt::Again(status) => last = Some(status),
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BACKOFF).await;
         }
         Err(last.unwrap_or_else(|| Status::timeout("the pod changes too often to be evicted", 10)))
     }

@@ -27,7 +27,7 @@ const UNCHANGED: &str = "may not change once set";
 /// Where kubelets listen.
 const KUBELET_PORT: i64 = 10250;
 /// Seconds that a client may stay with a pod.
-const MOST_AFFINITY_SECONDS: i64 = 86400;
+const MAX_AFFINITY_SECONDS: i64 = 86400;
 
 /// What is wrong with a new service.
 pub(super) fn create(_cx: &WriteContext<'_>, service: &Field<'_>, errors: &mut Errors) {
@@ -191,10 +191,8 @@ fn affinity(spec: &Field<'_>, errors: &mut Errors) {
             let seconds = client.at("timeoutSeconds");
             match [&config, &client, &seconds].into_iter().find(|field| !field.is_set()) {
                 Some(missing) => missing.required("when session affinity type is ClientIP", errors),
-                None if (1..=MOST_AFFINITY_SECONDS).contains(&seconds.int_or_zero()) => {}
-                None => {
-                    seconds.invalid(format!("must be greater than 0 and less than {MOST_AFFINITY_SECONDS}"), errors)
-                }
+                None if (1..=MAX_AFFINITY_SECONDS).contains(&seconds.int_or_zero()) => {}
+                None => seconds.invalid(format!("must be greater than 0 and less than {MAX_AFFINITY_SECONDS}"), errors),
             }
         }
         "None" if config.is_set() => config.forbidden("must not be set when session affinity is None", errors),

@@ -10,7 +10,7 @@ use apimachinery::{
 use super::attributes::entries;
 use crate::validation::{Errors, Field};
 
-const MOST_VALUES: usize = 10;
+const MAX_VALUES: usize = 10;
 
 /// A device's capacity, unless it is the old one.
 pub(super) fn capacity(device: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
@@ -66,7 +66,7 @@ fn valid_values(values: &Field<'_>, default: &Quantity, most: &Quantity, errors:
         }
         found |= value == *default;
     };
-    if super::list(values, MOST_VALUES, option, errors) {
+    if super::list(values, MAX_VALUES, option, errors) {
         let mut seen = HashSet::new();
         for i in 0..values.len() {
             let whole = values.index(i).quantity().value();

@@ -24,7 +24,7 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let config = spec.at("config");
     let stored = old.is_some_and(|old| old.at("config").same(&config));
     requests::selectors(&spec.at("selectors"), errors);
-    list(&config, config::MOST, |config, errors| config::opaque(&config, stored, errors), errors);
+    list(&config, config::MAX_ITEMS, |config, errors| config::opaque(&config, stored, errors), errors);
     let name = spec.at("extendedResourceName");
     if name.is_set() && !is_extended_resource(name.text()) {
         name.invalid("must be a valid extended resource name", errors);

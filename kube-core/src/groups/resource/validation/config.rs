@@ -6,7 +6,7 @@ use super::names;
 use crate::validation::{Errors, Field};
 
 /// How many configurations there may be.
-pub(super) const MOST: usize = 32;
+pub(super) const MAX_ITEMS: usize = 32;
 const MAX_PARAMETERS: usize = 10 * 1024;
 
 /// A configuration. One that is stored already may be longer than new ones.

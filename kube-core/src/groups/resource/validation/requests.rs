@@ -8,10 +8,10 @@ use super::{config, list, named, names, selector, taints, texts};
 use crate::validation::{Errors, Field};
 
 /// How many requests, or references to them, there may be.
-pub(super) const MOST: usize = 32;
-const MOST_ALTERNATIVES: usize = 8;
-const MOST_CONSTRAINTS: usize = 32;
-const MOST_SELECTORS: usize = 32;
+pub(super) const MAX_ITEMS: usize = 32;
+const MAX_ALTERNATIVES: usize = 8;
+const MAX_CONSTRAINTS: usize = 32;
+const MAX_SELECTORS: usize = 32;
 
 /// How devices are picked.
 const MODES: &[&str] = &["All", "ExactCount"];
@@ -50,21 +50,21 @@ impl<'a> Requests<'a> {
 
     /// The references that something has.
     pub(super) fn references(&self, holder: &Field<'_>, errors: &mut Errors) {
-        texts(&holder.at("requests"), MOST, |name, errors| self.reference(&name, errors), errors);
+        texts(&holder.at("requests"), MAX_ITEMS, |name, errors| self.reference(&name, errors), errors);
     }
 }
 
 /// What a claim is for.
 pub(super) fn devices(devices: &Field<'_>, errors: &mut Errors) {
     let requests = Requests::of(devices);
-    named(&devices.at("requests"), MOST, "name", |item, errors| request(&item, errors), errors);
+    named(&devices.at("requests"), MAX_ITEMS, "name", |item, errors| request(&item, errors), errors);
     let constraint = |item: Field<'_>, errors: &mut Errors| constraint(&item, &requests, errors);
-    list(&devices.at("constraints"), MOST_CONSTRAINTS, constraint, errors);
+    list(&devices.at("constraints"), MAX_CONSTRAINTS, constraint, errors);
     let config = |item: Field<'_>, errors: &mut Errors| {
         requests.references(&item, errors);
         config::opaque(&item, false, errors);
     };
-    list(&devices.at("config"), config::MOST, config, errors);
+    list(&devices.at("config"), config::MAX_ITEMS, config, errors);
 }
 
 fn request(request: &Field<'_>, errors: &mut Errors) {
@@ -82,7 +82,7 @@ fn request(request: &Field<'_>, errors: &mut Errors) {
                 names::label(&item.at("name"), errors);
                 choice(&item, errors);
             };
-            named(&alternatives, MOST_ALTERNATIVES, "name", alternative, errors);
+            named(&alternatives, MAX_ALTERNATIVES, "name", alternative, errors);
         }
     }
 }
@@ -113,7 +113,7 @@ pub(super) fn selectors(selectors: &Field<'_>, errors: &mut Errors) {
         }
         selector::expression(&cel.at("expression"), errors);
     };
-    list(selectors, MOST_SELECTORS, selector, errors);
+    list(selectors, MAX_SELECTORS, selector, errors);
 }
 
 fn constraint(constraint: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {

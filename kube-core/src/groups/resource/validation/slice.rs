@@ -14,14 +14,14 @@ use crate::{
     validation::{Errors, Field},
 };
 
-const MOST_DEVICES: usize = 128;
+const MAX_DEVICES: usize = 128;
 /// Where devices have taints or consume counters.
-const MOST_ELABORATE_DEVICES: usize = 64;
-const MOST_ATTRIBUTES: usize = 32;
-const MOST_VALUES: usize = 48;
-const MOST_COUNTER_SETS: usize = 8;
-const MOST_CONSUMPTIONS: usize = 2;
-const MOST_COUNTERS: usize = 32;
+const MAX_ELABORATE_DEVICES: usize = 64;
+const MAX_ATTRIBUTES: usize = 32;
+const MAX_VALUES: usize = 48;
+const MAX_COUNTER_SETS: usize = 8;
+const MAX_CONSUMPTIONS: usize = 2;
+const MAX_COUNTERS: usize = 32;
 
 /// Says of uppercase letters in the driver's name that they are unwanted.
 pub(in crate::groups::resource) fn slice_warnings(slice: &Value) -> Vec<String> {
@@ -67,7 +67,7 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
     let has = |member: &str| devices.items().iter().any(|d| !Field::root(d).at(member).is_empty());
     let elaborate = has("taints") || has("consumesCounters");
-    let most = if elaborate { MOST_ELABORATE_DEVICES } else { MOST_DEVICES };
+    let most = if elaborate { MAX_ELABORATE_DEVICES } else { MAX_DEVICES };
     let by_device = spec.at("perDeviceNodeSelection").is_true();
     let before = old.map(|old| by_name(old.value())).unwrap_or_default();
     let rule = |item: Field<'_>, errors: &mut Errors| {
@@ -76,7 +76,7 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     };
     named(&devices, most, "name", rule, errors);
     let set = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "name", errors);
-    named(&counters, MOST_COUNTER_SETS, "name", set, errors);
+    named(&counters, MAX_COUNTER_SETS, "name", set, errors);
 }
 
 fn by_name(spec: &Value) -> HashMap<&str, &Value> {
@@ -148,20 +148,20 @@ fn device(device: &Field<'_>, old: Option<&Value>, by_device: bool, errors: &mut
     names::label(&device.at("name"), errors);
     let attributes = device.at("attributes");
     let total = attributes.len() + device.at("capacity").len();
-    if total > MOST_ATTRIBUTES {
-        let detail = format!("the total number of attributes and capacities must not exceed {MOST_ATTRIBUTES}");
+    if total > MAX_ATTRIBUTES {
+        let detail = format!("the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES}");
         device.invalid_as(total as i64, detail, errors);
     }
     let values = attributes::count(&attributes);
-    if values > MOST_VALUES {
-        let detail = format!("the total number of attribute values must not exceed {MOST_VALUES}");
+    if values > MAX_VALUES {
+        let detail = format!("the total number of attribute values must not exceed {MAX_VALUES}");
         device.invalid_as(values as i64, detail, errors);
     }
     attributes::entries(&attributes, attributes::attribute, errors);
     capacity::capacity(device, old, errors);
     taints::taints(&device.at("taints"), old, errors);
     let consumption = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "counterSet", errors);
-    named(&device.at("consumesCounters"), MOST_CONSUMPTIONS, "counterSet", consumption, errors);
+    named(&device.at("consumesCounters"), MAX_CONSUMPTIONS, "counterSet", consumption, errors);
     device_nodes(device, by_device, errors);
     taints::binding_conditions(device, errors);
 }
@@ -194,8 +194,8 @@ fn counter_set(set: &Field<'_>, name: &str, errors: &mut Errors) {
     let counters = set.at("counters");
     if counters.is_empty() {
         counters.required("", errors);
-    } else if counters.len() > MOST_COUNTERS {
-        errors.push(FieldError::too_many(counters, counters.len(), MOST_COUNTERS));
+    } else if counters.len() > MAX_COUNTERS {
+        errors.push(FieldError::too_many(counters, counters.len(), MAX_COUNTERS));
     } else {
         for key in counters.keys() {
             let key = Value::from(key);

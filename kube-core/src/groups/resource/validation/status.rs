@@ -21,10 +21,10 @@ use crate::{
     validation::{Content, Errors, Field, Seen},
 };
 
-const MOST_CONSUMERS: usize = 256;
-const MOST_RESULTS: usize = 32;
-const MOST_CONDITIONS: usize = 8;
-const MOST_ADDRESSES: usize = 16;
+const MAX_CONSUMERS: usize = 256;
+const MAX_RESULTS: usize = 32;
+const MAX_CONDITIONS: usize = 8;
+const MAX_ADDRESSES: usize = 16;
 const MAX_REPORT: usize = 10 * 1024;
 /// Members of a report on a network device, and how long they may be.
 const NETWORK_TEXTS: [(&str, usize); 2] = [("interfaceName", 256), ("hardwareAddress", 128)];
@@ -37,7 +37,7 @@ pub(in crate::groups::resource) fn claim_status(
     errors: &mut Errors,
 ) {
     let (status, before) = (new.at("status"), old.at("status"));
-    super::named(&status.at("reservedFor"), MOST_CONSUMERS, "uid", consumer, errors);
+    super::named(&status.at("reservedFor"), MAX_CONSUMERS, "uid", consumer, errors);
     reports(new, errors);
     reservations(new, &before.at("reservedFor"), errors);
     let (allocation, old_allocation) = (status.at("allocation"), before.at("allocation"));
@@ -95,13 +95,13 @@ fn results(devices: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {
             names::share(&share, errors);
         }
     };
-    list(&devices.at("results"), MOST_RESULTS, result, errors);
+    list(&devices.at("results"), MAX_RESULTS, result, errors);
     let configuration = |item: Field<'_>, errors: &mut Errors| {
         item.at("source").required_one_of(&["FromClaim", "FromClass"], errors);
         requests.references(&item, errors);
         config::opaque(&item, false, errors);
     };
-    list(&devices.at("config"), 2 * config::MOST, configuration, errors);
+    list(&devices.at("config"), 2 * config::MAX_ITEMS, configuration, errors);
 }
 
 /// What drivers report of the devices that are allocated.
@@ -132,8 +132,8 @@ fn report(report: &Field<'_>, allocated: &HashSet<DeviceId<'_>>, errors: &mut Er
         report.invalid_as(BadValue::verbatim(id.shown()), "must be an allocated device in the claim", errors);
     }
     let conditions = report.at("conditions");
-    if conditions.len() > MOST_CONDITIONS {
-        errors.push(FieldError::too_many(conditions, conditions.len(), MOST_CONDITIONS));
+    if conditions.len() > MAX_CONDITIONS {
+        errors.push(FieldError::too_many(conditions, conditions.len(), MAX_CONDITIONS));
     }
     errors.extend(validate_conditions(conditions.items(), conditions.path()));
     let data = report.at("data");
@@ -146,7 +146,7 @@ fn report(report: &Field<'_>, allocated: &HashSet<DeviceId<'_>>, errors: &mut Er
             errors.push(FieldError::too_long(network.at(member), most));
         }
     }
-    texts(&network.at("ips"), MOST_ADDRESSES, |address, errors| interface_address(&address, errors), errors);
+    texts(&network.at("ips"), MAX_ADDRESSES, |address, errors| interface_address(&address, errors), errors);
 }
 
 /// An address of an interface, with the length of its network's prefix.

@@ -9,9 +9,9 @@ use super::list;
 use crate::validation::{Content, Errors, Field, Seen};
 
 const EFFECTS: &[&str] = &["NoExecute", "NoSchedule", "None"];
-const MOST_TAINTS: usize = 16;
-const MOST_CONDITIONS: usize = 4;
-const MOST_RULE_CONDITIONS: usize = 8;
+const MAX_TAINTS: usize = 16;
+const MAX_CONDITIONS: usize = 4;
+const MAX_RULE_CONDITIONS: usize = 8;
 
 /// What a request tolerates.
 pub(super) fn toleration(toleration: &Field<'_>, errors: &mut Errors) {
@@ -34,7 +34,7 @@ pub(super) fn taints(taints: &Field<'_>, old: Option<&Value>, errors: &mut Error
     if old.is_some_and(|old| taints.value().semantic_eq(old.get("taints").unwrap_or(&Value::Null))) {
         return;
     }
-    list(taints, MOST_TAINTS, |taint, errors| self::taint(&taint, None, errors), errors);
+    list(taints, MAX_TAINTS, |taint, errors| self::taint(&taint, None, errors), errors);
 }
 
 /// A taint; an effect that was there before is let be.
@@ -71,8 +71,8 @@ pub(in crate::groups::resource) fn taint_rule_status(rule: &Field<'_>, errors: &
     let status = rule.at("status");
     let conditions = status.at("conditions");
     errors.extend(validate_conditions(conditions.items(), conditions.path()));
-    if conditions.len() > MOST_RULE_CONDITIONS {
-        errors.push(FieldError::too_many(conditions, conditions.len(), MOST_RULE_CONDITIONS));
+    if conditions.len() > MAX_RULE_CONDITIONS {
+        errors.push(FieldError::too_many(conditions, conditions.len(), MAX_RULE_CONDITIONS));
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn binding_conditions(holder: &Field<'_>, errors: &mut Errors) {
     let (good, bad) = (holder.at("bindingConditions"), holder.at("bindingFailureConditions"));
     for conditions in [&good, &bad] {
         let name = |name: Field<'_>, errors: &mut Errors| name.check(names::qualified_name, errors);
-        list(conditions, MOST_CONDITIONS, name, errors);
+        list(conditions, MAX_CONDITIONS, name, errors);
     }
     good.unique_texts(errors);
     let mut seen = std::collections::HashSet::new();

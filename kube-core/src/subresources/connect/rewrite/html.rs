@@ -280,8 +280,8 @@ impl RawText {
     }
 
     fn keep(&mut self, byte: u8) {
-        const LONGEST: usize = "</plaintext".len();
-        if self.last.len() == LONGEST {
+        const MAX_TAG_BYTES: usize = "</plaintext".len();
+        if self.last.len() == MAX_TAG_BYTES {
             self.last.remove(0);
         }
         self.last.push(byte.to_ascii_lowercase());
