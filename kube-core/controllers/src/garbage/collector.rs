@@ -32,7 +32,7 @@ const ORPHAN_CONCURRENCY: usize = 20;
 const MAX_ATTEMPTS: usize = 5;
 
 /// So long an owner waits for a dependent that its own finalizers hold before that is told.
-const FINALIZER_WARNING_SECONDS: i64 = 10;
+const FINALIZER_WARNING_DELAY: Duration = Duration::from_secs(10);
 
 /// When servers that are down are asked again for dependents that are to be orphaned.
 const REMOTE_BACKOFF: Duration = Duration::from_secs(5);
@@ -199,33 +199,35 @@ impl Collector {
             return self.remove_finalizer(place, uid, FOREGROUND).await;
         }
         blocking.into_iter().filter(|(_, waits)| !waits).for_each(|(dependent, _)| self.queues.delete.add(dependent));
-        self.tell_held(place, uid, latest).await
+        self.warn_of_finalizers(place, uid, latest).await
     }
 
-    /// Tells that an owner waits for a dependent which goes as soon as somebody removes its finalizers.
-    async fn tell_held(&self, owner: &Place<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
+    /// Reports the finalizers of a dependent that has blocked its owner for a while.
+    ///
+    /// The owner is requeued until there is something to report: nothing else queues it when a dependent starts terminating.
+    async fn warn_of_finalizers(&self, owner: &Place<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
+        let later = Outcome::After(FINALIZER_WARNING_DELAY);
+        let owner_now = latest.decode()?;
+        let since =
+            Meta::of(&owner_now).deletion_timestamp().and_then(|at| Timestamp::parse(at, TimeForm::Seconds).ok());
+        let waited = since.map_or(0, |since| Timestamp::now().seconds() - since.seconds());
+        if waited < FINALIZER_WARNING_DELAY.as_secs().cast_signed() {
+            return Ok(later);
+        }
         let held = {
             let graph = self.monitors.graph();
             let mut held = graph.blocking(uid).filter(|(_, node)| node.facts.deleting && !node.facts.waits());
             held.next().map(|(dependent, node)| (dependent.clone(), node.place.clone()))
         };
-        let Some((dependent, place)) = held else { return Ok(Outcome::Done) };
-        let owner_now = latest.decode()?;
-        let since =
-            Meta::of(&owner_now).deletion_timestamp().and_then(|at| Timestamp::parse(at, TimeForm::Seconds).ok());
-        let waited = since.map_or(0, |since| Timestamp::now().seconds() - since.seconds());
-        if let Ok(left @ 1..) = u64::try_from(FINALIZER_WARNING_SECONDS - waited) {
-            return Ok(Outcome::After(Duration::from_secs(left)));
+        let Some((dependent, place)) = held else { return Ok(later) };
+        let Some(live) = self.read(&place, &dependent).await? else { return Ok(later) };
+        let finalizers = Meta::of(&live.decode()?).finalizers().collect::<Vec<_>>().join(", ");
+        if finalizers.is_empty() {
+            return Ok(later);
         }
-        let Some(live) = self.read(&place, &dependent).await? else { return Ok(Outcome::Done) };
-        let object = live.decode()?;
-        let finalizers: Vec<&str> = Meta::of(&object).finalizers().collect();
-        if !finalizers.is_empty() {
-            let (what, finalizers) = (shown_dependent(&place, &dependent), finalizers.join(", "));
-            let message =
-                format!("the dependent {what} blocks the deletion and waits for its finalizers: {finalizers}");
-            self.warnings.once(owner, uid, "DependentNotDeleted", &message).await;
-        }
+        let what = shown_dependent(&place, &dependent);
+        let message = format!("the dependent {what} blocks the deletion and waits for its finalizers: {finalizers}");
+        self.warnings.once(owner, uid, "DependentNotDeleted", &message).await;
         Ok(Outcome::Done)
     }
 
