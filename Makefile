@@ -1,22 +1,30 @@
 # The commands of the README and of CONTRIBUTING.md.
-.PHONY: run test operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
+.PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 
 OPERATOR = integration-tests/operator/Cargo.toml
+PYTHON_SUITE = KUBEBUILDER_ASSETS="$${CARGO_TARGET_DIR:-$(CURDIR)/target}/debug" \
+	PYTHONPATH="$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 
 # Builds and runs the server on this machine: data in ./data, a kubeconfig in it.
 run:
-	cargo run --release -- --controllers='*'
+	cargo run --release
 
 # A folder for KUBEBUILDER_ASSETS: kube-apiserver, etcd, and kubectl if there is one (docs/envtest.md).
 envtest-assets:
 	tools/envtest-assets
 
-# What the tests need beside Rust and a C compiler: etcd, kubectl.
+# What the tests need beside Rust and a C compiler: etcd, kubectl, helm, the Python client.
 deps:
 	tools/install-test-deps
 
 test: deps operator
 	cargo test --workspace
+	$(PYTHON_SUITE)
+
+# An operator's suite with the official Python client, against the debug build.
+python: deps
+	cargo build
+	$(PYTHON_SUITE)
 
 # A kube-rs controller at work against the server: a workspace of its own, in the same target folder.
 operator:

@@ -26,6 +26,7 @@ pub struct Server {
     arguments: Vec<String>,
     binary: Option<PathBuf>,
     kubectl: Option<PathBuf>,
+    has_default_controllers: bool,
 }
 
 impl Server {
@@ -42,12 +43,26 @@ impl Server {
         std::fs::write(dir.path().join("tokens.csv"), "admintoken,admin,admin,\"system:masters\"\nbobtoken,bob,bob,\n")
             .expect("written");
         let data = dir.path().join("data");
-        Server { child: None, dir, port: free_port(), data, arguments: Vec::new(), binary: None, kubectl: None }
+        Server {
+            child: None,
+            dir,
+            port: free_port(),
+            data,
+            arguments: Vec::new(),
+            binary: None,
+            kubectl: None,
+            has_default_controllers: false,
+        }
     }
 
     /// Sets what is on the command line beside what all servers have, from the next start on.
     pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+    }
+
+    /// Leaves `--controllers` at its default. Otherwise only those run that the arguments name.
+    pub fn use_default_controllers(&mut self) {
+        self.has_default_controllers = true;
     }
 
     /// Runs this binary instead of the one beside the test.
@@ -115,6 +130,7 @@ impl Server {
         let child = Command::new(self.binary.clone().unwrap_or_else(binary))
             .args(["--bind-address=127.0.0.1", "--allow-privileged=true"])
             .args(self.mode())
+            .args((!self.has_default_controllers).then_some("--controllers="))
             .arg(format!("--secure-port={}", self.port))
             .arg(format!("--data-dir={}", self.data().display()))
             .arg(format!("--token-auth-file={}", self.dir.path().join("tokens.csv").display()))

@@ -20,15 +20,19 @@ pub struct Controllers {
     pub signing_duration: Duration,
 }
 
-/// What runs where `--controllers` is not given: with the embedded store, and with etcd, which others may be on.
-const DEFAULTS: (&[&str], &[&str]) = (&[], &[]);
+/// Whether the server is a control plane by itself, which runs all controllers unless `--controllers` says otherwise.
+///
+/// Upstream cannot start without either of these flags. A command line that has one was written for a server without
+/// controllers, and a drop-in must not start deleting and creating objects under it.
+fn is_standalone(flags: &Parsed) -> bool {
+    flags.list("etcd-servers").is_empty() && !flags.is_given("service-account-issuer")
+}
 
 impl Controllers {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
-        let default = if flags.list("etcd-servers").is_empty() { DEFAULTS.0 } else { DEFAULTS.1 };
-        let selection = match flags.is_given("controllers") {
+        let selection = match flags.is_given("controllers") || is_standalone(flags) {
             true => Selection::parse(&flags.list("controllers")),
-            false => Selection::parse(default),
+            false => Ok(Selection::default()),
         };
         let selection = selection.unwrap_or_else(|unknown| {
             findings.errors.extend(unknown.iter().map(ToString::to_string));

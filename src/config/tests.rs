@@ -434,7 +434,13 @@ fn controllers_run_that_are_asked_for_and_help_names_all() {
     let runs = |arguments: &[&str], name: &str| configure(arguments).expect("is valid").controllers.selection.has(name);
     for name in ::controllers::names() {
         assert!(flags::help().contains(name), "{name}");
-        assert!(!runs(&[], name) && runs(&[&format!("--controllers={name}")], name), "{name}");
+        assert_eq!(runs(&[], name), runs(&["--controllers=*"], name), "{name}");
+        for without in
+            ["--controllers=", "--controllers=-*", "--etcd-servers=http://e", "--service-account-issuer=https://i"]
+        {
+            assert!(!runs(&[without], name), "{without} {name}");
+        }
+        assert!(runs(&[&format!("--controllers={name}")], name), "{name}");
     }
     assert!(runs(&["--controllers=*"], "namespace-controller"));
     assert!(!runs(&["--controllers=*,-namespace-controller"], "namespace-controller"));

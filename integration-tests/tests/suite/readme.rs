@@ -41,7 +41,7 @@ fn shell(server: &Server, line: &str) -> String {
 #[test]
 fn the_tour_works_as_it_is_written() {
     let mut server = Server::prepare();
-    server.set_arguments(&["--controllers=*"]);
+    server.use_default_controllers();
     server.run();
     let port = free_port().to_string();
     let examples = server.dir().join("examples");

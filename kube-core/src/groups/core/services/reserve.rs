@@ -75,10 +75,10 @@ impl Reserve for Pools {
     async fn release(&self, service: &Value) {
         let owner = Owner::of(service);
         for ip in Service(service).addresses() {
-            self.0.addresses.give_back(&owner, ip).await;
+            self.0.addresses.release(&owner, ip).await;
         }
         let ports: Vec<i64> = Service(service).held_ports().into_iter().collect();
-        self.0.ports.give_back(&ports).await;
+        self.0.ports.release(&ports).await;
         // A later service of the same name shall not begin with the endpoints of this one.
         match self.0.endpoints.delete_as_server(&owner.namespace, &owner.name).await {
             Ok(_) => {}
@@ -95,9 +95,9 @@ impl Reservation for Taken {
             return;
         }
         for ip in &self.old_addresses {
-            self.network.addresses.give_back(&self.owner, *ip).await;
+            self.network.addresses.release(&self.owner, *ip).await;
         }
-        self.network.ports.give_back(&self.old_ports).await;
+        self.network.ports.release(&self.old_ports).await;
     }
 
     async fn roll_back(self: Box<Self>) {
@@ -105,9 +105,9 @@ impl Reservation for Taken {
             return;
         }
         for ip in &self.addresses {
-            self.network.addresses.give_back(&self.owner, *ip).await;
+            self.network.addresses.release(&self.owner, *ip).await;
         }
-        self.network.ports.give_back(&self.ports).await;
+        self.network.ports.release(&self.ports).await;
     }
 }
 
