@@ -1,4 +1,4 @@
-//! Builds the auditor: the policy is read, and the backends are opened.
+//! Builds the auditor: reads the policy and opens the backends.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The authorizers, made of what the configuration says.
+//! Builds the authorizers from the configuration.
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The chain: aggregator → kube-core → apiextensions → 404, built last first.
+//! The server chain: aggregator → kube-core → apiextensions → 404, built in reverse order.
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -34,7 +34,7 @@ use crate::{
     identity, pages, pki::Pki, remotes, stores, tracer, tracer::Exporting, version,
 };
 
-/// The chain, ready to serve, and what must be ended with it.
+/// The server chain, ready to serve, and the components that must shut down with it.
 pub struct Chain {
     /// The way in.
     pub pipeline: Arc<Pipeline>,
@@ -65,7 +65,8 @@ impl ServerTables {
     }
 }
 
-/// Opens the store, builds the servers and links them: what reads first, then who decides, then what writes.
+/// Opens the store, then builds and links the servers: listers first, then authorization and admission, then
+/// registries.
 pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: SocketAddr) -> Result<Chain> {
     if config.features.is_on("NativeHistograms") {
         histograms::enable_native();

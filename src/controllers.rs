@@ -1,4 +1,4 @@
-//! The controllers in this process (`--controllers`): what they are built of.
+//! Sets up the in-process controllers (`--controllers`).
 
 use std::sync::Arc;
 

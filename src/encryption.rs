@@ -1,4 +1,4 @@
-//! How values are encrypted: read at the start, and followed while the server runs.
+//! Loads the encryption configuration at startup and reloads it when it changes.
 
 use std::{sync::Arc, time::Duration};
 

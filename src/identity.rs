@@ -1,4 +1,4 @@
-//! Who clients are: what authentication is made of, and the keys of service account tokens.
+//! Sets up authentication and the service account token keys.
 
 mod tokens;
 

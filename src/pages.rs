@@ -1,4 +1,4 @@
-//! The paths of the front server that are no resources: its index, health, metrics, OpenAPI, and what it says of itself.
+//! The front server's non-resource paths: index, health, metrics, OpenAPI, and status pages.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How other programs are reached: through proxies, kubelets, other API servers, aggregated servers.
+//! Sets up outbound connections: egress proxies, kubelets, peer API servers, and aggregated servers.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! From the command line to the shutdown, in one page.
+//! Runs the server, from command-line parsing to shutdown.
 
 use std::{ffi::OsString, io::Write as _, process::ExitCode, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The stores: the embedded one or etcd, and other etcd servers for some resources.
+//! Opens the stores: the embedded store or etcd, plus per-resource etcd overrides.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Makes the tracer, and sends what it gathers to the collector.
+//! Builds the tracer and exports its spans to the collector.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const SERVICE: &str = "apiserver";
 /// How long the end of the server waits for the last spans to be sent.
 const LAST: Duration = Duration::from_secs(5);
 
-/// What sends spans while the server runs.
+/// A handle to the background task that exports spans.
 pub struct Exporting {
     ended: CancellationToken,
     task: JoinHandle<()>,

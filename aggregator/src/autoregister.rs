@@ -1,4 +1,5 @@
-//! The APIServices of what the chain itself serves: made at start for built-in groups, followed for custom ones.
+//! Registers APIServices for the groups that the server chain serves locally: at startup for built-in groups,
+//! continuously for custom ones.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Checks the availability of remote servers: the condition `Available`, checked when something changes and every so often.
+//! Checks remote servers and maintains the `Available` condition, on every change and periodically.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The remote APIServices: one backend each, kept in step with the objects.
+//! Maintains one backend per remote APIService, in sync with the objects.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,5 @@
-//! The front server: APIServices, what is proxied to aggregated servers, and discovery of the whole chain.
+//! The aggregator, first in the server chain: APIServices, proxying to aggregated servers, and discovery for the whole
+//! chain.
 //!
 //! `row` and `rules` describe the APIService kind; `local` registers what the chain itself serves; `backends` keeps the
 //! remote ones, `proxy` hands requests on, `availability` tells whether they answer, and
@@ -41,7 +42,7 @@ use peers::Peers;
 use registry::{Backing, Listers, Registries, Registry, admission::Admission};
 pub use row::api_services;
 
-/// What the server is built from.
+/// The inputs for building the aggregator.
 pub struct AggregatorOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
@@ -67,7 +68,7 @@ pub struct AggregatorOptions<'a> {
     pub peers: Option<PeerOptions<'a>>,
 }
 
-/// The server, but for the paths that the binary adds.
+/// The aggregator server, without the paths that the binary adds.
 pub struct Aggregator {
     /// The server in the making.
     pub builder: Builder,
@@ -79,7 +80,7 @@ pub struct Aggregator {
     pub discovery: Arc<Discovery>,
 }
 
-/// Builds the front server.
+/// Builds the aggregator.
 ///
 /// # Errors
 /// Certificates that cannot be used.

@@ -1,4 +1,4 @@
-//! Which APIServices are not available, read when somebody looks.
+//! Metrics for unavailable APIServices, computed at scrape time.
 
 use std::{
     collections::HashMap,
@@ -27,7 +27,7 @@ pub(crate) fn lost(name: &str, reason: &str) {
     LOST.with_label_values(&[name, reason]).inc();
 }
 
-/// The availability of all APIServices.
+/// A metrics collector for the availability of all APIServices.
 pub struct Availability {
     services: Arc<Cache>,
     described: Desc,

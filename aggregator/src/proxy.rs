@@ -1,4 +1,5 @@
-//! Handing requests to a remote server: who asks goes along in headers, bodies stream both ways, upgrades pass through.
+//! Proxies requests to a remote server. Sends the user's identity in headers, streams bodies both ways, and passes
+//! upgrades through.
 
 use apimachinery::meta::status::Status;
 use async_trait::async_trait;

@@ -1,4 +1,4 @@
-//! Discovery of remote servers, for the discovery of the whole chain.
+//! Fetches discovery from remote servers, to merge into the discovery of the whole chain.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The row of APIServices.
+//! The APIService row.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::rules::ApiServiceRules;
 /// The API group.
 pub(crate) const GROUP: &str = "apiregistration.k8s.io";
 
-/// The row of APIServices.
+/// Returns the APIService row.
 pub fn api_services() -> Resource {
     let id = builtin::by_gvk(GvkRef::new(GROUP, "v1", "APIService")).expect("the table has APIService");
     Resource {

@@ -1,4 +1,4 @@
-//! The rules of the APIService kind.
+//! The APIService strategy and validation.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Follows the definitions: accepts names, establishes, serves, and clears up.
+//! The CRD controller: accepts names, then establishes, serves and finalizes CRDs.
 //!
 //! [`Controller::sync`] brings one definition as far as it can go: one small write after the other, as upstream's
 //! controllers do them, until nothing is left to do. Whoever changes a definition waits for it; a follower of the cache

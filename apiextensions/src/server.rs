@@ -1,4 +1,4 @@
-//! The server of definitions and of custom resources: the last one of the chain.
+//! The server for CRDs and custom resources, last in the server chain.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -17,7 +17,7 @@ use crate::{
     serving::{ConversionMetrics, Dependencies},
 };
 
-/// What the server is built of.
+/// The inputs for building the apiextensions server.
 pub struct ExtensionsOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
@@ -29,7 +29,7 @@ pub struct ExtensionsOptions<'a> {
     pub table: &'a Arc<ArcSwap<ResourceTable>>,
 }
 
-/// The built server, and what others need of it.
+/// The apiextensions server and the handles that other components need.
 pub struct ApiExtensions {
     /// The server.
     pub server: Arc<GenericServer>,
@@ -41,7 +41,7 @@ pub struct ApiExtensions {
     pub metrics: Arc<ConversionMetrics>,
 }
 
-/// Builds the server. What it does not claim is a 404.
+/// Builds the server. Requests that it does not handle get a 404.
 pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
     let ExtensionsOptions { backing, admission, services, table } = options;
     let mut row = definition::row();

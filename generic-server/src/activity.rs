@@ -1,5 +1,5 @@
-//! What a connection is doing, and when it has done nothing for so long that it is closed. The times are upstream's: those
-//! of Go's server for heads and idle connections, and the request timeout for answers that nobody takes.
+//! Tracks connection activity and decides when to close idle connections. Timeouts match upstream: those of Go's server
+//! for request headers and idle connections, and the request timeout for unread responses.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

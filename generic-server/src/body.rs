@@ -1,4 +1,4 @@
-//! The response body: whole, in chunks made as the client takes them, or a stream without an end.
+//! Response bodies: fully buffered, produced in chunks as the client reads, or streamed indefinitely.
 
 mod deadline;
 mod gzip;
@@ -20,7 +20,8 @@ pub use piece::{Piece, PieceWriter};
 
 use crate::activity::InUse;
 
-/// What ends a body early: the connection (HTTP/1.1) or the stream (HTTP/2) is reset, for the status line is long gone.
+/// An error that aborts a body. The status line has already been sent, so the connection (HTTP/1.1) or stream (HTTP/2)
+/// is reset.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Small pieces are joined up to this size, so that a list of a thousand small objects is a few frames and TLS records.

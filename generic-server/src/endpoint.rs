@@ -1,4 +1,4 @@
-//! Whatever answers requests: the interface between servers and what they serve.
+//! The interface between servers and their request handlers.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use crate::{request::Request, response::Response};
 
-/// Serves requests that its owner has claimed for it: a path, a virtual resource, a subresource with rules of its own.
+/// A handler for requests routed to it by its server: a path, a virtual resource, or a subresource with custom logic.
 #[async_trait]
 pub trait Endpoint: Send + Sync {
     /// Answers the request.
@@ -19,14 +19,14 @@ pub trait Endpoint: Send + Sync {
     }
 }
 
-/// Group versions that are served elsewhere as a whole (the aggregator's remote APIServices), and the documents of
-/// those that a server has rows of.
+/// Endpoints for group versions that are served entirely elsewhere (the aggregator's remote APIServices), and for the
+/// documents of group versions that a server has rows for.
 pub trait VersionEndpoints: Send + Sync {
     /// Who serves everything below `/apis/GROUP/VERSION` of this path; `None` if it is nobody here.
     fn endpoint(&self, request: &Request) -> Option<Arc<dyn Endpoint>>;
 }
 
-/// Acts on what a write has changed, before the writer hears of it.
+/// A hook that runs after a write, before the client receives the response.
 #[async_trait]
 pub trait AfterWrite: Send + Sync {
     /// The object `name` was made, changed, marked or removed.

@@ -1,4 +1,4 @@
-//! `/healthz`, `/livez`, `/readyz`: checks in a list, and each of them alone.
+//! `/healthz`, `/livez`, and `/readyz`: serves health checks together and individually.
 
 mod slis;
 
@@ -21,7 +21,7 @@ use crate::{
     transport::Lifecycle,
 };
 
-/// One check.
+/// A health check.
 #[async_trait]
 pub trait Check: Send + Sync {
     /// Whether all is well.
@@ -31,7 +31,7 @@ pub trait Check: Send + Sync {
     async fn check(&self) -> Result<(), Unhealthy>;
 }
 
-/// Why a check fails.
+/// The reason a health check failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Unhealthy {
     /// A task is still starting.
@@ -62,7 +62,7 @@ fn kms_failures(failed: &[(String, KmsError)]) -> String {
     failed.join(", ")
 }
 
-/// The checks of one path.
+/// The health checks served at one path.
 pub struct Health {
     path: &'static str,
     checks: Vec<(String, Arc<dyn Check>)>,
@@ -225,7 +225,7 @@ impl Check for Always {
     }
 }
 
-/// Tasks are ready: those that do the work of one of upstream's hooks.
+/// A check that the tasks corresponding to one upstream hook are ready.
 pub struct TasksReady(pub Tasks, pub Vec<&'static str>);
 
 #[async_trait]
@@ -249,7 +249,7 @@ impl Check for NotShuttingDown {
     }
 }
 
-/// The store answers, within this time.
+/// A check that the store responds within the given timeout.
 pub struct StoreAnswers(pub Arc<dyn storage::Store>, pub Duration);
 
 #[async_trait]
@@ -260,7 +260,7 @@ impl Check for StoreAnswers {
     }
 }
 
-/// A KMS provider of the encryption at rest is well, by its position; `None`: all are.
+/// A health check for the encryption-at-rest KMS provider at the given index, or for all providers if `None`.
 pub struct KmsProvider(pub Arc<storage::encrypt::Encryption>, pub Option<usize>);
 
 #[async_trait]
@@ -272,7 +272,7 @@ impl Check for KmsProvider {
     }
 }
 
-/// All watch caches are filled.
+/// A check that all watch caches are populated.
 pub struct CachesFilled(pub Vec<Arc<storage::cache::Cache>>);
 
 #[async_trait]

@@ -6,7 +6,7 @@ use apimachinery::{
 };
 use http::Extensions;
 
-/// Among a request's extensions: the server has CBOR (the gate CBORServingAndStorage).
+/// A request extension indicating that CBOR is enabled (the CBORServingAndStorage feature gate).
 #[derive(Clone, Copy, Debug)]
 pub struct ServesCbor;
 
@@ -36,7 +36,7 @@ pub fn request_media(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
     allowed.iter().copied().find(|m| m.name() == name)
 }
 
-/// What kinds of answers an endpoint can give.
+/// The response formats that an endpoint supports.
 #[derive(Clone, Copy, Debug)]
 pub struct Offer {
     /// The encodings, the first one is the default.
@@ -135,7 +135,7 @@ impl Offer {
 /// What streams are.
 const TEXT: &str = "text/plain";
 
-/// Another form of an object.
+/// The representation of an object in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Form {
     /// The object itself.
@@ -162,7 +162,7 @@ pub enum Form {
     },
 }
 
-/// What was agreed on.
+/// The result of content negotiation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accepted {
     /// The encoding.
@@ -184,8 +184,8 @@ impl Accepted {
     }
 }
 
-/// Reads an Accept header against an offer. JSON is indented if a clause of it, the query's `pretty`, or (where the query
-/// says nothing) the User-Agent asks for it. `None`: nothing that is accepted is offered.
+/// Matches an Accept header against an offer; returns `None` if nothing matches. JSON is indented if an Accept clause,
+/// the `pretty` query parameter, or (absent that parameter) the User-Agent calls for it.
 pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>, offer: &Offer) -> Option<Accepted> {
     let (media, form, asked_pretty) = match accept.unwrap_or("") {
         "" => (offer.media[0], Form::Whole, false),

@@ -1,5 +1,5 @@
-//! Work that takes long leaves the reactor: its threads answer everybody, so none of them may be held for more than a few
-//! milliseconds by one request.
+//! Moves slow work off the reactor. Its threads serve all clients, so no request may block one for more than a few
+//! milliseconds.
 //!
 //! What is about large documents is done a few requests at a time, one for each processor, on threads that the runtime puts
 //! in the reactor's place ([`tokio::task::block_in_place`]). Who waits for a turn waits in the queue of the one who asks, and
@@ -20,22 +20,21 @@ use std::{
 use apimachinery::{Str, meta::status::Status};
 use tokio::{runtime, sync::oneshot};
 
-/// Documents of up to so many bytes are handled where they are, if they do not hold more than [`VALUES`].
+/// The maximum size in bytes of a body processed inline, provided it has at most [`VALUES`] values.
 pub const INLINE: usize = 64 << 10;
 
-/// Documents that are sent and hold more values than this are not handled where they are, however short they are. What takes
-/// long are tiny items that are wrong in many ways: each costs up to ten microseconds, with the text that says so (64 KiB
-/// of empty topology constraints, containers or ports of services take 130 ms). So many take five milliseconds, and the
-/// change of threads a hundredth of that.
+/// Request bodies with more values than this are offloaded regardless of size. The worst case is tiny items with many
+/// validation errors: each takes up to 10 microseconds, including the messages (64 KiB of empty topology constraints,
+/// containers, or service ports takes 130 ms). This many values take 5 ms; switching threads takes 1% of that.
 pub const VALUES: usize = 512;
 
-/// Who asks where a document is shown to somebody who has been let in long ago: lists and watches have one queue.
+/// The queue key for rendering objects for requests that were admitted earlier. All lists and watches share this queue.
 pub const SHOWN: &str = "";
 
 /// How many requests wait for a turn at most. Each of them holds what it has read.
 const MAX_WAITING: usize = 1024;
 
-/// Does work that takes long for one who asks; it may wait for other things as often as it likes.
+/// Runs slow work on behalf of `who`. The work may await any number of times.
 ///
 /// # Errors
 /// 429 if too much is waiting already.
@@ -60,7 +59,7 @@ pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Sen
     }
 }
 
-/// Does work on a document of this size, which waits for nothing: at once if it is small.
+/// Runs synchronous work on an object of the given size, inline if the object is small.
 ///
 /// # Errors
 /// 429 if too much is waiting already.
@@ -74,8 +73,8 @@ pub async fn sized<T>(who: &str, size: usize, work: impl FnOnce() -> T + Send) -
     Ok(done)
 }
 
-/// Does work of the server's own on objects of this size, which waits for nothing: what a definition serves, a policy's
-/// programs. It takes no turn, for it is done once for all requests, and they wait for it.
+/// Runs the server's own synchronous work on objects of the given size, such as preparing a CRD for serving or
+/// compiling a policy. It bypasses the queue because it runs once for all requests, which wait for it.
 pub fn once<T>(size: usize, work: impl FnOnce() -> T) -> T {
     if size <= INLINE || IS_OFF.get() { work() } else { blocking(work) }
 }

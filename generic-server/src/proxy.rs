@@ -1,4 +1,4 @@
-//! Handing a request on: bodies stream both ways, upgrades pass through.
+//! Proxies requests, streaming bodies in both directions and passing upgrades through.
 
 pub mod upgrade;
 
@@ -36,7 +36,7 @@ const CORS: [HeaderName; 4] = [
     header::ACCESS_CONTROL_ALLOW_ORIGIN,
 ];
 
-/// Why a request could not be handed on.
+/// An error forwarding a request.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub enum ForwardError {
     /// The other server cannot be reached.
@@ -50,8 +50,8 @@ pub enum ForwardError {
     Broken(String),
 }
 
-/// The headers of a request as another server may see them: without credentials and what is about this connection, with
-/// for whom and how the request came in.
+/// Returns the headers to forward to another server: strips credentials and hop-by-hop headers, and adds forwarding
+/// headers that describe the client and the original request.
 pub fn headers_of(request: &Request) -> HeaderMap {
     let mut headers = request.headers.clone();
     let protocol = headers.get(header::UPGRADE).filter(|_| wants_upgrade(&request.headers)).cloned();
@@ -70,7 +70,7 @@ pub fn headers_of(request: &Request) -> HeaderMap {
     headers
 }
 
-/// Sends the request to `target` with these headers (see [`headers_of`]), and answers what comes back.
+/// Forwards the request to `target` with the given headers (see [`headers_of`]) and returns the response.
 ///
 /// # Errors
 /// The other server cannot be reached, or switches the protocol where the client has not asked for it, or the other way
@@ -84,7 +84,7 @@ pub async fn forward(
     forward_at(client, request, target, headers, None).await
 }
 
-/// The same; where the protocol is switched, bytes go both ways at this rate.
+/// Like `forward`, but limits an upgraded connection to the given rate in each direction.
 ///
 /// # Errors
 /// As [`forward`].
@@ -172,13 +172,13 @@ fn tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item =
     headers.get_all(name).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(',')).map(str::trim)
 }
 
-/// Whether a client asks for another protocol on its connection.
+/// Returns whether the client requests a protocol upgrade.
 pub fn wants_upgrade(headers: &HeaderMap) -> bool {
     headers.contains_key(header::UPGRADE)
         && tokens(headers, &header::CONNECTION).any(|token| token.eq_ignore_ascii_case("upgrade"))
 }
 
-/// Removes what is about the connection, and what the connection header names.
+/// Removes hop-by-hop headers, including those listed in the Connection header.
 pub fn strip(headers: &mut HeaderMap) {
     let named: Vec<HeaderName> = tokens(headers, &header::CONNECTION).filter_map(|name| name.parse().ok()).collect();
     for name in HOP_BY_HOP.iter().chain(&named) {

@@ -1,4 +1,4 @@
-//! A request on its way through the server: what it asks for, who asks, and what is left of it to read.
+//! An in-flight request: its target, its user, and its unread body.
 
 mod origin;
 mod unread;
@@ -25,12 +25,12 @@ pub(crate) use unread::{Rest, waits_to_send};
 
 use crate::negotiate::ServesCbor;
 
-/// One request. Steps of the pipeline fill it in; handlers read it.
+/// A request, populated by pipeline filters and read by handlers.
 ///
 /// Boxed: it is handed on from one future to the next, each of which has room for it.
 pub struct Request(Box<RequestParts>);
 
-/// What a request is made of.
+/// The components of a request.
 pub struct RequestParts {
     /// The HTTP method.
     pub method: Method,

@@ -24,7 +24,7 @@ pub type Response = HttpResponse<Body>;
 /// What every answer says to caches, unless it has more to say.
 pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache, private");
 
-/// A response of plain text, as Go's http.Error and the health handlers write it.
+/// Builds a plain-text response in the format of Go's `http.Error` and the health handlers.
 pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
     let mut response = HttpResponse::new(Body::full(body));
     *response.status_mut() = code;
@@ -34,12 +34,12 @@ pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
     response
 }
 
-/// What a path gets that no server of the chain claims.
+/// Returns the 404 response for a path that no server in the chain handles.
 pub fn page_not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 page not found\n")
 }
 
-/// A response of encoded bytes.
+/// Builds a response from encoded bytes.
 pub fn bytes(code: StatusCode, content_type: &str, body: Body) -> Response {
     let mut response = HttpResponse::new(body);
     *response.status_mut() = code;
@@ -49,7 +49,7 @@ pub fn bytes(code: StatusCode, content_type: &str, body: Body) -> Response {
     response
 }
 
-/// A document in the encoding that was agreed on.
+/// Builds a response with the value in the negotiated encoding.
 pub fn document(code: StatusCode, value: &Value, accepted: Accepted) -> Response {
     let mut response = object(code, Body::full(encode(value, accepted)), accepted);
     if value.str_at(&["kind"]) == Some("Status")
@@ -60,20 +60,20 @@ pub fn document(code: StatusCode, value: &Value, accepted: Accepted) -> Response
     response
 }
 
-/// A document that is encoded already.
+/// Builds a response from an already encoded object.
 pub fn object(code: StatusCode, body: Body, accepted: Accepted) -> Response {
     let mut response = bytes(code, content_type(accepted), body);
     response.extensions_mut().insert(Shown::Body(accepted));
     response
 }
 
-/// A document that is none of the API's for those who record what is answered.
+/// Prevents the response body from being recorded as an API object.
 pub fn unrecorded(mut response: Response) -> Response {
     response.extensions_mut().remove::<Shown>();
     response
 }
 
-/// A value in the encoding that was agreed on.
+/// Encodes a value in the negotiated encoding.
 pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
     match accepted.media {
         Media::Json if accepted.pretty => json::encode_document_pretty(value), // upstream ends only compact text with a line feed
@@ -93,7 +93,7 @@ pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
 const MAX_WARNINGS: usize = 4 * 1024;
 const MAX_CUT_WARNING: usize = 256;
 
-/// Adds Warning headers (RFC 7234, code 299), each text once. What is empty or has control characters is not sent.
+/// Adds deduplicated Warning headers (RFC 7234, code 299). Skips warnings that are empty or contain control characters.
 pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
     if warnings.is_empty() {
         return response;
@@ -124,8 +124,8 @@ pub fn add_warnings(mut response: Response, warnings: &[String]) -> Response {
     response
 }
 
-/// The encoding in which the client would like to hear of errors, which have no other form: clauses that ask for one are
-/// passed over. Where none is left it is indented JSON.
+/// Negotiates the encoding for errors. Errors have no alternate forms, so Accept clauses that request one are skipped.
+/// Falls back to indented JSON.
 pub fn wanted(request: &Request) -> Accepted {
     or_indented(negotiated(request))
 }
@@ -157,7 +157,7 @@ pub(crate) fn or_indented(negotiated: Option<Accepted>) -> Accepted {
     negotiated.unwrap_or(Accepted { pretty: true, ..Accepted::JSON })
 }
 
-/// The Content-Type of what was agreed on.
+/// Returns the Content-Type of the negotiated format.
 pub fn content_type(accepted: Accepted) -> &'static str {
     match (accepted.media, accepted.form) {
         (Media::Json, Form::Aggregated { beta: false }) => {
@@ -176,7 +176,7 @@ pub fn content_type(accepted: Accepted) -> &'static str {
     }
 }
 
-/// What the client accepts of an offer, or the 406 that says what there is.
+/// Negotiates a format from the offer, or fails with a 406 that lists the supported ones.
 pub fn accepted(request: &Request, whole: &Offer) -> Result<Accepted, Status> {
     let accept = request.header("accept");
     let may_stream = request.info.is_resource && matches!(request.info.verb, Verb::List | Verb::Watch);
@@ -206,7 +206,7 @@ fn is_of_router(status: &Status) -> bool {
     matches!(status.code, 404 | 405 | 406 | 415) && status.details.as_deref() == Some(&Details::default())
 }
 
-/// An error, in the encoding that the client would have had the answer in.
+/// Builds an error response in the encoding that the client requested.
 pub fn error(status: &Status, wanted: Accepted) -> Response {
     let wanted = match wanted.media {
         Media::Cbor if is_of_router(status) => or_indented(None),

@@ -1,4 +1,4 @@
-//! `GenericServer`: what it claims, it serves; what it does not claim goes to its delegate.
+//! `GenericServer`: serves requests within its scope and passes the rest to its delegate.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -18,7 +18,7 @@ use crate::{
     table::{ResourceTable, TableEntry},
 };
 
-/// What a server answers for beyond its rows.
+/// The requests that a server handles beyond those for its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerScope {
     /// All of a group that has a row of a built-in type: an unknown version or resource in it is a 404 with a Status.

@@ -1,6 +1,6 @@
-//! Connections of which nobody is known yet: in their handshake, before their first request, between requests of
-//! strangers. What all of them hold is bounded: beyond that those go that have kept the server waiting longest, and first of
-//! those networks that hold most. Whoever comes from a network that holds less than others do never waits for them.
+//! Bounds the total resources held by unauthenticated connections: those in the handshake, before their first request,
+//! or between unauthenticated requests. Over the limit, the longest-stalled connections are evicted, starting with the
+//! networks that hold the most. A client never waits behind networks that hold more than its own.
 //!
 //! Differs: upstream bounds the time of each, and not their number.
 

@@ -1,10 +1,10 @@
-//! What the operator of the server lets pods have, as upstream's capabilities: said once for the process, before anything is served.
+//! The pod capabilities that the operator allows, as in upstream. Set once per process, before serving starts.
 
 use std::sync::OnceLock;
 
 static ALLOW_PRIVILEGED: OnceLock<bool> = OnceLock::new();
 
-/// Says whether containers may be privileged (`--allow-privileged`). Said once.
+/// Sets whether containers may be privileged (`--allow-privileged`). Only the first call takes effect.
 pub fn allow_privileged(allow: bool) {
     let _ = ALLOW_PRIVILEGED.set(allow); // a process has one command line
 }

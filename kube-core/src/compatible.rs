@@ -1,5 +1,5 @@
-//! Rows as flags have them: with the defaults of features that are on, and stored in versions that older servers can read
-//! (`--min-compatibility-version`).
+//! Adjusts rows to the flags: adds the defaults of enabled features and selects storage versions that older servers can
+//! read (`--min-compatibility-version`).
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use registry::{
 
 use crate::conversion::renamed;
 
-/// The rows of a server with these settings.
+/// Returns the rows for a server with the given settings.
 pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
     let mut rows = stored_for(with_features(crate::resources(), &settings.features), settings.versions.compatible);
     rows.iter_mut().for_each(|row| row.show_hash(&settings.features));

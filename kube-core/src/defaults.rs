@@ -1,5 +1,5 @@
-//! Computed defaults: the vocabulary in which kinds say what stands where a client said nothing. A member counts as unset as
-//! Go's decoder leaves it: texts when empty, numbers when zero, pointers only when absent.
+//! Helpers for computed defaults. A field counts as unset if it has its Go zero value: strings when empty, numbers when
+//! zero, and pointers only when absent.
 
 use apimachinery::{Value, meta::Quantity, object};
 

@@ -1,4 +1,4 @@
-//! The built-in API groups: one folder a group, one row a resource.
+//! The built-in API groups: one directory per group and one row per resource.
 //!
 //! `cargo run -p kube-core --example registry` shows a row at work: a registry of config maps over a store in memory.
 //!

@@ -1,4 +1,4 @@
-//! The namespaces that are always there.
+//! Ensures that the system namespaces exist.
 
 use std::sync::Arc;
 

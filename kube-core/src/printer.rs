@@ -1,4 +1,4 @@
-//! Tables of groups that have one kind.
+//! Table columns for groups with a single kind.
 
 use apimachinery::Value;
 use registry::printer::{

@@ -1,5 +1,5 @@
-//! Serves reviews: an object is created that is not stored. It is decoded, passes admission, is judged, and is
-//! sent back with its status.
+//! Serves reviews: objects that are created but not stored. Each is decoded, admitted, evaluated, and returned with its
+//! status.
 
 use std::sync::Arc;
 

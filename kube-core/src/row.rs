@@ -1,4 +1,4 @@
-//! Writes rows of the resource table down in one line each: a builder that fills in what follows from the names.
+//! A builder that declares each resource table row in one line and derives the remaining fields from the names.
 
 use std::sync::Arc;
 

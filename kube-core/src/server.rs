@@ -31,7 +31,7 @@ use crate::{
 const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io";
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
-/// What the server is built of.
+/// The settings and dependencies of the core server.
 pub struct CoreOptions<'a> {
     /// Where its objects are kept.
     pub backing: &'a Backing,
@@ -69,7 +69,7 @@ pub struct CoreOptions<'a> {
     pub flow_control: Option<&'a Arc<FlowControl>>,
 }
 
-/// The built server, and what others need of it.
+/// The core server and the parts of it that other components use.
 pub struct KubeCore {
     /// The server.
     pub server: Arc<GenericServer>,
@@ -81,7 +81,7 @@ pub struct KubeCore {
     pub tasks: Vec<Task>,
 }
 
-/// Why the server cannot be built.
+/// An error building the core server.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BuildError {
     /// Verdicts on tokens cannot be cached.

@@ -1,4 +1,4 @@
-//! The rules of kinds, as data: flags, and small pure functions where a kind has something of its own to say.
+//! Per-kind strategies as data: flags, plus small pure functions for kind-specific behavior.
 
 use std::sync::{Arc, OnceLock};
 

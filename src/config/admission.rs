@@ -84,7 +84,7 @@ static PLUGINS: [Plugin; 41] = [
     row("AlwaysDeny", false, Built),
 ];
 
-/// Which admission plugins run, and how.
+/// The enabled admission plugins and their settings.
 #[derive(Clone, Debug)]
 pub struct Admission {
     /// Their names, in the order in which they run.

@@ -7,7 +7,7 @@ use audit::backend::{Batching, Format, Limits, LogFile, Mode};
 use super::Findings;
 use crate::flags::Parsed;
 
-/// What is audited.
+/// Audit settings.
 #[derive(Clone, Debug)]
 pub struct Audit {
     /// `--audit-policy-file`.
@@ -18,7 +18,7 @@ pub struct Audit {
     pub webhook: Option<AuditWebhook>,
 }
 
-/// Events that go to a file, or to standard output.
+/// Settings for the audit log backend, which writes to a file or standard output.
 #[derive(Clone, Debug)]
 pub struct AuditLog {
     /// The file; none: standard output.
@@ -31,7 +31,7 @@ pub struct AuditLog {
     pub limits: Option<Limits>,
 }
 
-/// Events that go to somebody else's server.
+/// Settings for the audit webhook backend.
 #[derive(Clone, Debug)]
 pub struct AuditWebhook {
     /// Its kubeconfig.

@@ -18,7 +18,7 @@ use crate::flags::Parsed;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Who a client is.
+/// Authentication settings.
 #[derive(Clone, Debug)]
 pub struct Authentication {
     /// `--anonymous-auth`, off when everything is allowed to everyone, or what the configuration file says.
@@ -39,7 +39,7 @@ pub struct Authentication {
     pub service_accounts: ServiceAccounts,
 }
 
-/// A webhook that judges bearer tokens.
+/// Settings for a webhook that authenticates bearer tokens.
 #[derive(Clone, Debug)]
 pub struct TokenWebhook {
     /// The kubeconfig.
@@ -50,7 +50,7 @@ pub struct TokenWebhook {
     pub cache_ttl: Duration,
 }
 
-/// Whom to believe when it names a user in headers, and in which.
+/// Request header authentication settings: the trusted proxies and the headers that identify the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
     /// `--requestheader-client-ca-file`, the authority of the proxies' certificates; `None`: the server's own.
@@ -67,7 +67,7 @@ pub struct RequestHeader {
     pub extra_header_prefixes: Vec<String>,
 }
 
-/// Service account tokens.
+/// Service account token settings.
 #[derive(Clone, Debug)]
 pub struct ServiceAccounts {
     /// `--service-account-issuer`; the first signs. Never empty.

@@ -12,7 +12,7 @@ use registry::features::GateState;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// Who decides.
+/// Authorization settings.
 #[derive(Clone, Debug)]
 pub struct Authorization {
     /// The authorizers, asked in this order; never empty where nothing is wrong.

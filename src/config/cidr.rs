@@ -6,7 +6,7 @@ use std::{
     str::FromStr,
 };
 
-/// A network: its first address, and how many leading bits are fixed.
+/// A network address and prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr {
     /// The first address (the bits behind the prefix are zero).

@@ -1,4 +1,4 @@
-//! Which version of Kubernetes the server behaves like, and which others must be able to work beside it.
+//! The Kubernetes version that the server emulates, and the versions it must stay compatible with.
 
 use registry::features::{BINARY, Minor, OLDEST, Versions};
 

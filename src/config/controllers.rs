@@ -1,4 +1,4 @@
-//! The controllers in this process.
+//! Configuration of the in-process controllers.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -7,7 +7,7 @@ use controllers::{Authorities, AuthorityFiles, Selection};
 use super::Findings;
 use crate::flags::Parsed;
 
-/// Which controllers run, and with what.
+/// The enabled controllers and their settings.
 #[derive(Clone, Debug, Default)]
 pub struct Controllers {
     /// `--controllers`.

@@ -1,4 +1,4 @@
-//! Through which proxies connections leave (`--egress-selector-config-file`).
+//! Configuration of egress proxies (`--egress-selector-config-file`).
 
 use std::{collections::HashSet, path::Path};
 
@@ -20,7 +20,7 @@ use outbound::{
 use super::Findings;
 use crate::flags::Parsed;
 
-/// Of each network that is named the proxy; `None`: connections leave without one.
+/// The proxy for each configured network; `None` means a direct connection.
 pub type Selections = Vec<(Network, Option<Proxy>)>;
 
 const KIND: ConfigKind = ConfigKind {

@@ -1,5 +1,5 @@
-//! Whose tokens are believed besides the server's own: identity providers, by `--oidc-*` flags or by the file of
-//! `--authentication-config`, which also says where requests may be anonymous.
+//! Configuration of external identity providers, from the `--oidc-*` flags or the `--authentication-config` file. The
+//! file also specifies where anonymous requests are allowed.
 
 use std::path::PathBuf;
 

@@ -8,7 +8,7 @@ use registry::features::GateState;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// How a log line looks.
+/// The log line format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LogFormat {
     /// A line of text with key=value fields.
@@ -18,7 +18,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// What is logged, and how.
+/// Logging settings.
 #[derive(Clone, Debug, Default)]
 pub struct Logging {
     /// `--v`.

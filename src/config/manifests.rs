@@ -1,5 +1,4 @@
-//! Which directories hold the policies and webhooks that are no objects of the API: what the configurations of the plugins say
-//! that judge writes by them.
+//! Reads the directories of static policy and webhook manifests from the corresponding admission plugin configurations.
 
 use std::{path::Path, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Configuration of metrics: which are shown.
+//! Configuration of the exposed metrics.
 
 use std::collections::BTreeSet;
 

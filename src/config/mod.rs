@@ -1,5 +1,5 @@
-//! From flags as typed to a configuration that holds together. Everything that is wrong is found before a port is bound,
-//! and all of it is said at once.
+//! Turns flags into a validated configuration. All errors are detected before any port is bound and are reported
+//! together.
 
 mod admission;
 mod audit;
@@ -44,7 +44,7 @@ pub use tracer::Tracing;
 
 use crate::{VERSION, flags::Parsed};
 
-/// What the server was told to be.
+/// The server configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// `--data-dir`: the embedded store, certificates, keys, the admin's kubeconfig.
@@ -109,7 +109,7 @@ pub struct Config {
     pub warnings: Vec<String>,
 }
 
-/// Everything that is wrong with the flags, as upstream prints it.
+/// All flag validation errors, formatted as upstream prints them.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", if self.0.len() == 1 { self.0[0].clone() } else { format!("[{}]", self.0.join(", ")) })]
 pub struct ConfigError(pub Vec<String>);

@@ -1,4 +1,4 @@
-//! Services' addresses and ports, and how the server reaches kubelets, aggregated servers and webhooks.
+//! Configuration of service IPs and ports, and of connections to kubelets, aggregated servers, and webhooks.
 
 use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
@@ -15,7 +15,7 @@ const SMALLEST_FREE_BITS: u8 = 2;
 /// The largest network whose addresses a bitmap tells of (upstream: the same).
 const LARGEST_FREE_BITS: u8 = 20;
 
-/// Addresses and ports of services.
+/// Service IP and port settings.
 #[derive(Clone, Debug)]
 pub struct Services {
     /// `--service-cluster-ip-range`: one network, or two of different families; the first is the preferred one.
@@ -111,7 +111,7 @@ fn reconciler(flags: &Parsed, findings: &mut Findings) -> Reconciler {
     }
 }
 
-/// How kubelets are reached.
+/// Settings for connecting to kubelets.
 #[derive(Clone, Debug)]
 pub struct Kubelet {
     /// `--kubelet-certificate-authority`; `None`: their certificates are not checked, as upstream does.
@@ -139,7 +139,7 @@ impl Kubelet {
     }
 }
 
-/// How aggregated servers and webhooks are reached.
+/// Settings for connecting to aggregated servers and webhooks.
 #[derive(Clone, Debug)]
 pub struct Proxying {
     /// `--proxy-client-cert-file` and `--proxy-client-key-file`; `None`: the server's own.

@@ -1,4 +1,4 @@
-//! The other API servers of the cluster: `--peer-*`.
+//! Configuration of peer API servers (`--peer-*`).
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -12,7 +12,7 @@ use crate::flags::Parsed;
 
 const GATE: &str = "UnknownVersionInteroperabilityProxy";
 
-/// The other API servers.
+/// Peer API server settings.
 #[derive(Clone, Debug, Default)]
 pub struct Peers {
     /// Whether servers tell each other where they are.

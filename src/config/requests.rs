@@ -1,4 +1,4 @@
-//! What a request may take, and the headers that browsers need.
+//! Configuration of request limits and of the headers that browsers need.
 
 use std::time::Duration;
 

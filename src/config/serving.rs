@@ -1,4 +1,4 @@
-//! The port, TLS, connections, and the end of the server.
+//! Configuration of the port, TLS, connections, and shutdown.
 
 use std::{net::IpAddr, path::PathBuf};
 
@@ -36,7 +36,7 @@ const OLD_SUITES: [(&str, &str); 2] = [
     ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
 ];
 
-/// The port, TLS, connections and their end.
+/// Port, TLS, connection, and shutdown settings.
 #[derive(Clone, Debug)]
 pub struct Serving {
     /// Where to listen.

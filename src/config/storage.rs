@@ -7,7 +7,7 @@ use generic_server::transport::CertificateFiles;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// Where objects are kept.
+/// Storage settings.
 #[derive(Clone, Debug)]
 pub struct Storage {
     /// The etcd servers; `None`: the embedded store in the data folder.
@@ -42,7 +42,7 @@ pub struct Storage {
     pub from_snapshot: Option<PathBuf>,
 }
 
-/// Other etcd servers for one resource.
+/// An override of the etcd servers for one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Override {
     /// The API group; empty for the core group.
@@ -62,7 +62,7 @@ pub struct Encryption {
     pub reload: bool,
 }
 
-/// How etcd is reached.
+/// Connection settings for etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Etcd {
     /// `--etcd-servers`, at least one.

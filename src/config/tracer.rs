@@ -39,7 +39,7 @@ fn schema(version: &str) -> Schema {
     )
 }
 
-/// What the file says.
+/// The parsed tracing configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tracing {
     /// Of traces that nobody else has decided about so many of a million are kept.

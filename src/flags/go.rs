@@ -1,4 +1,4 @@
-//! Numbers, booleans and durations as Go's standard library reads them, with its error texts.
+//! Parses numbers, booleans, and durations like Go's standard library, with the same error messages.
 
 use std::time::Duration;
 

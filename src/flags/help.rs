@@ -1,4 +1,4 @@
-//! The help text: the table, section by section.
+//! Generates the help text from the flag table, section by section.
 
 use std::fmt::Write as _;
 

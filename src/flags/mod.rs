@@ -1,4 +1,4 @@
-//! Command-line flags: one table of facts, a parser with pflag's habits, and the help made from it.
+//! Command-line flags: a declarative table, a pflag-compatible parser, and generated help.
 
 mod go;
 mod help;

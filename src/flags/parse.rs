@@ -1,4 +1,5 @@
-//! From arguments to typed values, by the table: `--flag value`, `--flag=value`, booleans alone, `_` for `-`.
+//! Parses arguments into typed values using the flag table. Accepts `--flag value`, `--flag=value`, bare booleans, and
+//! `_` for `-`.
 
 use std::{collections::BTreeMap, ffi::OsString, net::IpAddr};
 

@@ -1,4 +1,4 @@
-//! The kinds of flags, and how a value of each is read from text.
+//! Flag value types and their parsers.
 
 use std::{collections::BTreeMap, net::IpAddr};
 

@@ -1,4 +1,4 @@
-//! Bearer tokens: those of a file, of bootstrapping nodes and of identity providers.
+//! Sets up bearer token authenticators: the token file, bootstrap tokens, and identity providers.
 
 use std::sync::Arc;
 

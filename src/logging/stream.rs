@@ -1,5 +1,5 @@
-//! Where lines of logs go: all to standard error; or, split, errors there and the rest to standard output, which may be kept
-//! back for a while.
+//! Log output. Everything goes to standard error; in split mode only errors do, and the rest goes to standard output,
+//! optionally buffered.
 
 use std::{
     io::{self, Write},

@@ -1,5 +1,5 @@
-//! Fields in a line of text. What clients send is part of many of them, so no value can begin a line or look like another
-//! field: control characters are escaped, and whatever is not a plain word is quoted.
+//! Formats fields in text logs. Many contain client input, so control characters are escaped and anything but a plain
+//! word is quoted, which prevents forged lines and fields.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! A certificate authority of our own, and what it issues. ECDSA P-256 throughout: its keys are made in a tenth of a
-//! millisecond, where RSA's would take the whole time of a first start.
+//! The server's own CA and the certificates it issues. All keys are ECDSA P-256, which take 0.1 ms to generate; RSA key
+//! generation would dominate the first startup.
 
 use std::{
     net::IpAddr,

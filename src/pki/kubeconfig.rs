@@ -1,4 +1,4 @@
-//! The admin's kubeconfig, with everything that it needs inside.
+//! Generates a self-contained admin kubeconfig.
 
 use std::path::Path;
 

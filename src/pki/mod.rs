@@ -1,5 +1,5 @@
-//! Certificates and keys. Each that the flags name is used as it is; each that they do not is made once in the data folder,
-//! kept, reused, and renewed before it expires.
+//! Certificates and keys. Those given by flags are used as is; the rest are generated once in the data directory,
+//! reused, and renewed before they expire.
 
 mod authority;
 mod kubeconfig;
@@ -14,7 +14,7 @@ pub use store::PkiError;
 
 use crate::config::{Config, RequestHeader};
 
-/// The files to serve and to authenticate with.
+/// The certificate and key files for serving and authentication.
 #[derive(Clone, Debug)]
 pub struct Pki {
     /// What the listener shows.

@@ -1,4 +1,4 @@
-//! Files with secrets: a folder for the owner alone, files that are replaced whole or not at all.
+//! Stores secret files in an owner-only directory and replaces them atomically.
 
 use std::{
     fs,
@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What is wrong with a file of the PKI.
+/// An error with a PKI file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {message}", path.display())]
 pub struct PkiError {

@@ -1,4 +1,4 @@
-//! Where API servers are reached by each other: each writes that into the store, under a lease that ends soon after the server.
+//! Peer addresses. Each API server writes its own to the store, under a lease that expires soon after the server stops.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

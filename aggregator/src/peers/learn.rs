@@ -1,4 +1,4 @@
-//! Learning what the other servers serve: by their discovery, when one comes or is another one, and from time to time.
+//! Fetches the discovery documents of peers when one joins or is replaced, and periodically.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What is counted of requests that peers serve, and of learning what they serve.
+//! Metrics for requests proxied to peers and for peer discovery.
 
 use http::StatusCode;
 use prometheus::{IntCounterVec, Opts, Registry};

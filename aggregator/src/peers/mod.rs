@@ -1,5 +1,5 @@
-//! The other API servers of the cluster, which may serve what this one does not (UnknownVersionInteroperabilityProxy): a request
-//! for a resource that only they serve is handed on to one of them, once, and discovery tells what all of them serve.
+//! Peer API servers, which may serve resources that this one does not (UnknownVersionInteroperabilityProxy). A request
+//! for such a resource is proxied to a peer, at most once, and discovery covers the resources of all peers.
 //!
 //! `addresses` are where they are reached, which each writes into the store; `learn` asks them what they serve.
 
@@ -45,7 +45,7 @@ const PROXIED: HeaderName = HeaderName::from_static("x-kubernetes-peer-proxied")
 /// The name that serving certificates of API servers are for.
 const SERVER_NAME: &str = "kubernetes.default.svc";
 
-/// What it takes to know the other servers.
+/// The options for discovering and reaching peers.
 pub struct PeerOptions<'a> {
     /// What this server is called among them.
     pub name: String,

@@ -1,4 +1,4 @@
-//! Validates the CEL rules of definitions: whether they compile, and whether their estimated cost is within the limits.
+//! Validates the CEL rules of CRDs: they must compile, and their estimated cost must be within the limits.
 
 use std::sync::Arc;
 

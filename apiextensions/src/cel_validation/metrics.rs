@@ -1,4 +1,4 @@
-//! How long custom resources' rules take, and to tell what of an object is as it was. Upstream's names.
+//! Latency metrics for CEL validation rules and for ratcheting comparisons, under upstream's names.
 
 use std::{sync::LazyLock, time::Duration};
 

@@ -1,4 +1,5 @@
-//! The rules of custom resources (`x-kubernetes-validations`): compiled from their schema, and run on objects.
+//! CEL validation rules for custom resources (`x-kubernetes-validations`), compiled from the schema and evaluated on
+//! objects.
 
 mod definition;
 mod metrics;

@@ -1,4 +1,4 @@
-//! Runs the rules on an object.
+//! Evaluates CEL validation rules on an object.
 
 use std::{collections::HashMap, sync::Arc, time::Instant};
 

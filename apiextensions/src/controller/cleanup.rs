@@ -1,4 +1,4 @@
-//! Removing the objects of a definition in deletion, and then its finalizer.
+//! Deletes the custom resources of a terminating CRD, then removes its finalizer.
 
 use std::{sync::Arc, time::Duration};
 

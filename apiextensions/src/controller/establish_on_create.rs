@@ -1,4 +1,4 @@
-//! New definitions are accepted, established and served by the very write that makes them.
+//! Accepts, establishes and serves a new CRD as part of the write that creates it.
 //!
 //! What the controller would write to the status of a new definition is known before it is stored. So it goes to the store
 //! together with the definition, as writes of their own in one commit. The resource is served from before the commit on:

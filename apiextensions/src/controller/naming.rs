@@ -1,4 +1,4 @@
-//! Names and conditions: what the next write to a definition's status is.
+//! Computes the next status update of a CRD: accepted names and conditions.
 
 use std::{
     collections::{HashMap, HashSet},

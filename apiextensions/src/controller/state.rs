@@ -1,4 +1,4 @@
-//! The controller's state of each definition.
+//! The controller's per-CRD state.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! The conditions of a definition.
+//! CRD status conditions.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Looks definitions up by name: in the cache, and among those that are just being written.
+//! Looks up CRDs by name, in the cache and among in-flight writes.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! CustomResourceDefinition objects: their row, their rules, and what is read from them.
+//! CustomResourceDefinition objects: their row, strategy, validation and accessors.
 
 mod conditions;
 mod crd_lister;

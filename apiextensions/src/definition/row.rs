@@ -1,4 +1,4 @@
-//! The row of CustomResourceDefinitions.
+//! The CustomResourceDefinition row.
 
 use std::sync::{Arc, LazyLock};
 
@@ -18,7 +18,7 @@ use super::strategy::DefinitionStrategy;
 const GROUP: &str = "apiextensions.k8s.io";
 const KIND: &str = "CustomResourceDefinition";
 
-/// The row of CustomResourceDefinitions.
+/// Returns the CustomResourceDefinition row.
 pub fn row() -> Resource {
     let (group, version, kind) = (Str::new_static(GROUP), Str::new_static("v1"), Str::new_static(KIND));
     let id = builtin::by_gvk(GvkRef::new(GROUP, "v1", KIND)).expect("the facts table has definitions");

@@ -1,4 +1,4 @@
-//! The strategy of CustomResourceDefinitions.
+//! The CustomResourceDefinition strategy.
 
 use std::collections::HashSet;
 

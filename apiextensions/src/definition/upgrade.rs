@@ -1,4 +1,5 @@
-//! Definitions as upstream stores them: still in v1beta1, where what all versions share stands outside of them.
+//! Converts CRDs from v1beta1, which upstream still stores. In v1beta1, fields shared by all versions are at the top
+//! level of the spec.
 
 use apimachinery::{Value, object};
 

@@ -1,4 +1,4 @@
-//! Validates apiextensions.k8s.io/v1 CustomResourceDefinitions, in upstream's words and order.
+//! Validates apiextensions.k8s.io/v1 CustomResourceDefinitions, with upstream's messages and error order.
 //!
 //! Upstream judges an internal form of it: what all versions have in common stands once at the top (`spec.validation`,
 //! `spec.subresources`, …), and its errors name that place.

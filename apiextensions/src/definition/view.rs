@@ -1,4 +1,4 @@
-//! A typed view of a definition.
+//! A typed view of a CRD.
 
 use apimachinery::{Str, Value, meta::GvkRef};
 use aws_lc_rs::digest;

@@ -1,5 +1,5 @@
-//! Reads and checks responses of conversion webhooks: labels, annotations and everything outside the
-//! metadata may be other than before; the object must still be the same one.
+//! Parses and validates conversion webhook responses. Labels, annotations and anything outside the metadata may change;
+//! the object's identity may not.
 
 use apimachinery::{
     Map, Value,

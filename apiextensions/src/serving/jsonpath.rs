@@ -1,4 +1,4 @@
-//! The JSONPath of printer columns, as far as client-go reads it.
+//! JSONPath for printer columns, limited to the syntax that client-go accepts.
 
 use apimachinery::{Str, Value};
 

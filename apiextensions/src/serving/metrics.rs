@@ -1,4 +1,4 @@
-//! Metrics of conversions, under upstream's names.
+//! Conversion metrics, under upstream's names.
 
 use std::time::Duration;
 

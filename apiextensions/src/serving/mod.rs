@@ -1,4 +1,4 @@
-//! Serves the resources that definitions define: rows of the resource table, one a served version, behind one registry.
+//! Serves custom resources. Each served version of a CRD is one row in the resource table, and all share one registry.
 
 mod columns;
 mod conversion;

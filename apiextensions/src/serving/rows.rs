@@ -1,4 +1,4 @@
-//! The rows of a definition's versions.
+//! Builds the rows for a CRD's versions.
 
 use std::{
     collections::{HashMap, HashSet},

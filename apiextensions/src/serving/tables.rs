@@ -1,4 +1,4 @@
-//! The server's table as definitions come and go.
+//! Updates the server's resource table as CRDs are added and removed.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

@@ -1,4 +1,4 @@
-//! Conversion `Webhook`: somebody else converts, in reviews (`ConversionReview`) over HTTPS.
+//! The `Webhook` conversion strategy: sends `ConversionReview` requests over HTTPS.
 //!
 //! A webhook may hang, fail or lie: a call has a deadline, few are under way at once, the answer has a limit, and what it
 //! says is believed only where it may say something. Errors are of the one request that needed the conversion.

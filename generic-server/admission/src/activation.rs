@@ -1,4 +1,4 @@
-//! The values of what expressions name, and what evaluating them may cost.
+//! Variable bindings and cost budgets for evaluating expressions.
 
 use std::{
     cell::{Cell, RefCell},

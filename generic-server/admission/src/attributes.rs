@@ -1,4 +1,4 @@
-//! A write as policies see it: which kind of document it brings, and the request as a value.
+//! The attributes of a write as policies see them: the kind of its object, and the request as a value.
 
 use std::cell::OnceCell;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Queries of expressions to the authorizer.
+//! Caches the authorizer queries that expressions make.
 //!
 //! Evaluation does not wait, but an authorizer may have to ask somebody else. Then the expression is told that the answer is
 //! not known yet, and the evaluation runs once more when it is.

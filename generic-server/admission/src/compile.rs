@@ -1,4 +1,4 @@
-//! From an expression's text to its program.
+//! Compiles CEL expressions into programs.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use cel::{Decl, Program, SelectorSupport, Type};
 
 use crate::declarations::{JSON_PATCH, Names, OBJECT, environment};
 
-/// What an expression is for: what its value must be, and what it can name.
+/// The purpose of an expression, which determines its result type and the variables in scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedType {
     /// A condition or validation: a bool.
@@ -46,7 +46,7 @@ impl ExpectedType {
     }
 }
 
-/// What is wrong with an expression, in upstream's words.
+/// An expression compile error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompileError {
     /// It is wrong as it is written.
@@ -57,7 +57,8 @@ pub enum CompileError {
     Internal(String),
 }
 
-/// Compiles the expressions of one policy or webhook, in their order: a variable can be named by what comes after it.
+/// A compiler for the expressions of one policy or webhook. It compiles them in order, so a variable is visible to
+/// later expressions.
 #[derive(Clone, Debug)]
 pub struct Compiler {
     params: bool,

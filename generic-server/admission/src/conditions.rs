@@ -1,4 +1,4 @@
-//! Match conditions: which writes a policy or webhook is about, beyond its rules.
+//! Match conditions, which narrow the writes that a policy or webhook matches beyond its rules.
 
 use apimachinery::Value;
 use cel::{SelectorSupport, Value as CelValue};

@@ -1,4 +1,4 @@
-//! Declares the variables of expressions about a write.
+//! Declares the variables of admission expressions.
 
 use std::sync::{Arc, LazyLock};
 

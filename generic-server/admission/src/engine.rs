@@ -1,4 +1,4 @@
-//! From a write to what is to be evaluated about it: matching policies with their bindings, parameters and documents.
+//! Determines what to evaluate for a write: the matching policies with their bindings, parameters and objects.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What users define to decide about writes: admission policies with their expressions, and admission webhooks.
+//! User-defined admission control: CEL admission policies and admission webhooks.
 //!
 //! [`Compiler`] turns an expression into a program, or says what is wrong with it in upstream's words; validation of the kinds
 //! and evaluation use the same one.
@@ -49,7 +49,7 @@ use registry::{Lister, Listers, admission::Admission};
 pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
 
-/// What the plugins are built of.
+/// The shared dependencies of the policy and webhook plugins.
 pub struct Policies {
     engine: Arc<Engine>,
     listers: HashMap<&'static str, Arc<Lister>>,

@@ -1,4 +1,4 @@
-//! Matches writes with policies and bindings: rules and selectors.
+//! Matches writes against the rules and selectors of policies and bindings.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The parameters of policies: objects that bindings name or select.
+//! Policy parameters: the objects that bindings refer to by name or selector.
 
 use std::sync::Arc;
 

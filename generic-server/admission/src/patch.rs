@@ -1,4 +1,4 @@
-//! Applies the value of a mutation's expression to an object.
+//! Applies the result of a mutation expression to an object.
 
 use std::sync::Arc;
 

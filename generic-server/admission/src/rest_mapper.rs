@@ -1,4 +1,4 @@
-//! The resources of all servers of the chain.
+//! Looks up resources across all servers in the chain.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry};
 use registry::resource::Resource;
 
-/// The servers' tables; they change while the server runs.
+/// The resource tables of all servers, which change at runtime.
 #[derive(Clone)]
 pub struct RestMapper(pub Vec<Arc<ArcSwap<ResourceTable>>>);
 

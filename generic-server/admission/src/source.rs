@@ -1,4 +1,4 @@
-//! The policies and bindings that are in effect, compiled.
+//! The compiled policies and bindings currently in effect.
 //!
 //! They are read from the watch caches, so that a policy counts for the next request after the one that made it. A policy is
 //! compiled by the first request that finds it, and held as long as its spec stays and a binding names it.

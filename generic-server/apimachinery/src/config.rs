@@ -1,5 +1,5 @@
-//! Files that configure a server (`kind: AuthenticationConfiguration` and the like): read as strictly as upstream reads
-//! them. The first thing that is wrong is the error; what is read has the shape that its version promises.
+//! Decodes server configuration files (such as `kind: AuthenticationConfiguration`) as strictly as upstream. Decoding
+//! stops at the first error; a decoded file conforms to the schema of its version.
 
 mod document;
 
@@ -40,7 +40,7 @@ pub const APISERVER_CONFIG_SIBLINGS: &[(&str, &[&str])] = &[
     ("TracingConfiguration", &["v1", "v1beta1", "v1alpha1"]),
 ];
 
-/// A file that was read: its version and its content.
+/// A decoded configuration file and its version.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The version in which it is written.
@@ -49,7 +49,7 @@ pub struct Config {
     pub document: Value,
 }
 
-/// Why a document is no configuration of the kind that is read. Shown, it is what upstream says.
+/// An error decoding a configuration file as the expected kind. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// There is nothing.
@@ -85,7 +85,7 @@ pub enum ConfigError {
     Strict(Vec<String>),
 }
 
-/// A document of a file, JSON or YAML, before anybody has looked for its type.
+/// A parsed JSON or YAML document whose type has not been resolved yet.
 #[derive(Clone, Debug)]
 pub struct Untyped {
     /// The document.
@@ -182,49 +182,49 @@ impl ConfigKind {
     }
 }
 
-/// A struct of a configuration: its Go name (`v1.Issuer`), for errors, and its fields.
+/// Builds the schema of a configuration struct from its fields and its Go name (`v1.Issuer`), which appears in errors.
 pub fn object(go_type: impl Into<Str>, fields: impl IntoIterator<Item = Field>) -> Schema {
     let mut fields: Vec<Field> = fields.into_iter().collect();
     fields.sort_by(|a, b| a.name.as_str().cmp(b.name.as_str()));
     Schema::of(Shape::Object(Arc::new(Object { fields, go_type: Some(go_type.into()), ..Object::default() })))
 }
 
-/// A file's outermost struct, which says of what kind it is.
+/// Builds the schema of a file's top-level struct, adding `apiVersion` and `kind`.
 pub fn root(go_type: impl Into<Str>, fields: impl IntoIterator<Item = Field>) -> Schema {
     object(go_type, fields.into_iter().chain([text("apiVersion"), text("kind")]))
 }
 
-/// A field.
+/// Declares a field.
 pub fn field(name: &'static str, schema: Schema) -> Field {
     Field { name: Str::new_static(name), schema, ..Field::default() }
 }
 
-/// A field that tells absent and empty apart (Go holds a pointer).
+/// Declares a field that distinguishes absent from empty (a pointer in Go).
 pub fn pointer(name: &'static str, schema: Schema) -> Field {
     Field { pointer: true, ..field(name, schema) }
 }
 
-/// A text field.
+/// Declares a string field.
 pub fn text(name: &'static str) -> Field {
     field(name, Schema::of(Shape::String(Default::default())))
 }
 
-/// A boolean field.
+/// Declares a boolean field.
 pub fn flag(name: &'static str) -> Field {
     field(name, Schema::of(Shape::Boolean))
 }
 
-/// An integer field of 32 bits.
+/// Declares a 32-bit integer field.
 pub fn int32(name: &'static str) -> Field {
     field(name, Schema::of(Shape::Integer(IntFormat::Int32)))
 }
 
-/// A field that is a list.
+/// Declares a list field.
 pub fn list(name: &'static str, items: Schema) -> Field {
     field(name, Schema::of(Shape::List(Arc::new(items))))
 }
 
-/// A field that is a list of texts.
+/// Declares a string list field.
 pub fn texts(name: &'static str) -> Field {
     list(name, Schema::of(Shape::String(Default::default())))
 }

@@ -1,10 +1,10 @@
-//! Values as Go prints them in messages: quoted text, numbers, JSON.
+//! Formats values as Go does in messages: quoted strings, numbers and JSON.
 
 use std::fmt::Write;
 
 use crate::Value;
 
-/// Text as Go's `%q` prints it: in double quotes, with Go's escapes for control and unprintable characters.
+/// Quotes a string like Go's `%q`: double quotes, with Go's escapes for control and unprintable characters.
 pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
@@ -34,7 +34,8 @@ fn push_escape(out: &mut String, args: std::fmt::Arguments<'_>) {
     out.write_fmt(args).expect("writing to a String does not fail");
 }
 
-/// Whether Go's unicode.IsPrint holds: letters, marks, numbers, punctuation, symbols, and of the spaces only U+0020.
+/// Returns whether Go's unicode.IsPrint accepts the character: letters, marks, numbers, punctuation, symbols, and no
+/// space except U+0020.
 pub fn is_print(c: char) -> bool {
     if c < '\u{80}' {
         return (' '..='~').contains(&c);
@@ -46,7 +47,7 @@ pub fn is_print(c: char) -> bool {
     text.escape_debug().nth(1) == Some(c)
 }
 
-/// A float as Go's `%v` prints it: the shortest digits, with an exponent below 1e-4 and from 1e6 on.
+/// Formats a float like Go's `%v`: the shortest digits, with an exponent below 1e-4 and from 1e6 up.
 pub fn float(f: f64) -> String {
     let size = f.abs();
     if f == 0.0 || (1e-4..1e6).contains(&size) {
@@ -66,7 +67,7 @@ pub fn float(f: f64) -> String {
     }
 }
 
-/// What Go calls the type of a JSON value.
+/// Returns Go's name for the type of a JSON value.
 pub fn json_type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -89,7 +90,7 @@ pub struct NotAnObject {
     pub found: &'static str,
 }
 
-/// A value of another type than its place has. Shown, it is what Go says.
+/// A type mismatch between a value and its field. Displays Go's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("json: cannot unmarshal {found} into Go struct field {field} of type {expected}")]
 pub struct WrongType {
@@ -115,7 +116,7 @@ impl NotAnObject {
     }
 }
 
-/// What Go says of a document that is no object, where it looks for its type.
+/// Returns Go's error message for reading the type of a document that is not an object.
 pub fn no_type_in(document: &Value) -> String {
     NotAnObject::of(document).to_string()
 }

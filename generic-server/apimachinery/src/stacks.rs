@@ -1,4 +1,4 @@
-//! The stacks on which decoders gather what is not yet whole, kept by each thread for its next document.
+//! Thread-local scratch stacks that hold partially decoded values and are reused across documents.
 //!
 //! They are the only large blocks that reading takes for itself; taking and freeing such for every document costs the
 //! allocator more than all the small ones (it tidies up whenever one is freed).

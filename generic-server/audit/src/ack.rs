@@ -1,10 +1,10 @@
-//! What becomes of an event that was handed to the backends, for those who wait for it.
+//! Acknowledgments for callers that wait until the backends have processed an event.
 
 use std::time::Instant;
 
 use tokio::{sync::oneshot, task::JoinHandle};
 
-/// What has become of an event. Whoever is not interested drops it.
+/// The delivery outcome of an event. Callers that do not need it can drop it.
 #[derive(Debug)]
 pub struct Ack(State);
 

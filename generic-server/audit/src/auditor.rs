@@ -11,7 +11,7 @@ use crate::{
     policy::{Attributes, Policy, Verdict},
 };
 
-/// Records requests by a policy.
+/// An auditor that records requests according to a policy.
 pub struct Auditor {
     policy: Policy,
     backends: Vec<Backend>,

@@ -1,4 +1,4 @@
-//! Where the time of a request went: annotated where it took long.
+//! Tracks request latency per layer and annotates slow requests with it.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},

@@ -1,5 +1,5 @@
-//! Audit: which requests are recorded and how much of them (`policy`), what an event holds (`event`), what a request
-//! gathers on its way (`recorder`), and where events go (`backend`).
+//! Audit logging: which requests are recorded and at what level (`policy`), event contents (`event`), per-request
+//! collection (`recorder`), and delivery (`backend`).
 //!
 //! An event is encoded once, when its stage is reached; backends share the text. Whatever waits for a backend is bounded,
 //! by events and by bytes, and what is not delivered is counted.

@@ -9,7 +9,7 @@ use prometheus::{IntCounter, IntCounterVec, Opts, Registry, core::Collector};
 
 use crate::level::Level;
 
-/// All families.
+/// The audit metric families.
 #[derive(Clone)]
 pub struct Metrics {
     events: IntCounter,

@@ -1,4 +1,4 @@
-//! What a request gathers for its events on its way through the server.
+//! Collects audit data as a request passes through the server.
 
 use std::{
     borrow::Cow,
@@ -28,15 +28,15 @@ const INLINE: usize = 64 << 10;
 /// User agents are cut to so many bytes, and marked.
 const MAX_USER_AGENT: usize = 1024;
 
-/// Gathers the events of one request, and where its time went. Without a policy or a backend that is all; clones share one
-/// request.
+/// A collector for the audit events and latencies of one request. Without a policy or a backend, it tracks only
+/// latencies. Clones share the same state.
 #[derive(Clone, Default)]
 pub struct Recorder {
     record: Option<Arc<Record>>,
     latencies: Option<Arc<Latencies>>,
 }
 
-/// Records nothing: of what the server does for itself.
+/// A no-op recorder for the server's internal operations.
 pub static OFF: &Recorder = &Recorder { record: None, latencies: None };
 
 struct Record {
@@ -50,7 +50,7 @@ struct Record {
     is_measured: OnceLock<bool>,
 }
 
-/// What the first event says of a request.
+/// The request details in the first event.
 #[derive(Debug, Default)]
 pub struct Request {
     /// Path and query, as Go's URL has them.

@@ -1,4 +1,4 @@
-//! May this user do this?
+//! The authorizer interface and its decisions.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use super::User;
 
-/// What is to be decided.
+/// The user and request to authorize.
 #[derive(Clone, Debug)]
 pub struct Attributes<'a> {
     /// Who.
@@ -16,7 +16,7 @@ pub struct Attributes<'a> {
     pub info: &'a RequestInfo,
 }
 
-/// What an authorizer says, in one word.
+/// The outcome of an authorization check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Yes.
@@ -27,7 +27,7 @@ pub enum Verdict {
     NoOpinion,
 }
 
-/// What an authorizer says.
+/// An authorizer's verdict, with its reason and any error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
     /// In one word.
@@ -65,7 +65,7 @@ impl Decision {
     }
 }
 
-/// Decides about requests.
+/// An authorizer of requests.
 #[async_trait]
 pub trait Authorizer: Send + Sync {
     /// The decision.
@@ -77,7 +77,7 @@ pub trait Authorizer: Send + Sync {
     }
 }
 
-/// What a user may do.
+/// The permissions of a user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserRules {
     /// With resources.
@@ -90,7 +90,7 @@ pub struct UserRules {
     pub errors: Vec<String>,
 }
 
-/// Verbs on resources. `*` stands for all.
+/// The verbs allowed on resources. `*` matches everything.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ResourceRule {
     /// The verbs.
@@ -103,7 +103,7 @@ pub struct ResourceRule {
     pub resource_names: Vec<Str>,
 }
 
-/// Verbs on paths that are no resources. A `*` at the end stands for all that starts so.
+/// The verbs allowed on non-resource paths. A trailing `*` matches any suffix.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NonResourceRule {
     /// The verbs.
@@ -137,7 +137,7 @@ impl UserRules {
     }
 }
 
-/// The modes that need nothing but the request.
+/// The authorization modes that need no state or configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// `AlwaysAllow`
@@ -163,7 +163,8 @@ impl Authorizer for Mode {
     }
 }
 
-/// system:masters may do everything; the others decide about everyone else, in order.
+/// An authorizer that allows everything for system:masters and queries the inner authorizers in order for all other
+/// users.
 pub struct SystemMasters(pub Vec<Arc<dyn Authorizer>>);
 
 #[async_trait]
@@ -199,7 +200,7 @@ impl Authorizer for SystemMasters {
     }
 }
 
-/// Several errors as one, each once, in the form in which upstream shows them.
+/// Joins errors into one message in upstream's format, without duplicates.
 pub fn aggregate<T: AsRef<str>>(errors: &[T]) -> Option<String> {
     let mut told: Vec<&str> = Vec::new();
     for error in errors.iter().map(AsRef::as_ref) {

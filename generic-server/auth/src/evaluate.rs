@@ -1,5 +1,5 @@
-//! Expressions of configuration files, about what clients send: evaluated where they are as long as that takes little, and
-//! outside of the reactor's threads where it takes more.
+//! Evaluates configuration file expressions on client input: inline while they are cheap, off the reactor threads
+//! otherwise.
 
 use cel::{Program, Value};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -9,7 +9,7 @@ const COST_LIMIT: u64 = 1_000_000;
 /// What it may cost where it is begun: a thousand steps or so take some hundred microseconds.
 const INLINE: u64 = 10_000;
 
-/// The value of an expression about one variable.
+/// Evaluates an expression with one variable.
 ///
 /// # Errors
 /// What went wrong.

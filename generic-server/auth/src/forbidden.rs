@@ -11,7 +11,7 @@ use apimachinery::{
 
 use crate::{Attributes, Authorizer, User};
 
-/// Asks whether a user may do what a request turns out to need on its way.
+/// Authorizes an additional action that a request turns out to require.
 ///
 /// # Errors
 /// The 403 that the user hears.
@@ -24,7 +24,7 @@ pub async fn authorize_info(authorizer: &dyn Authorizer, info: &RequestInfo, use
     }
 }
 
-/// The 403. What the client sent is shown as upstream shows it, safe to stand in a page.
+/// Builds the 403 response. Client input is HTML-escaped, as upstream does.
 pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
     let because = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     let user = quote(&user.name);
@@ -48,7 +48,7 @@ pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
     Status::forbidden(&resource, &info.name, why + &because)
 }
 
-/// Text that is safe to stand in a page.
+/// Escapes a string for HTML.
 pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }

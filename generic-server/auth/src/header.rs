@@ -1,11 +1,11 @@
-//! The text of headers.
+//! Converts header values to strings.
 
 use std::borrow::Cow;
 
 use http::HeaderValue;
 
-/// The text of a header's value. Go takes its bytes as they are, and so do we; what is no UTF-8 is shown as such, never
-/// left out: a group that is not read could undo a denial.
+/// Converts a header value to a string, accepting any bytes as Go does. Invalid UTF-8 is replaced, never dropped,
+/// because a dropped group could bypass a denial.
 pub fn header_text(value: &HeaderValue) -> Cow<'_, str> {
     String::from_utf8_lossy(value.as_bytes())
 }

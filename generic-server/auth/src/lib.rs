@@ -1,4 +1,4 @@
-//! Users, the [`Authorizer`] interface, and what the crates `authn` and `authz` share.
+//! Users, the [`Authorizer`] interface, and code shared by the `authn` and `authz` crates.
 //!
 //! The registry depends on this crate alone, so a change in an authenticator or an authorizer does not rebuild it.
 //!

@@ -1,5 +1,5 @@
-//! Files that are followed while the server runs, alone or those of a directory. When one changes it is read again; what is
-//! wrong with the new content is logged and counted, and the old content stays in use.
+//! Reloads files and directories when they change at runtime. Errors in new content are logged and counted, and the old
+//! content stays in use.
 
 mod directory;
 
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A file is read again after so many looks, whether it seems to have changed or not.
 const READ_INTERVAL: u32 = 60;
 
-/// Why new content is not used.
+/// The reason new content was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReloadError {
     /// It is wrong, and stays so until the file changes again.
@@ -33,7 +33,7 @@ pub enum ReloadError {
     NotYet(String),
 }
 
-/// What is followed: the content of a file, or that of the files of a [`Directory`].
+/// Reloadable content: one file, or the files of a [`Directory`].
 pub trait Content: Clone + PartialEq + Send + Sync + 'static {
     /// Reads what is there now. Blocks.
     ///
@@ -62,7 +62,7 @@ impl Content for Vec<u8> {
     }
 }
 
-/// By what files differ that were replaced or written.
+/// The file metadata used to detect replaced or modified files.
 #[derive(PartialEq)]
 pub struct Stamp(Vec<Option<(u64, u64, Option<SystemTime>)>>);
 
@@ -74,7 +74,7 @@ impl Stamp {
     }
 }
 
-/// A file or directory whose content is in use.
+/// A watched file or directory and its active content.
 pub struct Followed<C = Vec<u8>> {
     /// What it is, for the log.
     what: &'static str,
@@ -148,7 +148,7 @@ impl<C: Content> Followed<C> {
     }
 }
 
-/// Upstream's metrics of a configuration file that is reloaded, or of one of several.
+/// Upstream's reload metrics for a configuration file, standalone or one of several.
 #[derive(Clone)]
 pub struct ReloadMetrics {
     reloads: IntCounterVec,
@@ -243,7 +243,7 @@ impl ReloadMetrics {
     }
 }
 
-/// How metrics name what they must not show: `sha256:` and the hash; nothing for nothing.
+/// Hashes a value that metrics must not expose. Returns `sha256:` and the hash, or an empty string for empty input.
 pub fn hash(data: &[u8]) -> String {
     if data.is_empty() {
         return String::new();

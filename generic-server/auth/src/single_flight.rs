@@ -1,4 +1,4 @@
-//! Single flight: a remote call is made once for all who wait for it, and with a minimum interval.
+//! Single flight: concurrent callers share one remote call, with a minimum interval between calls.
 
 use std::{
     future::Future,
@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::Instant};
 
 type Landing<T> = watch::Receiver<Option<T>>;
 
-/// A question that is asked once at a time. Who asks while it is under way gets that answer.
+/// A call that runs at most once at a time. Callers that arrive while it is in flight share its result.
 pub struct Flight<T>(Arc<Mutex<Option<Landing<T>>>>);
 
 impl<T> Default for Flight<T> {
@@ -59,7 +59,7 @@ impl<T: Clone + Send + Sync + 'static> Flight<T> {
 const BURST: u32 = 10;
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often something may be asked.
+/// A rate limit for calls.
 pub struct Budget(Mutex<(u32, Instant)>);
 
 impl Default for Budget {

@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, meta::names};
 
-/// A user, as authentication found it.
+/// An authenticated user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct User {
     /// The name.
@@ -57,15 +57,15 @@ impl User {
     }
 }
 
-/// Namespace and name of the service account that a user name stands for. Names that only look so (`…:default:a:b`, capitals,
-/// nothing behind the colon) are other users'.
+/// Returns the namespace and name of the service account that a user name denotes. Malformed lookalikes
+/// (`…:default:a:b`, uppercase letters, nothing after the colon) are ordinary users.
 pub fn service_account_of_name(user_name: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user_name.strip_prefix("system:serviceaccount:")?.split_once(':')?;
     let valid = names::dns1123_label(namespace).is_empty() && names::dns1123_subdomain(name).is_empty();
     valid.then_some((namespace, name))
 }
 
-/// The node that a user name stands for.
+/// Returns the name of the node that a user name denotes.
 pub fn node_of_name(user_name: &str) -> Option<&str> {
     user_name.strip_prefix("system:node:").filter(|name| names::dns1123_subdomain(name).is_empty())
 }

@@ -1,5 +1,5 @@
-//! Estimates the cost of an expression before it is evaluated. The numbers are part of the API: they decide which rules a
-//! CustomResourceDefinition may have. Differs: a call of `optMap` costs what the name that it binds costs.
+//! Estimates the cost of an expression before evaluation. The numbers are part of the API: they determine which rules a
+//! CustomResourceDefinition may have. Differs: an `optMap` call has the cost of the variable that it binds.
 
 use std::collections::HashMap;
 
@@ -27,7 +27,7 @@ const FORMAT_PATTERN: f64 = 128.0;
 /// The longest name of a format.
 const FORMAT_NAME: u64 = 64;
 
-/// From the least to the most that something costs, or the least to the most elements that it has.
+/// The minimum and maximum of a cost or an element count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
     /// At least.

@@ -1,4 +1,4 @@
-//! The environment of an expression: what it can name.
+//! The environment of an expression: the declarations in scope.
 
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ struct Variable {
     decl: Option<Arc<Decl>>,
 }
 
-/// The structs that expressions can make.
+/// The struct types that expressions can construct.
 pub trait Structs: Send + Sync + std::fmt::Debug {
     /// Whether there is a struct of that name.
     fn exists(&self, name: &str) -> bool;

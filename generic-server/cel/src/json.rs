@@ -1,4 +1,4 @@
-//! Values as JSON: what expressions make of documents goes back into documents.
+//! Converts CEL values to JSON, so that expression results can be written back into objects.
 
 use apimachinery::{Map, Str, Value as Json};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -9,7 +9,7 @@ use crate::{
     value::{Error, Key, Value},
 };
 
-/// A value for which JSON has nothing.
+/// The error for a value with no JSON representation.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum NotJson {
     /// A value of this type.
@@ -20,7 +20,8 @@ pub enum NotJson {
     Text(#[from] Error),
 }
 
-/// The value as JSON: bytes in base64, times and spans as text, keys of maps as text, optional values as what they hold.
+/// Converts a value to JSON. Bytes become base64; timestamps, durations and map keys become strings; optionals are
+/// unwrapped.
 ///
 /// # Errors
 /// JSON has nothing for it, or for a value in it.

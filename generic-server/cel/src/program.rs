@@ -31,7 +31,7 @@ impl Env {
     }
 }
 
-/// An expression that can be evaluated.
+/// A compiled expression, ready for evaluation.
 #[derive(Clone, Debug)]
 pub struct Program {
     plan: Plan,

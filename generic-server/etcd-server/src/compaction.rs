@@ -1,4 +1,4 @@
-//! `--auto-compaction-mode` and `--auto-compaction-retention`: history that is forgotten without a client's asking.
+//! Automatic history compaction: `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
 //! Modes and their rhythm are etcd's. By revisions: every five minutes all but the last so many are forgotten. By time: revisions
 //! are noted ten times a period (and ten times an hour, if that is shorter), and what was before the oldest note is forgotten,
@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(5 * 60);
 const MAX_INTERVAL: Duration = Duration::from_secs(3600);
 const NOTES: u32 = 10;
 
-/// What is to be kept.
+/// The amount of history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
     /// So many revisions.
@@ -100,7 +100,7 @@ pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: Can
     }
 }
 
-/// Why it cannot be said how much history to keep.
+/// An error parsing the retention settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RetentionError {
     /// There is no such mode.

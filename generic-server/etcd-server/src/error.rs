@@ -1,8 +1,8 @@
-//! What a request can be refused for, in etcd's words: clients compare them.
+//! Request errors, with etcd's exact messages because clients compare them.
 
 use tonic::{Code, Status};
 
-/// Why a request was refused.
+/// The reason a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the texts say it")]
 pub enum Refusal {

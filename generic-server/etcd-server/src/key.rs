@@ -1,4 +1,4 @@
-//! Ranges of keys as requests name them, and the names that keys have in the store.
+//! Key ranges in requests, and the encoding of keys in the store.
 
 use std::{ops::Bound, sync::Arc};
 

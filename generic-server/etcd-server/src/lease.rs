@@ -1,4 +1,4 @@
-//! Leases: which there are, what is attached to them, and when they expire.
+//! Tracks leases, their attached keys and their expiration.
 //!
 //! A lease lasts for its TTL after it was granted or kept alive. After a start every lease lasts for its whole TTL again, as
 //! with etcd: nobody could keep one alive meanwhile.

@@ -1,4 +1,4 @@
-//! etcd's v3 gRPC API over the embedded store: a server for one member, for development, tests and single-node clusters.
+//! etcd's v3 gRPC API over the embedded store: a single-member server for development, tests and single-node clusters.
 //!
 //! Keys and their history are [`database::Database`]; `services` are the API, and [`Server`] listens for clients. The
 //! binary `etcd` takes etcd's flags. There is no raft here: a cluster of several members is refused.
@@ -47,7 +47,7 @@ pub use compaction::{Retention, RetentionError};
 pub use run::main;
 pub use serve::{Config, Listen, Server, TlsFiles};
 
-/// The release of etcd whose API this is.
+/// The etcd release whose API this server implements.
 pub const VERSION: &str = "3.6.6";
-/// The version of the cluster, as etcd tells it.
+/// The cluster version, as etcd reports it.
 pub const CLUSTER_VERSION: &str = "3.6.0";

@@ -1,4 +1,4 @@
-//! Metrics, under the names that etcd's dashboards and alerts know.
+//! Metrics, under the names that etcd dashboards and alerts expect.
 
 use prometheus::{
     Encoder as _, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,

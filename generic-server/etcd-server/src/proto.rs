@@ -1,4 +1,4 @@
-//! The messages and services of etcd's v3 API, as `proto` has them.
+//! The messages and services of etcd's v3 API, as defined in `proto`.
 
 #![allow(missing_docs, unreachable_pub, clippy::all, reason = "generated; etcd's documentation says what they are")]
 

@@ -1,4 +1,4 @@
-//! Values as the store holds them: what etcd's data model says of a version of a key, and then the client's value.
+//! The stored value format: etcd's metadata for a key version, followed by the client's value.
 
 use bytes::{BufMut, Bytes, BytesMut};
 

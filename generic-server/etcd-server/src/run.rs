@@ -1,4 +1,4 @@
-//! The run of the binary, from its flags to its end.
+//! Runs the binary, from flag parsing to shutdown.
 
 use std::process::ExitCode;
 

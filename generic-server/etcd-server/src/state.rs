@@ -1,4 +1,4 @@
-//! The index in memory: the versions of every key, at every revision that can still be read.
+//! The in-memory index: the versions of every key at every revision that is still readable.
 //!
 //! A [`State`] is a value. A clone costs nothing and stays as it is, so readers keep one while writes go on, and writes that
 //! could not be made durable are undone by forgetting the clone that they were made in.

@@ -1,4 +1,4 @@
-//! The newest changes, which watches read as they come. One that is too slow finds them gone and reads the log.
+//! A buffer of recent changes for watches. A watch that falls behind the buffer reads from the log instead.
 
 use std::{
     collections::VecDeque,

@@ -1,6 +1,6 @@
-//! Divides seats among levels by what they want, each within its bounds.
+//! Divides seats among priority levels by demand, within each level's bounds.
 
-/// What one level may get, and what it wants.
+/// The seat bounds and target of one level.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// At least; not below zero.
@@ -16,8 +16,8 @@ const LEAST_TARGET: f64 = 0.001;
 
 const EPSILON: f64 = 1e-7;
 
-/// Divides `total`: all get the same fraction of what they want, but for those whom a bound stops. Returns the parts and that
-/// fraction; `None` if bounds leave no solution.
+/// Divides `total` so that every level gets the same fraction of its target, clamped to its bounds. Returns the
+/// allocations and that fraction, or `None` if the bounds allow no solution.
 pub fn allocate(total: f64, levels: &[Bounds]) -> Option<(Vec<f64>, f64)> {
     let part = |level: &Bounds, fraction: f64| (fraction * target(level)).clamp(level.lower, level.upper);
     let sum = |fraction: f64| levels.iter().map(|level| part(level, fraction)).sum::<f64>();

@@ -1,8 +1,8 @@
-//! How many seats a level could use: measured over time, and smoothed from period to period.
+//! The seat demand of a level, measured over time and smoothed across periods.
 
 use crate::Nanos;
 
-/// What was seen of a number over a period.
+/// Statistics of a value over one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Demand {
     /// How long the period was, in seconds.
@@ -15,7 +15,7 @@ pub struct Demand {
     pub max: f64,
 }
 
-/// Integrates a number that changes in steps, and its square, over time.
+/// An integrator of a step function and its square over time.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Integrator {
     value: f64,
@@ -58,7 +58,7 @@ impl Integrator {
 /// How much of the past stays in the smoothed demand: half of it is gone after five minutes of periods of ten seconds.
 const SMOOTHING: f64 = 0.977;
 
-/// A level's demand as borrowing sees it.
+/// The demand statistics of a level that drive borrowing.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct SeatDemand {
     /// The mean of the last period.

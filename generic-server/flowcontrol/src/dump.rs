@@ -1,4 +1,4 @@
-//! What operators see of levels, queues and requests: tables of text, as upstream prints them.
+//! Debug dumps of levels, queues and requests, as text tables in upstream's format.
 
 use std::{fmt::Write as _, time::SystemTime};
 

@@ -1,4 +1,4 @@
-//! How many seats a request takes, from what is known before it runs.
+//! Estimates the seats that a request needs before it runs.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const WATCHERS_PER_SEAT: u64 = 10;
 /// How long the event of a mutation keeps one seat for each [`WATCHERS_PER_SEAT`].
 const EVENT: Duration = Duration::from_millis(5);
 
-/// What is stored of a resource.
+/// The object count and size of a stored resource.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stored {
     /// How many objects.
@@ -23,7 +23,7 @@ pub struct Stored {
     pub bytes: u64,
 }
 
-/// What matters of a list, or of a watch that begins with one.
+/// The parameters that affect the cost of a list, or of a watch with initial events.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListRequest {
     /// Whether it is about one object by name.
@@ -32,8 +32,8 @@ pub struct ListRequest {
     pub limit: u64,
 }
 
-/// The work of a list, or of the state that a watch begins with. Lists are read from the cache here, always. `stored`: `None` of
-/// resources that this server does not keep; `max_seats`: the level's, 0: no own limit.
+/// Estimates the work of a list or of a watch's initial events. This server always serves lists from the cache.
+/// `stored` is `None` for resources that it does not store; `max_seats` is the level's limit, or 0 if it has none.
 pub fn estimate_list(request: ListRequest, stored: Option<Stored>, max_seats: u64) -> Work {
     let Some(stored) = stored.filter(|stored| stored.objects > 0) else { return Work::seats(1) };
     let all = if request.single { 1 } else { stored.objects };
@@ -43,7 +43,7 @@ pub fn estimate_list(request: ListRequest, stored: Option<Stored>, max_seats: u6
     Work::seats(bytes.div_ceil(BYTES_PER_SEAT).clamp(1, bounded(max_seats, MAX_LIST_SEATS)))
 }
 
-/// The work of a mutation whose event `watchers` wait for.
+/// Estimates the work of a mutation whose event goes to `watchers` watchers.
 pub fn estimate_mutation(watchers: u64, max_seats: u64) -> Work {
     if watchers < WATCHERS_PER_SEAT {
         return Work::seats(1);

@@ -1,4 +1,4 @@
-//! A priority level that requests wait for: the algorithm behind a lock, with wakers.
+//! An awaitable priority level: the queuing algorithm behind a lock, with wakers.
 
 use std::{
     collections::HashMap,
@@ -20,7 +20,7 @@ use crate::{
     timing,
 };
 
-/// What dumps show of a request.
+/// The request details shown in debug dumps.
 pub trait Describe: Send + Sync {
     /// What tells its flow apart from others of the same schema.
     fn distinguisher(&self) -> &str;
@@ -29,7 +29,7 @@ pub trait Describe: Send + Sync {
     fn details(&self) -> [String; 8];
 }
 
-/// A request as flow control sees it.
+/// The flow control attributes of an incoming request.
 #[derive(Clone)]
 pub struct Arriving {
     /// The counters of its flow schema on this level.
@@ -46,7 +46,7 @@ pub struct Arriving {
     pub description: Arc<dyn Describe>,
 }
 
-/// A request may not run.
+/// The rejection of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rejected {
     /// Why.
@@ -89,7 +89,7 @@ pub(crate) struct Running {
     pub(crate) queue: Option<usize>,
 }
 
-/// A request's right to run. Its seats are free again when this is dropped.
+/// A request's permit to run. Dropping it releases the seats.
 pub struct Seat {
     level: Arc<Level>,
     ticket: Ticket,

@@ -1,4 +1,4 @@
-//! All priority levels: what the server's seats are divided among.
+//! The set of priority levels that share the server's seats.
 
 use std::{
     collections::BTreeMap,
@@ -7,13 +7,13 @@ use std::{
 
 use crate::{Bounds, Level, LimitResponse, Metrics, SeatDemand, allocate};
 
-/// The name of the one level that nothing limits.
+/// The name of the only unlimited level.
 pub const EXEMPT: &str = "exempt";
 
 /// The part of a level's nominal seats that one request takes at most.
 const MAX_PART: f64 = 0.15;
 
-/// What is configured of a level.
+/// The configuration of a priority level.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LevelConfig {
     /// Its name.
@@ -28,7 +28,7 @@ pub struct LevelConfig {
     pub borrowing_percent: Option<u32>,
 }
 
-/// The levels.
+/// All priority levels.
 pub struct Levels {
     total: u64,
     metrics: Metrics,

@@ -1,4 +1,4 @@
-//! API priority and fairness (KEP-1040): how many requests run at once, and whose turn is next.
+//! API Priority and Fairness (KEP-1040): concurrency limits and fair dispatch order for requests.
 //!
 //! Requests are sorted into priority levels. A level has seats; a request takes as many as its work is wide, for as long as
 //! it lasts. What does not fit waits in one of the level's queues, which it is dealt by shuffle sharding, and queues take
@@ -42,10 +42,10 @@ pub use queue::Ticket;
 pub use queue_set::{Arrival, Execution, Grant, QueueSet, Rejection};
 pub use shuffle_shard::{Dealer, flow_hash};
 
-/// Time, in nanoseconds since some moment that is the same for all of one level.
+/// A time in nanoseconds since an arbitrary epoch that is fixed per level.
 pub type Nanos = u64;
 
-/// What happens to requests that find no seat.
+/// The handling of requests when no seat is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitResponse {
     /// They run all the same: nothing limits this level.
@@ -56,7 +56,7 @@ pub enum LimitResponse {
     Queue(Queuing),
 }
 
-/// The queues of a level.
+/// The queuing configuration of a level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queuing {
     /// How many queues there are.
@@ -67,7 +67,7 @@ pub struct Queuing {
     pub length_limit: usize,
 }
 
-/// What a request is thought to need.
+/// The estimated work of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Work {
     /// Seats while it runs.

@@ -27,7 +27,7 @@ const KINDS: [f64; 15] = [0.0, 0.001, 0.01, 0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0
 const FLOW: [&str; 2] = ["priority_level", "flow_schema"];
 const LEVEL: [&str; 1] = ["priority_level"];
 
-/// All families.
+/// The flow control metric families.
 pub struct Metrics {
     dispatched: IntCounterVec,
     rejected: IntCounterVec,

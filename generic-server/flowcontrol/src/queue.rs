@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use crate::{Nanos, Work};
 
-/// Names a request to its level.
+/// The ID of a request within its level.
 pub type Ticket = u64;
 
 /// Work, in seats times nanoseconds. Wide enough never to run over.

@@ -1,4 +1,4 @@
-//! The algorithm of one priority level: fair queuing of requests that take several seats for unknown times.
+//! The algorithm of one priority level: fair queuing of multi-seat requests of unknown duration.
 //!
 //! Virtual time runs as fast as every active queue is served if all get the same. A queue's next request would begin at
 //! `next_dispatch` in virtual time, and the queue whose request would end first is served next. A request is charged an
@@ -12,7 +12,7 @@ use crate::{
     shuffle_shard::Dealer,
 };
 
-/// What becomes of a request that arrives.
+/// The outcome for an arriving request.
 #[derive(Debug)]
 pub enum Arrival {
     /// It may run.
@@ -23,7 +23,7 @@ pub enum Arrival {
     Reject(Rejection),
 }
 
-/// Why a request may not run.
+/// The reason a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     /// No seat, and nothing waits on this level.
@@ -45,7 +45,7 @@ impl Rejection {
     }
 }
 
-/// A request that runs. Must be given back to [`QueueSet::finish`].
+/// A running request. It must be passed to [`QueueSet::finish`].
 #[derive(Debug)]
 pub struct Execution {
     queue: Option<usize>,
@@ -70,7 +70,7 @@ impl Execution {
     }
 }
 
-/// A request that waited and may run now.
+/// A queued request that may now run.
 #[derive(Debug)]
 pub struct Grant {
     /// Which.

@@ -1,4 +1,5 @@
-//! How long refused clients are asked to stay away: longer while a level goes on refusing, and less with every quiet second.
+//! Computes the Retry-After delay for rejected clients. It grows while a level keeps rejecting and shrinks with each
+//! second without rejections.
 
 /// The longest, in seconds.
 const MAX: u64 = 32;

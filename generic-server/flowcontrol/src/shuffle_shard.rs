@@ -3,7 +3,7 @@
 /// The most queues that a flow may choose among: more than any valid configuration has.
 const MAX_HAND: usize = 16;
 
-/// Deals hands of queues.
+/// A dealer that assigns each flow a hand of queues.
 #[derive(Clone, Copy, Debug)]
 pub struct Dealer {
     deck: usize,
@@ -45,7 +45,7 @@ impl Dealer {
     }
 }
 
-/// The hash of a flow: its flow schema and its distinguisher, a user's or a namespace's name.
+/// Hashes a flow: its flow schema and its distinguisher, a user or namespace name.
 pub fn flow_hash(schema: &str, distinguisher: &str) -> u64 {
     use std::hash::{BuildHasher as _, RandomState};
     // Keyed once a process: nobody can choose names that share somebody else's queues.

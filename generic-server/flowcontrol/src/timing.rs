@@ -1,4 +1,4 @@
-//! Histograms of ratios that are observed at the end of every nanosecond: how long a number had which value.
+//! Time-weighted histograms of ratios: a value counts as one observation for every nanosecond that it lasts.
 
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! The buckets of a native histogram: each is by a constant factor wider than the one before.
+//! Native histogram buckets, each wider than the previous one by a constant factor.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ const SCHEMA: i32 = 3;
 const LAST_SCHEMA: i32 = -4;
 /// More buckets than that are made wider.
 const MAX_BUCKETS: usize = 160;
-/// Values up to it are zero: 2^-128.
+/// The upper bound of the zero bucket: 2^-128.
 pub const ZERO_THRESHOLD: f64 = 2.938_735_877_055_719e-39;
 
 /// Lower bounds of the fractions of a value, from a half up to one, by schemas above zero: 2^(n / 2^schema) / 2.
@@ -23,7 +23,7 @@ const FRACTIONS: [f64; 8] = [
     0.917_004_043_204_671_2,
 ];
 
-/// How many values there were in which bucket.
+/// The observation count of each bucket.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Buckets {
     schema: i32,

@@ -1,5 +1,4 @@
-//! Families whose series are made when somebody looks: of what is counted elsewhere, or of what the crate `prometheus` has no
-//! type for.
+//! Metric families built at scrape time, for values counted elsewhere and for types that the `prometheus` crate lacks.
 
 use std::{
     collections::HashMap,
@@ -11,7 +10,7 @@ use prometheus::{
     proto::{self, Bucket, Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Summary},
 };
 
-/// Describes a family.
+/// Builds the descriptor of a metric family.
 ///
 /// # Panics
 /// If one of the names is no name.
@@ -20,7 +19,7 @@ pub fn describe(name: &str, help: &str, labels: &[&str]) -> Desc {
     desc.expect("names of families and labels are constants, and valid")
 }
 
-/// The family of these series; none of none.
+/// Builds a family from its series. Returns `None` if there are none.
 pub fn family(desc: &Desc, kind: MetricType, series: Vec<Metric>) -> Option<MetricFamily> {
     if series.is_empty() {
         return None;
@@ -33,7 +32,7 @@ pub fn family(desc: &Desc, kind: MetricType, series: Vec<Metric>) -> Option<Metr
     Some(family)
 }
 
-/// The labels of a series, sorted by their names as all are.
+/// Builds the label pairs of a series, sorted by name as usual.
 pub fn labels<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<LabelPair> {
     let pair = |(name, value): (&str, &str)| {
         let mut pair = LabelPair::default();
@@ -46,7 +45,7 @@ pub fn labels<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<La
     labels
 }
 
-/// The series of a gauge, or else of a counter.
+/// Builds a gauge series, or a counter series for any other `kind`.
 pub fn number(labels: Vec<LabelPair>, kind: MetricType, value: f64) -> Metric {
     let mut metric = Metric::from_label(labels);
     if kind == MetricType::GAUGE {
@@ -61,15 +60,15 @@ pub fn number(labels: Vec<LabelPair>, kind: MetricType, value: f64) -> Metric {
     metric
 }
 
-/// The series of a summary.
+/// Builds a summary series.
 pub fn summary(labels: Vec<LabelPair>, summary: Summary) -> Metric {
     let mut metric = Metric::from_label(labels);
     metric.set_summary(summary);
     metric
 }
 
-/// The series of a histogram. `counts` holds how many values there are up to each bound (and above the one before), and
-/// above all of them.
+/// Builds a histogram series. `counts` holds the non-cumulative count for each bound, followed by the count above the
+/// last bound.
 pub fn histogram(
     labels: Vec<LabelPair>,
     bounds: impl IntoIterator<Item = f64>,
@@ -102,7 +101,7 @@ pub(crate) fn bucket(bound: f64, count: u64) -> Bucket {
     bucket
 }
 
-/// What the series of a family are made of, kept once by the values of their labels.
+/// The per-series state of a family, keyed by label values.
 pub struct Members<T> {
     desc: Desc,
     kind: MetricType,

@@ -1,5 +1,5 @@
-//! Histograms for Prometheus. They have the buckets that they are made with and, once [`enable_native`] was called, native ones
-//! besides (KEP-5808): the narrower, the smaller the values are, and only where there are values.
+//! Prometheus histograms with classic buckets and, after [`enable_native`], native buckets too (KEP-5808). Native
+//! buckets are sparse, and narrower for smaller values.
 //!
 //! The crate `prometheus` knows no native buckets. They are gathered as families of their own, which [`split`] takes out
 //! again: whoever shows metrics to others must call it.
@@ -31,7 +31,7 @@ static NATIVE: AtomicBool = AtomicBool::new(false);
 /// Ends the names of families that carry native buckets; no other name has it.
 const CARRIES: char = '\u{1}';
 
-/// Histograms that are made from now on have native buckets, too (the gate NativeHistograms).
+/// Enables native buckets for histograms created from now on (feature gate NativeHistograms).
 pub fn enable_native() {
     NATIVE.store(true, Relaxed);
 }
@@ -52,7 +52,7 @@ pub fn register<C: Collector + Clone + 'static>(registry: &prometheus::Registry,
     collector
 }
 
-/// Histograms of one name, by the values of their labels.
+/// A family of histograms, keyed by label values.
 #[derive(Clone)]
 pub struct HistogramVec {
     classic: prometheus::HistogramVec,
@@ -133,15 +133,15 @@ fn carried(native: &Members<Arc<Mutex<Buckets>>>) -> Option<MetricFamily> {
     Some(family)
 }
 
-/// Names and values of labels, sorted.
+/// Sorted label names and values.
 pub type Labels = Vec<(String, String)>;
 
-/// The labels of a series.
+/// Returns the labels of a series.
 pub fn labels_of(metric: &Metric) -> Labels {
     metric.get_label().iter().map(|label| (label.name().to_owned(), label.value().to_owned())).collect()
 }
 
-/// Takes native buckets out of what was gathered: by family and labels.
+/// Separates the native buckets from gathered metrics, keyed by family and labels.
 pub fn split(families: Vec<MetricFamily>) -> (Vec<MetricFamily>, BTreeMap<String, BTreeMap<Labels, Buckets>>) {
     let (mut others, mut natives) = (Vec::with_capacity(families.len()), BTreeMap::new());
     for family in families {

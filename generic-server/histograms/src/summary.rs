@@ -1,5 +1,5 @@
-//! Summaries: quantiles of what was observed in the last hours, which the library for metrics has none of. A quantile is
-//! right to a sixteenth; times below a microsecond are one.
+//! Summaries, which the metrics library lacks: quantiles over the last few hours. Quantiles are accurate to one
+//! sixteenth; durations below a microsecond count as one microsecond.
 
 use std::{
     sync::{
@@ -25,11 +25,11 @@ const PARTS: usize = 16;
 /// Powers of two microseconds: beyond the last are more than nineteen hours.
 const POWERS: usize = 36;
 
-/// A family of summaries of times, in seconds.
+/// A family of duration summaries, in seconds.
 #[derive(Clone)]
 pub struct Summaries(Arc<Members<Summary>>);
 
-/// The times of one member.
+/// The observed durations of one series.
 #[derive(Clone)]
 pub struct Summary(Arc<Times>);
 

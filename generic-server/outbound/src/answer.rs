@@ -1,4 +1,4 @@
-//! Reads responses of webhooks: a document of one kind, in JSON or YAML, whatever its Content-Type says.
+//! Parses webhook responses: an object of an expected kind, in JSON or YAML, regardless of Content-Type.
 
 use apimachinery::{
     Value,
@@ -7,7 +7,7 @@ use apimachinery::{
     schema::builtin,
 };
 
-/// The kind of document that a webhook is asked with, and answers with.
+/// The kind of a webhook's request and response objects.
 #[derive(Clone, Copy, Debug)]
 pub struct ReviewKind<'a> {
     /// The API group.
@@ -18,7 +18,7 @@ pub struct ReviewKind<'a> {
     pub kind: &'a str,
 }
 
-/// The kinds that upstream's client knows of, which its errors tell from those that it does not.
+/// The kinds registered in upstream's client, whose errors distinguish them from unregistered kinds.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownKinds {
     /// Those of admission and conversion.
@@ -27,7 +27,7 @@ pub enum KnownKinds {
     All(&'static str),
 }
 
-/// Why what was answered is of no use. Shown, it is what upstream's clients say.
+/// An error decoding a response. Displays the message of upstream's clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerError {
     /// It is no document.
@@ -53,7 +53,7 @@ pub enum AnswerError {
     WrongType(#[from] WrongType),
 }
 
-/// Reads an answer. One that says nothing of its kind is of the kind that was asked.
+/// Parses a response. If it declares no kind, the request's kind is assumed.
 ///
 /// # Errors
 /// It is no document, or one of another kind.
@@ -61,7 +61,7 @@ pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
     read_by(body, asked, KnownKinds::Admission)
 }
 
-/// [`read`], by a client that knows of these kinds.
+/// Like [`read`], with the given set of registered kinds.
 ///
 /// # Errors
 /// As [`read`].
@@ -96,14 +96,14 @@ pub fn read_by(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result
     Err(Unregistered { api_version: api_version.to_owned(), kind: kind.to_owned(), registry }.into())
 }
 
-/// The version and kind that a document says it has, as Go prints them.
+/// Formats the version and kind that a document declares, as Go prints them.
 pub fn stated_kind(document: &Value) -> String {
     let text = |key: &str| document.str_at(&[key]).unwrap_or_default();
     let (group, version) = text("apiVersion").split_once('/').unwrap_or(("", text("apiVersion")));
     format!("{group}/{version}, Kind={}", text("kind"))
 }
 
-/// What a member of a response must be, with Go's name of the type.
+/// The expected type of a response field, with its Go type name.
 #[derive(Clone, Copy, Debug)]
 pub enum MemberType {
     /// A boolean.
@@ -118,7 +118,7 @@ pub enum MemberType {
     List(&'static str),
 }
 
-/// Checks the types in the response of a review, whose Go types begin with `name`.
+/// Checks the field types in a review's response. `name` is the prefix of its Go type names.
 ///
 /// # Errors
 /// The first that is of another type.
@@ -126,7 +126,7 @@ pub fn check_response(review: &Value, name: &str, members: &[(&str, MemberType)]
     check_part(review, "response", name, &format!("v1.{name}Response"), members)
 }
 
-/// Checks the types in a member of a document; `go_type` is what Go calls the type of that member: `v1.SubjectAccessReviewStatus`.
+/// Checks the types within one field of a document. `go_type` is that field's Go type: `v1.SubjectAccessReviewStatus`.
 ///
 /// # Errors
 /// The first that is of another type.

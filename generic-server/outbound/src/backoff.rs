@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-/// Pauses that grow from one attempt to the next.
+/// Retry delays that grow with each attempt.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Backoff {
     /// The first pause.

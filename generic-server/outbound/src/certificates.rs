@@ -1,12 +1,11 @@
-//! Servers whose certificates are of a kind that is believed no more: counted, and told in the audit log, so that operators
-//! find them.
+//! Reports servers with deprecated kinds of certificates in metrics and the audit log, so that operators can find them.
 
 use std::sync::{Arc, LazyLock};
 
 use prometheus::{IntCounter, Registry};
 use x509::{Flaws, X509Error};
 
-/// Who asks such servers.
+/// The component that calls the server.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
     /// Calls of webhooks.
@@ -35,7 +34,7 @@ pub(crate) fn register(registry: &Registry) {
     }
 }
 
-/// The certificates of one server.
+/// The flaws observed in one server's certificates.
 #[derive(Clone)]
 pub struct ServerCertificates {
     asker: Asker,

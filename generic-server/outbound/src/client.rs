@@ -14,13 +14,13 @@ use crate::{
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
-/// A client of one server. It keeps connections open between requests.
+/// A client for one server. It keeps connections open between requests.
 pub type HttpsClient = Client<HttpsConnector<Connector>, OutboundBody>;
 
-/// The body of a request to another server, whatever it is made of.
+/// The type-erased body of an outbound request.
 pub type OutboundBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
 
-/// A body that is whole.
+/// Creates a fully buffered body.
 pub fn full(bytes: impl Into<Bytes>) -> OutboundBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
@@ -30,8 +30,8 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// How long an idle connection is kept.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// A client that shows `identity` if the server asks for it. The server's certificate must be of `server_name`, or else of
-/// the host in the URL.
+/// Builds a client that presents `identity` on request. The server's certificate must match `server_name`, which
+/// defaults to the URL's host.
 ///
 /// # Errors
 /// The authorities, the certificate or the name cannot be used.
@@ -43,7 +43,7 @@ pub fn client(
     client_through(None, trust, server_name, identity)
 }
 
-/// [`client`], whose connections are opened by `dial`, if there is one.
+/// Like [`client`], but opens connections with `dial`, if given.
 ///
 /// # Errors
 /// As [`client`].
@@ -56,7 +56,7 @@ pub fn client_through(
     build(dial, trust, server_name, identity, Kind { plain: false, certificates: None })
 }
 
-/// [`client_through`], which notes what is wrong with the server's certificates.
+/// Like [`client_through`], but records flaws in the server's certificates.
 ///
 /// # Errors
 /// As [`client`].
@@ -81,8 +81,8 @@ pub(crate) fn webhook_client(
     build(dial, trust, server_name, identity, Kind { plain: true, certificates: Some(certificates) })
 }
 
-/// A client for what is served within the cluster: with TLS or without it, as the URL says, and whoever serves it. `dial`
-/// opens the connections, if it is there.
+/// Builds a client for in-cluster endpoints. It uses TLS or plaintext according to the URL and does not verify the
+/// server. `dial`, if given, opens the connections.
 ///
 /// # Errors
 /// TLS cannot be spoken here.

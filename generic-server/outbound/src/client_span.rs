@@ -1,11 +1,11 @@
-//! The span of a request that goes out, and who is told of it.
+//! Tracing spans and trace context propagation for outbound requests.
 
 use std::borrow::Cow;
 
 use http::{HeaderMap, Method, StatusCode, Uri, uri::Scheme};
 use traces::Span;
 
-/// A span of one request to another server; nothing, where nothing is traced.
+/// The span of one outbound request. A no-op when tracing is off.
 #[derive(Default)]
 pub struct ClientSpan(Span);
 

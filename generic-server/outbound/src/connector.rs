@@ -1,4 +1,4 @@
-//! Connections to other servers: opened here, or by a proxy.
+//! Opens connections to other servers, directly or through a proxy.
 
 use std::{
     future::Future,
@@ -22,7 +22,7 @@ use crate::failure::EgressError;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Opens connections.
+/// A connector for direct and proxied connections.
 #[derive(Clone)]
 pub struct Connector {
     tcp: HttpConnector,
@@ -41,7 +41,7 @@ impl Connector {
     }
 }
 
-/// A connection.
+/// A direct or proxied connection.
 pub enum Connecting {
     /// To the server itself.
     Direct(TokioIo<TcpStream>),

@@ -1,11 +1,11 @@
-//! Why a call failed, in the words of Go's HTTP client.
+//! Call errors, with the messages of Go's HTTP client.
 
 use std::{error::Error, fmt, io, time::Duration};
 
 use apimachinery::{codec::json, meta::go_text};
 use http::{Response, header};
 
-/// Why a call has failed, in upstream's words, and what that means for another one.
+/// A failed call, with upstream's message and the information needed to decide on a retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
 pub struct CallError {
@@ -115,7 +115,7 @@ pub(super) fn retry_after<B>(answer: &Response<B>) -> Option<Duration> {
     (code == 429 || (500..600).contains(&code)).then(|| Duration::from_secs(seconds))
 }
 
-/// The innermost error: what the operating system or TLS said.
+/// Returns the message of the innermost error, from the operating system or TLS.
 pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut cause = error;
     while let Some(next) = cause.source() {
@@ -129,7 +129,7 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
 #[error("{0}")]
 pub(crate) struct EgressError(pub(crate) String);
 
-/// What went wrong on the way to `address`.
+/// Describes a transport error that occurred while reaching `address`.
 pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> String {
     let mut cause = Some(error);
     while let Some(error) = cause {

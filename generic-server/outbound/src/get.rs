@@ -1,4 +1,4 @@
-//! Documents that are fetched by GET, from servers that may send on to others.
+//! Fetches documents with GET, following redirects.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{HttpsClient, failure, full, redirect, webhook::Call};
 
-/// A document.
+/// A fetched response.
 #[derive(Clone, Debug)]
 pub struct Fetched {
     /// The status code.
@@ -41,7 +41,7 @@ impl Fetched {
     }
 }
 
-/// A document that could not be had. Shown, it is what Go's HTTP client says.
+/// An error fetching a document. Displays the message of Go's HTTP client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GetError {
     /// Nothing was answered.
@@ -62,7 +62,7 @@ pub enum GetError {
     },
 }
 
-/// Why a document could not be had.
+/// The cause of a failed fetch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GetFailure {
     /// The URL is none, or an answer sends on to where nobody can go; what Go says of it.
@@ -85,8 +85,8 @@ pub enum GetFailure {
 /// So much of a failure's document is repeated, in bytes.
 const MAX_SHOWN: usize = 1024;
 
-/// Fetches a document, with a bearer token if there is one. The token goes to the host of `url` alone, and nothing goes
-/// where no secure connection leads.
+/// Fetches a document, with an optional bearer token. The token is sent only to the host of `url`, and nothing is sent
+/// over an insecure connection.
 ///
 /// # Errors
 /// It could not be had.

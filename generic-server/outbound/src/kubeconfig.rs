@@ -1,4 +1,4 @@
-//! Kubeconfig files: where a server is, whom to believe that it is the one, and as whom to call it (client-go's clientcmd).
+//! Loads kubeconfig files: the server address, trusted CAs and client credentials (client-go's clientcmd).
 
 mod error;
 
@@ -15,7 +15,7 @@ use apimachinery::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 pub use error::{KubeconfigError, KubeconfigFault};
 
-/// What the current context of a kubeconfig file says.
+/// The settings of a kubeconfig file's current context.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Kubeconfig {
     /// The server's URL, with its path.
@@ -34,7 +34,7 @@ pub struct Kubeconfig {
     pub impersonation: Vec<(String, String)>,
 }
 
-/// The content of a file: where it is, or itself.
+/// File content, given by path or inline.
 #[derive(Clone, PartialEq, Eq)]
 pub enum ContentSource {
     /// A file, which may change.
@@ -43,7 +43,7 @@ pub enum ContentSource {
     Inline(Vec<u8>),
 }
 
-/// What a client says of itself.
+/// The credentials of a client.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Credentials {
     /// Nothing.

@@ -1,4 +1,4 @@
-//! A webhook that a kubeconfig file names. The files that this one names may change while the server runs.
+//! A webhook configured by a kubeconfig file. The files that the kubeconfig refers to may change at runtime.
 
 use std::{
     path::Path,
@@ -21,7 +21,7 @@ use crate::{
 /// How often files are read that the kubeconfig names (client-go: tokens once a minute).
 const READ_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The webhook.
+/// A webhook client configured by a kubeconfig file.
 pub struct KubeconfigWebhook {
     config: Kubeconfig,
     dial: Option<Dial>,

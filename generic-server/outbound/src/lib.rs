@@ -1,4 +1,4 @@
-//! What this server asks of others: aggregated API servers, webhooks, kubelets, and what pods and services serve.
+//! Outbound requests to aggregated API servers, webhooks, kubelets, pods and services.
 //!
 //! `client` makes HTTPS clients, `egress` opens their connections through proxies where it is configured, `resolve` finds services, `webhook` sends a document and gets the answer, with a deadline and a limit, and
 //! with upstream's words for what goes wrong (`failure`); `get` fetches one, `kubeconfig_webhook` is a webhook that a `kubeconfig` file names, `webhook_users` says as whom others are called, and `backoff` says when a call is made again. `redirect` follows answers to another place, `answer` reads what kind of document came.

@@ -1,4 +1,4 @@
-//! What is counted of requests to other servers, under the names of upstream's client.
+//! Metrics for outbound requests, under the names of upstream's client.
 
 use std::{sync::LazyLock, time::Duration};
 
@@ -34,7 +34,7 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
     }
 });
 
-/// Has what is counted of requests to other servers, and of their certificates, shown among these metrics.
+/// Registers the metrics for outbound requests and server certificates.
 pub fn register_requests(registry: &Registry) {
     let Families { requests, durations, request_sizes, response_sizes } = &*FAMILIES;
     let all: [Box<dyn Collector>; 4] = [

@@ -1,4 +1,4 @@
-//! Answers that send the client to another place, followed as Go's HTTP client does.
+//! Follows redirects as Go's HTTP client does.
 
 use apimachinery::meta::{go_text::quote, go_url::GoUrl};
 use http::{Method, Response, StatusCode, header};

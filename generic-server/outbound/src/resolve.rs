@@ -1,4 +1,4 @@
-//! Resolves services: endpoints, its cluster IP, or the host that it stands for.
+//! Resolves a service to an endpoint, its cluster IP or its external name.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use storage::cache::Cache;
 
 use crate::egress::Egress;
 
-/// A service, as those name it who want to be reached through it.
+/// A reference to a service and port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceRef {
     /// Its namespace.
@@ -25,7 +25,7 @@ impl ServiceRef {
     }
 }
 
-/// Why a service is not available, as the condition `Available` says it.
+/// The reason a service is unavailable, as reported in the `Available` condition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unavailable {
     /// A word for programs.
@@ -34,7 +34,7 @@ pub struct Unavailable {
     pub message: String,
 }
 
-/// Why there is nowhere to dial for a service. Shown, it is what upstream says.
+/// An error resolving a service to an address. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResolveError {
     /// There is no such service.
@@ -59,7 +59,7 @@ pub enum ResolveError {
     Type(String),
 }
 
-/// Finds services in the caches of this server.
+/// A service resolver backed by this server's caches.
 pub struct Resolver {
     /// The services.
     pub services: Arc<Cache>,

@@ -1,4 +1,4 @@
-//! TLS with servers that this one calls: whom it believes, and what it shows them.
+//! TLS for outbound connections: trust roots and client certificates.
 
 use std::sync::{Arc, LazyLock};
 
@@ -7,7 +7,7 @@ use x509::{BundleError, Roots, ServerVerifier};
 
 use crate::certificates::ServerCertificates;
 
-/// Whose certificates are believed.
+/// The trust roots for verifying server certificates.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust<'a> {
     /// Those that these authorities (PEM) have signed.
@@ -18,7 +18,7 @@ pub enum Trust<'a> {
     Anybody,
 }
 
-/// A certificate and key by which others know this server, as PEM.
+/// This server's client certificate and key, in PEM.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The certificate chain.
@@ -27,7 +27,7 @@ pub struct Identity {
     pub key: Vec<u8>,
 }
 
-/// Why there can be no client of a server.
+/// An error building a client.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ClientError {
     /// TLS cannot be spoken as configured.

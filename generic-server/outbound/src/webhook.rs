@@ -1,4 +1,4 @@
-//! Webhooks: a JSON document is sent, another one comes back.
+//! Calls webhooks with JSON requests and responses.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -30,7 +30,7 @@ use super::{
 /// So often a webhook is called again that asks for patience (client-go: the same).
 const MAX_RETRIES: usize = 10;
 
-/// Where a webhook is.
+/// The address of a webhook.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WebhookTarget {
     /// At an address: `https://host:port/path`.
@@ -79,7 +79,7 @@ impl WebhookTarget {
     }
 }
 
-/// A webhook. Has no client until it is called.
+/// A webhook. Its client is created on the first call.
 pub struct Webhook {
     target: WebhookTarget,
     shown_host: String,
@@ -111,7 +111,7 @@ pub(crate) struct Access {
     pub(crate) headers: HeaderMap,
 }
 
-/// One call's bounds.
+/// The time and size limits of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
     /// How long it may take in all.

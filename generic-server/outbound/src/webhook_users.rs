@@ -1,4 +1,5 @@
-//! As whom admission webhooks are called: the users of a kubeconfig file, each for the host that it is named after.
+//! Credentials for calling admission webhooks: the users of a kubeconfig file, each named after the host that it
+//! applies to.
 
 use std::{collections::HashMap, fmt, path::Path};
 
@@ -9,7 +10,7 @@ use crate::{
     kubeconfig_webhook::{Files, headers_of},
 };
 
-/// The users.
+/// The kubeconfig users, by name.
 pub struct WebhookUsers {
     by_name: HashMap<String, WebhookUser>,
     /// The user of the file's current context.

@@ -1,4 +1,4 @@
-//! Where the time of the processor goes.
+//! CPU profiling.
 
 use std::{
     io::{self, Write as _},
@@ -20,8 +20,8 @@ const HERTZ: i32 = 100;
 const PERIOD: i64 = 1_000_000_000 / HERTZ as i64;
 const CPU: (&str, &str) = ("cpu", "nanoseconds");
 
-/// Notes for `duration` what the threads of this process do: a gzipped `Profile` of pprof, in nanoseconds, labelled with the
-/// names of threads. It ends when the future is dropped. The first one takes some 20 MB for good.
+/// Samples this process's threads for `duration` and returns a gzipped pprof `Profile` in nanoseconds, labeled with
+/// thread names. Dropping the future stops profiling. The first call permanently allocates about 20 MB.
 ///
 /// # Errors
 /// Another one is being made, or the system refuses.

@@ -1,4 +1,4 @@
-//! Who holds memory.
+//! Heap profiling.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use jemalloc_pprof::PROF_CTL;
 
 use crate::ProfileError;
 
-/// The memory that is held, by the stacks that asked for it: a gzipped `Profile` of pprof, in bytes.
+/// Returns the memory in use by allocation stack, as a gzipped pprof `Profile` in bytes.
 ///
 /// # Errors
 /// The allocator does not profile, or there is no place for a temporary file.

@@ -1,5 +1,5 @@
-//! Profiles of this process, as files for `go tool pprof`: where the time of the processor goes ([`cpu`]) and who holds memory
-//! ([`heap`]), both with stacks and the names of functions.
+//! Profiles of this process for `go tool pprof`: CPU time ([`cpu`]) and memory in use ([`heap`]), both with symbolized
+//! stacks.
 //!
 //! The names come from the symbol table of the executable, the stacks from its unwinding tables: neither frame pointers nor
 //! debug information are needed. While nobody asks, profiles of the processor cost nothing; the allocator notes the stack of
@@ -11,7 +11,7 @@ mod heap;
 pub use cpu::cpu;
 pub use heap::heap;
 
-/// Why there is no profile.
+/// A profiling error.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
     /// Another profile of the processor is being made.

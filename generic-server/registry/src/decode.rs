@@ -1,4 +1,4 @@
-//! Documents that clients send, as the types of rows: decoded, checked for unknown fields, defaulted.
+//! Decodes request bodies as a row's type, checks for unknown fields, and applies defaults.
 
 mod cbor;
 mod type_meta;
@@ -27,7 +27,7 @@ use crate::{
 pub const NO_SCALE: &str =
     "no kind is registered for the type v1.Scale in scheme \"pkg/apiserver/customresource_handler.go:781\"";
 
-/// The document of a body as the row's type, and what a strict reader minds in it.
+/// Decodes a body as the row's type and collects strict decoding errors.
 pub fn decode_object(
     bytes: &Bytes,
     media: Media,
@@ -57,7 +57,7 @@ pub fn decode_object(
 /// the served one.
 const OLDER: [(&str, &str); 1] = [("policy/v1beta1", "Eviction")];
 
-/// The type that a body should hold.
+/// The expected type of a body.
 pub struct Expected<'a> {
     /// The kind that the document must have.
     pub gvk: GvkRef<'a>,
@@ -243,14 +243,14 @@ impl Expected<'_> {
     }
 }
 
-/// Whether a document can be read as one of the built-in type that it says it is; why not in the decoder's words.
+/// Checks that a document decodes as the built-in type that it declares, returning the decoder's error if not.
 pub fn check_readable(found: GvkRef<'_>, document: &Value) -> Result<(), DecodeError> {
     let Some(schema) = builtin::schema_of(found) else { return Ok(()) };
     schema::decode(schema, document.clone()).map(drop)
 }
 
-/// What upstream's decoder says of a document of another type than the one wanted ; `None` if it is of
-/// another version of that. `read` says what is wrong with the document as one of its own type.
+/// Returns upstream's error message for a document of an unexpected type, or `None` if it is another version of the
+/// wanted type. `read` reports errors from decoding the document as its own type.
 pub fn other_kind(
     wanted: GvkRef<'_>,
     found: GvkRef<'_>,
@@ -272,7 +272,7 @@ pub fn other_kind(
     (kind != wanted.kind).then(|| unconverted(wanted, found))
 }
 
-/// What upstream says of a kind that it knows and cannot make the one wanted of.
+/// Returns upstream's error message for a registered kind that cannot be converted to the wanted one.
 pub fn unconverted(wanted: GvkRef<'_>, found: GvkRef<'_>) -> String {
     let GvkRef { group, version, kind } = found;
     let package = package_of(wanted.group);
@@ -280,7 +280,7 @@ pub fn unconverted(wanted: GvkRef<'_>, found: GvkRef<'_>) -> String {
     format!("converting ({from_package}.{kind}) to ({package}.{}): unknown conversion", wanted.kind)
 }
 
-/// The package of upstream's that has the internal types of a group.
+/// Returns the upstream package that holds a group's internal types.
 pub fn package_of(group: &str) -> &str {
     match group.split('.').next() {
         None | Some("") => "core",
@@ -303,7 +303,7 @@ pub(crate) fn conform_applied(
     Ok(value)
 }
 
-/// Brings a document into the row's type; unknown fields are dropped and noted in `problems`.
+/// Coerces a document to the row's type. Unknown fields are dropped and recorded in `problems`.
 ///
 /// # Errors
 /// It is not of the type, or the kind refuses it.
@@ -355,7 +355,7 @@ fn conform_text(
     Ok(value)
 }
 
-/// An object of the row's type with its defaults.
+/// Applies defaults to an object of the row's type.
 pub fn defaulted(row: &Resource, mut value: Value) -> Value {
     schema::apply_defaults(&row.schema, &mut value);
     default_in_storage_version(row, value)
@@ -394,12 +394,12 @@ fn unknown_field(path: &str) -> String {
     format!("unknown field {}", go_text::quote(path))
 }
 
-/// The lines of go-yaml's error about repeated keys, one a warning.
+/// Splits go-yaml's duplicate key error into one warning per line.
 pub fn repeated_keys(text: &str) -> Vec<String> {
     text.lines().skip(1).map(|line| line.trim().to_owned()).collect()
 }
 
-/// Turns unknown and duplicate fields into warnings or an error, as `fieldValidation` asks.
+/// Turns unknown and duplicate fields into warnings or an error, according to `fieldValidation`.
 pub fn report(
     expected: &Expected<'_>,
     validation: FieldValidation,
@@ -439,14 +439,14 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
     start.iter().map(|b| format!("{b:02x}")).collect::<String>() + more
 }
 
-/// What upstream says of a Go type that cannot be written as protobuf, nor read.
+/// Returns upstream's error message for a Go type that cannot be encoded or decoded as protobuf.
 pub fn no_message(go_type: &str) -> String {
     format!(
         "object *{go_type} does not implement the protobuf marshalling interface and cannot be encoded to a protobuf message"
     )
 }
 
-/// The body's namespace must be the path's, or be left out.
+/// Checks that the body's namespace is omitted or matches the path.
 pub fn check_namespace(object: &Value, namespace: &str, namespaced: bool) -> Result<(), Status> {
     let found = object.str_at(&["metadata", "namespace"]).unwrap_or("");
     if namespaced && !found.is_empty() && found != namespace {
@@ -457,7 +457,7 @@ pub fn check_namespace(object: &Value, namespace: &str, namespaced: bool) -> Res
     Ok(())
 }
 
-/// The body's name must be there and be the path's.
+/// Checks that the body's name is present and matches the path.
 pub fn check_name(object: &Value, name: &str) -> Result<(), Status> {
     match object.str_at(&["metadata", "name"]).unwrap_or("") {
         "" => Err(Status::bad_request(format!(

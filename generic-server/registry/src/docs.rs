@@ -1,4 +1,4 @@
-//! Documentation of the built-in types, gathered when this crate is built: what `kubectl explain` shows.
+//! Descriptions of the built-in types for `kubectl explain`, collected at build time.
 
 /// Records `definition US member US text RS`, sorted by bytes.
 static DOCS: &str = include_str!(concat!(env!("OUT_DIR"), "/docs.txt"));
@@ -7,18 +7,18 @@ const RECORD: char = '\u{1e}';
 const UNIT: char = '\u{1f}';
 const WATCH_EVENT: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.WatchEvent";
 
-/// All of it.
+/// Returns all descriptions as one string.
 pub fn all() -> &'static str {
     DOCS
 }
 
-/// What the definition (`io.k8s.api.core.v1.PodSpec`) is.
+/// Returns the description of a definition (`io.k8s.api.core.v1.PodSpec`).
 pub fn of_type(definition: &str) -> Option<&'static str> {
     let text = find(definition, "").or_else(|| find(&stable(definition)?, ""))?;
     if definition == WATCH_EVENT { text.split_once("\n\n").map(|(text, _)| text) } else { Some(text) }
 }
 
-/// What a member of the definition is, by its JSON name. What every kind has is said the same way of all of them.
+/// Returns the description of a field, by its JSON name. Fields common to all kinds share one description.
 pub fn of_member(definition: &str, member: &str) -> Option<&'static str> {
     find(definition, member).or_else(|| match member {
         // What is gathered says of the type what upstream says of its member.

@@ -1,4 +1,4 @@
-//! Which features are on, by the names of their gates, and which version of Kubernetes the server behaves like.
+//! Feature gates and the emulated Kubernetes version.
 
 mod dependencies;
 pub mod gates;
@@ -13,7 +13,7 @@ use std::{
 pub use state::{GateError, GateState, help_lines};
 pub use versions::{BINARY, Minor, OLDEST, Versions};
 
-/// The features that are on. By default those that are on when nothing is said.
+/// The set of enabled features. The default holds those enabled by default.
 #[derive(Clone, Debug)]
 pub struct Features(Arc<BTreeSet<&'static str>>);
 

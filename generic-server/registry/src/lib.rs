@@ -1,4 +1,4 @@
-//! Resources and the path of a write, independent of HTTP.
+//! Resources and the write path, independent of HTTP.
 //!
 //! A [`resource::Resource`] describes one resource in one version. A [`Lister`] reads it from the watch cache. A [`Registry`]
 //! writes it: field management, [`admission`], the kind's strategy, then a compare-and-swap in the store.

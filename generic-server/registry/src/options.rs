@@ -1,4 +1,4 @@
-//! The options of writes: CreateOptions, UpdateOptions, PatchOptions, DeleteOptions from query and body, validated.
+//! Parses and validates CreateOptions, UpdateOptions, PatchOptions and DeleteOptions from the query and body.
 
 use apimachinery::{
     Str, Value,
@@ -6,10 +6,10 @@ use apimachinery::{
     request::Query,
 };
 
-/// The option to delete an object that cannot be read.
+/// The name of the option that deletes a corrupt object.
 pub const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
-/// What to do about unknown and repeated fields in a body.
+/// The handling of unknown and duplicate fields in a body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldValidation {
     /// Drop them in silence.
@@ -36,7 +36,7 @@ pub struct WriteOptions {
     pub asked: AskedOptions,
 }
 
-/// Options in the words of the request; empty where it says nothing.
+/// The options exactly as the request specified them, empty where omitted.
 #[derive(Clone, Debug, Default)]
 pub struct AskedOptions {
     /// `fieldManager`
@@ -45,7 +45,7 @@ pub struct AskedOptions {
     pub field_validation: Str,
 }
 
-/// Which kind of write the options belong to.
+/// The kind of write that the options belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteKind {
     /// POST
@@ -140,12 +140,12 @@ fn validate_dry_run(dry_run: &[&str], errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Refuses with 422 if options are wrong.
+/// Returns a 422 if the options have validation errors.
 pub fn refuse(kind: &str, errors: Vec<FieldError>) -> Result<(), Status> {
     if errors.is_empty() { Ok(()) } else { Err(Status::invalid(&GroupKind::new("meta.k8s.io", kind), "", errors)) }
 }
 
-/// What becomes of an object's dependents.
+/// The deletion propagation policy for an object's dependents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
     /// They are left alone.
@@ -298,7 +298,7 @@ fn validate_alone(body: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// An integer of a query, or the error that Go's strconv gives.
+/// Parses an integer query parameter, with the error messages of Go's strconv.
 pub fn parse_int(text: &str) -> Result<i64, Status> {
     text.parse().map_err(|e: std::num::ParseIntError| {
         let why = match e.kind() {

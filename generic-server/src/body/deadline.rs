@@ -1,5 +1,5 @@
-//! A source that is let go at a deadline, whether or not the client takes anything then: a connection that is stalled does
-//! not ask its bodies, so the deadline is a task of its own.
+//! A body source that is dropped at a deadline, even if the client is not reading. A stalled connection does not poll
+//! its bodies, so a separate task enforces the deadline.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},

@@ -1,4 +1,4 @@
-//! A body that is compressed as the client takes it.
+//! A body that is compressed as the client reads it.
 
 use std::{
     io::Write as _,

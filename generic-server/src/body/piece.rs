@@ -1,5 +1,5 @@
-//! Pieces that documents are put together of. A piece is made once and may stand in many answers, as it is or compressed: a
-//! compressed answer is a chain of compressed pieces, so that only what has changed is compressed again.
+//! Reusable pieces of documents. A piece is built once and shared by many responses, plain or compressed. A compressed
+//! response concatenates compressed pieces, so only changed pieces are recompressed.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,7 +13,7 @@ const LAST_BLOCK: [u8; 2] = [3, 0];
 /// The header of a gzip member: deflate, no name, no time, an unknown system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
-/// A part of a body that is kept: as it is, compressed, or as both.
+/// A cached part of a body: plain, compressed, or both.
 #[derive(Debug)]
 pub struct Piece {
     length: usize,
@@ -91,7 +91,7 @@ impl Packed {
     }
 }
 
-/// Writes a text as pieces that are kept compressed.
+/// Writes text as pieces that are cached in compressed form.
 #[derive(Debug, Default)]
 pub struct PieceWriter {
     pending: Vec<u8>,

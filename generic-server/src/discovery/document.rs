@@ -1,4 +1,4 @@
-//! One document, as it is sent.
+//! A discovery document and its serialized form.
 
 use std::sync::OnceLock;
 
@@ -6,7 +6,7 @@ use apimachinery::{Value, codec::json};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 
-/// A discovery document. Its JSON is made when it is first asked for.
+/// A discovery document. Its JSON is encoded on first use.
 #[derive(Debug)]
 pub struct Document {
     value: Value,

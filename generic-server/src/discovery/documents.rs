@@ -1,4 +1,4 @@
-//! The documents themselves, made once for one state of the rows.
+//! The discovery documents, built once per state of the rows.
 
 use std::{
     cmp::Reverse,
@@ -13,8 +13,8 @@ use super::{
     listing::{Listing, Segment},
 };
 
-/// Everything discovery serves for one state of the rows. Each document is made when it is first asked for, and those of
-/// a group are kept for as long as the group stays as it is.
+/// All discovery documents for one state of the rows. Each is built on first use, and a group's documents stay cached
+/// until the group changes.
 #[derive(Debug, Default)]
 pub struct Documents {
     by_name: OrdMap<Str, Arc<Part>>,
@@ -188,7 +188,7 @@ impl Documents {
     }
 }
 
-/// An APIGroupDiscoveryList in its old version, v2beta1.
+/// Converts an APIGroupDiscoveryList to the older v2beta1 version.
 pub fn in_old_version(listing: &Listing) -> Listing {
     listing.beginning_with(
         r#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2beta1","metadata":{},"items":["#,

@@ -1,4 +1,4 @@
-//! Groups and versions: what one server contributes to discovery, and how contributions are joined.
+//! The groups and versions that each server contributes to discovery, and how they are merged.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,7 +7,7 @@ use registry::resource::Resource;
 
 use super::{Resources, compare_versions, priority};
 
-/// A group as one server, or all of them together, serve it.
+/// An API group as served by one server, or merged across all servers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Group {
     /// The name; empty for the core group.
@@ -32,7 +32,7 @@ pub struct Version {
     pub freshness: Freshness,
 }
 
-/// Whether what discovery says of a version is up to date.
+/// Whether a version's discovery information is up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Freshness {
     /// It is.
@@ -52,7 +52,8 @@ impl Freshness {
     }
 }
 
-/// The groups of a server's rows, with the priorities of local APIServices. Rows keep their order within a version.
+/// Returns the groups of a server's rows, with the priorities of local APIServices. Rows keep their order within a
+/// version.
 pub fn groups_of<'a>(rows: impl IntoIterator<Item = &'a Resource>) -> Vec<Group> {
     let mut versions: Vec<(&Str, &Str, Vec<&Resource>)> = Vec::new();
     let mut places: HashMap<(&Str, &Str), usize> = HashMap::new();
@@ -75,8 +76,8 @@ pub fn groups_of<'a>(rows: impl IntoIterator<Item = &'a Resource>) -> Vec<Group>
     }))
 }
 
-/// Joins parts: groups of one name become one, with the highest of their priorities; of two versions of one name the first
-/// given stays, with the resources of the first that knows them. All in the order in which documents list them.
+/// Merges groups of the same name, keeping the highest priority. Among duplicate versions the first wins, with
+/// resources from the first one that has them. The result is in discovery order.
 pub fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     let mut places: HashMap<Str, usize> = HashMap::new();

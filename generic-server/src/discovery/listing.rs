@@ -1,6 +1,6 @@
-//! Documents that list all groups. There may be thousands of them, which change one by one: such a document is put together
-//! of blocks of some dozens, and a change makes one block anew. Where blocks end follows from the names of the groups, so
-//! that a group more or less moves no other block, and every server of the same groups has the same blocks.
+//! Documents that list all groups. There may be thousands of groups that change individually, so a document consists of
+//! blocks of a few dozen, and a change rebuilds one block. Block boundaries depend on the group names, so adding or
+//! removing a group shifts no other block, and servers with the same groups have identical blocks.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -61,7 +61,7 @@ impl Block {
     }
 }
 
-/// A document that lists things.
+/// A list document assembled from blocks.
 #[derive(Debug)]
 pub struct Listing {
     head: Arc<Piece>,

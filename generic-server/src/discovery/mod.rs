@@ -1,5 +1,5 @@
-//! Discovery: what `/api`, `/apis` and everything below them say is served. Documents are made from rows of the resource
-//! table, from parts that other servers hand over, and kept until the rows change.
+//! API discovery: `/api`, `/apis`, and the paths below them. Documents are built from resource table rows and from
+//! other servers' contributions, and are cached until the rows change.
 //!
 //! A server turns its rows into [`Group`]s ([`groups_of`]); [`merge`] joins the parts of several servers;
 //! [`Documents`] holds what is sent.

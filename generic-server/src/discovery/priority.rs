@@ -1,6 +1,6 @@
-//! In which order groups and versions stand: upstream's priorities of the local APIServices.
+//! Orders groups and versions by upstream's priorities for local APIServices.
 
-/// A local group version's priorities, as its APIService has them.
+/// The priorities of a local group version, as set in its APIService.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Priority {
     /// `groupPriorityMinimum`: groups stand by it, highest first.
@@ -49,7 +49,7 @@ const LOCAL: [(&str, &str, i64, i64); 36] = [
     ("resource.k8s.io", "v1beta2", 16200, 15),
 ];
 
-/// The priorities of a local group version; those of custom resources for any that is not built in.
+/// Returns the priorities of a local group version, or those of custom resources if it is not built in.
 pub fn priority(group: &str, version: &str) -> Priority {
     LOCAL.iter().find(|(g, v, ..)| *g == group && *v == version).map_or(
         Priority { group: 1000, version: 100 },

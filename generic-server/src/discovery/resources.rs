@@ -1,4 +1,4 @@
-//! The resources of one group version, as the two kinds of discovery documents list them.
+//! The resources of one group version, in both discovery formats.
 
 use apimachinery::{
     Map, Str, Value,

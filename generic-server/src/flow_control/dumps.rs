@@ -1,4 +1,4 @@
-//! `/debug/api_priority_and_fairness/`: what levels, queues and requests look like now.
+//! `/debug/api_priority_and_fairness/`: dumps the current state of priority levels, queues, and requests.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -13,7 +13,7 @@ use crate::{
     response::{self, Response, page_not_found},
 };
 
-/// The three tables.
+/// The endpoint that serves the three dumps.
 pub struct Dumps(pub Arc<FlowControl>);
 
 #[async_trait]

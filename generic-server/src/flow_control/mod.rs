@@ -1,5 +1,5 @@
-//! Priority and fairness: which flow schema a request belongs to, what it will need, and the level on which it waits for
-//! its turn. The schemas are read once when they change, and requests look at that snapshot alone.
+//! API Priority and Fairness: matches a request to a flow schema, estimates its cost, and selects the priority level
+//! where it queues. Schemas are parsed once per change, and requests read only that snapshot.
 
 mod dumps;
 mod rule;
@@ -26,7 +26,7 @@ use crate::{request::Request, table::ResourceTable};
 const FLOW_SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowschema-uid");
 const PRIORITY_LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
-/// The flow schemas as they are now, and the priority levels that they name.
+/// The current flow schemas and the priority levels they reference.
 pub struct FlowControl {
     flows: ArcSwap<Vec<Arc<Flow>>>,
     levels: Levels,

@@ -1,4 +1,4 @@
-//! Reading bodies, and documents in them.
+//! Reads and decodes request bodies.
 
 use apimachinery::{
     Value,
@@ -59,7 +59,7 @@ fn values(document: &[u8]) -> usize {
     }
 }
 
-/// The whole body, up to the limit.
+/// Reads the whole request body, up to the size limit.
 pub async fn read_body(request: &mut Request) -> Result<Bytes, Status> {
     match request.extensions.remove() {
         Some(ReadAhead(body)) => body,
@@ -128,7 +128,7 @@ pub(super) fn media_of(request: &Request) -> Result<Media, Status> {
         .ok_or_else(|| Status::unsupported_media_type(&readable.iter().map(|m| m.name()).collect::<Vec<_>>()))
 }
 
-/// The document in a request's body, as the row's type: decoded, checked for unknown fields, defaulted.
+/// Decodes the request body as the row's type, checks for unknown fields, and applies defaults.
 pub async fn read_object(
     request: &mut Request,
     row: &Resource,

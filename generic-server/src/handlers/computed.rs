@@ -1,4 +1,4 @@
-//! Virtual resources that are read: their objects are made when a client asks for them.
+//! Readable virtual resources whose objects are computed on request.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use registry::{features::Features, resource::Resource};
 use super::{list_options::ListOptions, transform::View};
 use crate::{endpoint::Endpoint, request::Request, response::Response, table::TableEntry};
 
-/// Where the objects of a virtual resource come from. They are few, and have kind and apiVersion.
+/// The source of a virtual resource's objects. The objects are few and include `kind` and `apiVersion`.
 #[async_trait]
 pub trait ComputedSource: Send + Sync {
     /// All of them.
@@ -23,7 +23,7 @@ pub trait ComputedSource: Send + Sync {
     async fn one(&self, name: &str) -> Result<Value, Status>;
 }
 
-/// Serves such a resource: gets and lists, selected and in every form that stored objects have.
+/// An endpoint for get and list on a computed resource, with selectors and every response format of stored objects.
 pub struct Computed<S> {
     entry: Arc<TableEntry>,
     source: S,

@@ -1,4 +1,4 @@
-//! Continue tokens: where a list that was sent in part goes on.
+//! Continue tokens, which mark where a paginated list resumes.
 
 use apimachinery::{Value, codec::json, meta::status::Status, object};
 use base64::{

@@ -1,5 +1,5 @@
-//! Selectors of requests for a version that a webhook converts to. It may give objects other labels and other fields, so what
-//! is selected is known when all that might be have been converted; where one cannot be, neither can it be said.
+//! Evaluates selectors for versions that need webhook conversion. The webhook may change labels and fields, so all
+//! candidates must be converted before matching; if one conversion fails, the result cannot be determined.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The routes of custom resources. Upstream decides on them request by request, and refuses otherwise than the routes of
-//! built-in resources do.
+//! Routing for custom resources. Upstream resolves these routes per request and rejects requests differently than for
+//! built-in resources.
 
 use apimachinery::{
     meta::{gvk::GroupResource, names, status::Status},

@@ -1,4 +1,4 @@
-//! DELETE of a collection: its objects as they are now, one by one.
+//! DELETE of a collection: deletes its current objects one by one.
 
 use apimachinery::meta::{field_error::FieldError, status::Status};
 use futures_util::{StreamExt, stream};

@@ -1,5 +1,5 @@
-//! The body of a delete. Clients send it as a kind of whatever group version they deal with: a typed client of Go's names the
-//! resource's, a dynamic one `v1`, one of metadata `meta.k8s.io/v1`.
+//! Decodes the body of a delete request. Its group version depends on the client: typed Go clients send the resource's,
+//! dynamic clients `v1`, and metadata clients `meta.k8s.io/v1`.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! GET of a collection: a snapshot, selected, paged, sent from shared bytes.
+//! GET of a collection: filters and paginates a snapshot, and sends it from shared buffers.
 
 use std::{pin::pin, sync::Arc};
 

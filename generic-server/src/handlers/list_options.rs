@@ -1,4 +1,4 @@
-//! ListOptions: which objects of a collection, at which revision, how many.
+//! ListOptions: selectors, revision, and limit.
 
 use std::{
     sync::Arc,

@@ -1,4 +1,5 @@
-//! One file a verb. A handler reads what the request says, asks the registry, and answers in the form that was agreed on.
+//! Request handlers, one file per verb. A handler parses the request, calls the registry, and responds in the
+//! negotiated format.
 
 mod body;
 pub mod computed;
@@ -44,7 +45,7 @@ pub(crate) use serialization::Serialization;
 
 use crate::{offload, request::Request, response, response::Response, table::TableEntry};
 
-/// A request for a stored resource, with what every handler needs of it.
+/// A request for a stored resource, with the context that every handler needs.
 pub struct Target {
     /// The request.
     pub request: Request,
@@ -90,7 +91,7 @@ impl Target {
     }
 }
 
-/// Answers a request for a resource that has a row. What is about large documents is answered outside of the reactor.
+/// Serves a request for a resource that has a row. Requests involving large objects are handled off the reactor.
 pub async fn serve(mut request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     let is_large = is_large(&request, &entry);
     if is_large || brings_more(&request, &entry, offload::VALUES) {

@@ -1,5 +1,5 @@
-//! Authorizes what the verb of a request does not show: a PUT or an apply that makes an object, a
-//! DELETE of what cannot be read.
+//! Authorizes actions that the request verb does not imply: a PUT or apply that creates an object, and a DELETE of a
+//! corrupt object.
 
 use apimachinery::{
     Value,

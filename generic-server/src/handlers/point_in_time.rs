@@ -1,4 +1,4 @@
-//! `?at=TIME`: a get or a list of what was there at a moment, an extension of our own.
+//! `?at=TIME`: point-in-time get and list, an extension specific to this server.
 //!
 //! TIME is RFC 3339, to the millisecond. The state is that of the last write by then, and the answer is that of a list at that
 //! resourceVersion with resourceVersionMatch=Exact. Whoever may read an object now may read what it was.

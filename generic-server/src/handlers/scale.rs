@@ -1,4 +1,4 @@
-//! The scale subresource: how many replicas an object wants, in a document that is the same for all kinds.
+//! The scale subresource: an object's desired replica count, in a format common to all kinds.
 
 use apimachinery::{
     Str, Value,
@@ -87,12 +87,13 @@ impl Paths {
     }
 }
 
-/// The scale of an object of a row that has one: what admission sees of a write through the subresource.
+/// Returns the Scale of an object whose row has that subresource. Admission sees this for writes through the
+/// subresource.
 pub fn scale_of(row: &Resource, object: &Value) -> Value {
     Paths::of(row).scale(object)
 }
 
-/// Writes what admission has made of an object's scale into the object.
+/// Applies a Scale, as mutated by admission, to its object.
 pub fn rescale(row: &Resource, scale: &Value, object: &mut Value) {
     let replicas = scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0);
     object.set(&Paths::of(row).replicas.iter().map(Str::as_str).collect::<Vec<_>>(), replicas);

@@ -1,4 +1,4 @@
-//! The field managers of a scale: those who own the replicas of its object, under the scale's own path.
+//! The field managers of a Scale: the owners of the parent object's replicas field, mapped to the Scale's field path.
 
 use apimachinery::{
     Str, Value,

@@ -1,4 +1,4 @@
-//! The forms that scales are sent in. A scale is a built-in type, whatever is scaled.
+//! Response formats for Scale, which is a built-in type regardless of the scaled resource.
 
 use apimachinery::{Value, meta::status::Status};
 use http::StatusCode;

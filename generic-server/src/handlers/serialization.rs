@@ -1,4 +1,4 @@
-//! The span of an answer being written.
+//! The trace span for serializing a response.
 
 use apimachinery::Str;
 use http::header;

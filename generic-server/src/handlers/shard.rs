@@ -1,6 +1,6 @@
-//! Shards of collections: `shardSelector=shardRange(object.metadata.uid, '0x0000000000000000', '0x8000000000000000')` selects
-//! the objects whose uid has a hash in a range, so that several clients share a collection. With the feature
-//! ShardedListAndWatch.
+//! Collection sharding: `shardSelector=shardRange(object.metadata.uid, '0x0000000000000000', '0x8000000000000000')`
+//! selects objects whose UID hashes into a range, so several clients can split a collection. Requires the
+//! ShardedListAndWatch feature gate.
 
 use apimachinery::{Str, Value, codec::json::scan};
 use cel::syntax::{

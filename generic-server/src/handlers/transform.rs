@@ -1,4 +1,4 @@
-//! The forms that stored objects are sent in: as they are, in another version or encoding, as metadata, as a table.
+//! Renders stored objects for responses: unchanged, in another version or encoding, as metadata only, or as a table.
 
 mod list_body;
 mod posted;
@@ -33,7 +33,7 @@ use crate::{
     table::TableEntry,
 };
 
-/// How a request wants to see objects of a row.
+/// The representation in which a request asks for a row's objects.
 pub struct View {
     entry: Arc<TableEntry>,
     printer: Arc<dyn Printer>,
@@ -55,7 +55,7 @@ enum Include {
     Object,
 }
 
-/// What a list says about itself.
+/// The metadata of a list.
 pub struct ListMeta {
     /// The revision of the state it shows.
     pub revision: u64,

@@ -1,4 +1,4 @@
-//! GET with `watch`: what happens to a collection, as it happens.
+//! GET with `watch`: streams changes to a collection.
 
 use std::{
     pin::{Pin, pin},

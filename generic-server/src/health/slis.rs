@@ -1,4 +1,4 @@
-//! `/metrics/slis`: how often checks succeed.
+//! `/metrics/slis`: success metrics for health checks.
 
 use apimachinery::meta::status::Status;
 use async_trait::async_trait;

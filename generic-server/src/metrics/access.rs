@@ -1,4 +1,4 @@
-//! What requests were allowed, and how long it took to tell; how long certificates last that clients come with.
+//! Metrics for authorization decisions, their latency, and the remaining lifetime of client certificates.
 
 use std::time::Duration;
 

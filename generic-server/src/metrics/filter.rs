@@ -1,11 +1,11 @@
-//! Which metrics are shown, and with which labels.
+//! Filters the exposed metrics and their labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use histograms::{Buckets, Labels, families, labels_of};
 use prometheus::proto::{Counter, Gauge, Histogram, Metric, MetricFamily, MetricType, Summary};
 
-/// What operators say of metrics that cost too much.
+/// Operator-configured restrictions on expensive metrics.
 #[derive(Clone, Debug, Default)]
 pub struct MetricsFilter {
     /// `--disabled-metrics`: families that are left out.

@@ -1,4 +1,4 @@
-//! Metrics as Prometheus reads them in protobuf: messages `io.prometheus.client.MetricFamily`, each behind its length.
+//! The Prometheus protobuf exposition format: length-delimited `io.prometheus.client.MetricFamily` messages.
 //!
 //! Differs: nothing tells when a counter was made.
 

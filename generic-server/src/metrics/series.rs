@@ -1,4 +1,4 @@
-//! The series that nearly every answer counts on, looked up once for all of them.
+//! Caches the metric series that nearly every response updates, so one lookup finds them all.
 
 use std::{
     collections::HashMap,

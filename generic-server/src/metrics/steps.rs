@@ -1,5 +1,5 @@
-//! How long the steps of the pipeline take, of every request: each thread counts on its own, so that a step costs a few
-//! nanoseconds and threads do not wait for each other's cache lines.
+//! Measures pipeline step latency for every request. Counters are per thread, so recording a step takes a few
+//! nanoseconds and avoids cache line contention.
 
 use std::{
     sync::{

@@ -1,4 +1,4 @@
-//! The media types that are there where the server has CBOR (the gate CBORServingAndStorage).
+//! Adds the CBOR media types when the CBORServingAndStorage feature gate is enabled.
 
 use apimachinery::Value;
 

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::Piece;
 
-/// What documents describe.
+/// The server properties that OpenAPI documents reflect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Described {
     /// The version of Kubernetes.

@@ -1,4 +1,4 @@
-//! Members of `paths` and of the definitions, in the encodings of documents.
+//! Entries of `paths` and of the definitions, in each document encoding.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! OpenAPI: what clients may ask for and how it looks, made from the rows of the resource table and their schemas.
+//! Generates OpenAPI documents from the resource table's rows and their schemas.
 //!
 //! A document is never held as a whole: it is a chain of compressed pieces, those of the built-in rows and one or two of each
 //! custom resource, which are made when they are first asked for and kept with the row. The hash by which clients keep a

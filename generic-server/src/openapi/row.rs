@@ -1,4 +1,4 @@
-//! What one row says of itself in documents: made when it is first asked for, and kept with the row in little space.
+//! A row's contribution to the OpenAPI documents, built on first use and cached compactly with the row.
 
 use std::{
     fmt::Write as _,
@@ -21,10 +21,10 @@ use super::{
     v2,
 };
 
-/// Finds the text of the `openAPIV3Schema` of a custom resource's version.
+/// A function that looks up the serialized `openAPIV3Schema` of a custom resource version.
 pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;
 
-/// What a custom resource's row adds to documents.
+/// A custom resource row's contribution to the OpenAPI documents.
 #[derive(Default)]
 pub struct RowParts {
     source: OnceLock<Source>,

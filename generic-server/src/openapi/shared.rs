@@ -1,5 +1,5 @@
-//! Parameters that OpenAPI v2 has once in the document, for all operations that take them: each is called by its name and a
-//! hash of it.
+//! Parameters that OpenAPI v2 defines once and shares among operations. Each is keyed by its name and a hash of its
+//! content.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What only the document of OpenAPI v2 has: everything is in one, for clients from before v3.
+//! Content specific to OpenAPI v2, a single document covering the whole API for clients that predate v3.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What the built-in documents of OpenAPI v3 have: one a group version, one a group, and those of the paths that are nobody's resources.
+//! The built-in OpenAPI v3 documents: one per group version, one per group, and those for non-resource paths.
 
 use apimachinery::{Map, Str, Value, array, object, schema::openapi::Flavor};
 use registry::resource::Resource;

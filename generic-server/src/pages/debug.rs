@@ -1,4 +1,4 @@
-//! Below `/debug`: how much is logged, which can be changed while the server runs, and the index of profiles.
+//! `/debug` endpoints: runtime control of log verbosity, and the profile index.
 
 use apimachinery::meta::status::Status;
 use async_trait::async_trait;
@@ -12,10 +12,10 @@ use crate::{
     response::{self, Response, page_not_found},
 };
 
-/// Sets how much is logged, from the text of `--v`.
+/// A function that sets log verbosity from a `--v` value.
 pub type SetVerbosity = fn(&str) -> Result<(), VerbosityError>;
 
-/// Why it stays as it is how much is logged.
+/// An error changing the log verbosity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerbosityError {
     /// The text is no number, as Go says it.
@@ -56,8 +56,8 @@ fn plain(code: StatusCode, text: &str) -> Response {
     response::bytes(code, "text/plain", Body::full(format!("{text}\n")))
 }
 
-/// `/debug/pprof`: the index, the command line, profiles of the processor's time and of the heap. Differs: what else there is of
-/// Go's runtime (goroutines and the like) is not there.
+/// `/debug/pprof`: the index, the command line, and CPU and heap profiles. Differs: other Go runtime profiles (such as
+/// goroutines) are not available.
 pub struct Profiles;
 
 #[async_trait]

@@ -1,4 +1,4 @@
-//! `/debug/storage/diff?from=WHEN&to=WHEN`: what differs between two states of the embedded store.
+//! `/debug/storage/diff?from=WHEN&to=WHEN`: compares two states of the embedded store.
 //!
 //! WHEN is a resourceVersion or a time (RFC 3339); without `to` it is now. The answer has one line of JSON for each object that
 //! differs, in the order of their last writes: what happened to it, who did that, as far as managed fields tell, and when. It is
@@ -45,7 +45,7 @@ use crate::{
     table::ResourceTable,
 };
 
-/// The endpoint.
+/// The `/debug/storage/diff` endpoint.
 pub struct Differences {
     store: Arc<Embedded>,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,

@@ -26,7 +26,7 @@ use crate::{
     table::ResourceTable,
 };
 
-/// Groups that are served by others (the aggregator's remote servers).
+/// A source of API groups served by the aggregator's remote servers.
 pub trait RemoteGroups: Send + Sync {
     /// A number that changes whenever the groups do.
     fn generation(&self) -> u64;
@@ -323,7 +323,7 @@ impl Endpoint for At {
     }
 }
 
-/// Claims the paths of discovery. Groups that nobody serves are left to whoever comes behind.
+/// Routes the discovery paths. Requests for unserved groups fall through to the delegate.
 pub struct DiscoveryPaths(pub Arc<Discovery>);
 
 impl VersionEndpoints for DiscoveryPaths {

@@ -1,4 +1,4 @@
-//! How often discovery was made anew, and for whom, under upstream's names.
+//! Metrics for discovery rebuilds and the requests that cause them, under upstream's names.
 
 use std::sync::LazyLock;
 
@@ -34,7 +34,7 @@ pub(super) fn count(event: Event) {
     FAMILIES[event as usize].inc();
 }
 
-/// Has them shown among these metrics.
+/// Registers the discovery metrics.
 pub fn register_discovery(registry: &Registry) {
     for family in &*FAMILIES {
         histograms::register(registry, Ok(family.clone()));

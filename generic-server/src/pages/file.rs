@@ -1,4 +1,4 @@
-//! Files as bodies.
+//! Streams files as response bodies.
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};

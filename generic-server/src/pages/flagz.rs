@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use super::{heading, page};
 use crate::{endpoint::Endpoint, request::Request, response::Response};
 
-/// The page: flags and their values.
+/// The `/flagz` page, which lists flags and their values.
 pub struct Flagz(pub BTreeMap<&'static str, String>);
 
 #[async_trait]

@@ -1,4 +1,5 @@
-//! `/debug/storage/fork`: the embedded store as it is now, as a file beside it from which other servers start.
+//! `/debug/storage/fork`: saves the embedded store's current state to an adjacent file that other servers can start
+//! from.
 //!
 //! POST makes one and answers with its path, for `--from-snapshot`. Where the file system can share blocks it takes no room,
 //! and the time of one commit; elsewhere it is copied. The path is on the server's machine: whoever tests an operator
@@ -47,7 +48,7 @@ const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
 /// or until so many newer ones were made.
 const NEWER: usize = 256;
 
-/// The endpoint.
+/// The `/debug/storage/fork` endpoint.
 pub struct Forks {
     store: Arc<Embedded>,
     dir: PathBuf,

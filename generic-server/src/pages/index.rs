@@ -39,7 +39,7 @@ impl Endpoint for Index {
     }
 }
 
-/// What was built.
+/// Build information.
 #[derive(Clone, Debug)]
 pub struct Build {
     /// The version that is reported: `v1.36.2`, `v1.36.2-custom`.
@@ -114,7 +114,7 @@ impl Build {
     }
 }
 
-/// The version, as clients read it.
+/// The `/version` endpoint.
 pub struct Version(Value);
 
 impl Version {
@@ -150,7 +150,7 @@ impl Endpoint for Version {
     }
 }
 
-/// A path below another one that has nothing there.
+/// An endpoint that returns 404 for nonexistent subpaths.
 pub struct NothingHere;
 
 #[async_trait]

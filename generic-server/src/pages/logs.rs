@@ -1,4 +1,4 @@
-//! `--enable-logs-handler`: the host's logs, `/var/log`, below `/logs`.
+//! `--enable-logs-handler`: serves the host's `/var/log` under `/logs`.
 
 use std::{
     io,

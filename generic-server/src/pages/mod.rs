@@ -1,5 +1,5 @@
-//! Pages for whoever looks after the server: `/statusz`, `/flagz`, `/debug/flags`, `/debug/pprof`. They are text that no
-//! program should read; the first two have documents for programs beside it.
+//! Operator pages: `/statusz`, `/flagz`, `/debug/flags`, and `/debug/pprof`. Their text output is not meant to be
+//! parsed; the first two also have machine-readable formats.
 
 mod debug;
 mod differences;

@@ -1,4 +1,4 @@
-//! `/debug/storage/snapshot`: the embedded store's content as a file, and back again, while the server serves.
+//! `/debug/storage/snapshot`: online backup and restore of the embedded store.
 //!
 //! GET answers with a snapshot, which is made as it is sent; PUT brings the store to the content of one. That is everything
 //! that the server knows, secrets included (encrypted as they are stored), and no reader of paths or of all resources is
@@ -51,7 +51,7 @@ const READERS: usize = 4;
 /// A client that takes nothing for so long has its snapshot cut: what is overwritten meanwhile is kept for it.
 const STALLED: Duration = Duration::from_secs(60);
 
-/// The endpoint. One snapshot is restored at a time.
+/// The `/debug/storage/snapshot` endpoint. Only one restore runs at a time.
 pub struct Snapshots {
     store: Arc<Embedded>,
     /// Where files are kept meanwhile: the disk that the store is on.

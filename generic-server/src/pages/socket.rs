@@ -1,5 +1,5 @@
-//! `--debug-socket-path`: profiles and the verbosity of logs, over a Unix socket, for whoever may open it: nobody is asked who
-//! they are, and the server's limits do not count.
+//! `--debug-socket-path`: serves profiles and log verbosity to anyone who can open the Unix socket. Requests are not
+//! authenticated and bypass the server's limits.
 
 use std::{
     convert::Infallible,
@@ -35,7 +35,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(32);
 /// How long a request may take: as long as the longest profile, and a bit.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(360);
 
-/// The socket, open.
+/// The listening debug socket.
 pub struct DebugSocket {
     path: PathBuf,
     listener: UnixListener,

@@ -1,4 +1,4 @@
-//! `/statusz`: since when the server runs, and what it is.
+//! `/statusz`: the server's start time and version information.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -13,7 +13,7 @@ use registry::features::{Minor, Versions};
 use super::{heading, page};
 use crate::{endpoint::Endpoint, pages::Index, request::Request, response::Response};
 
-/// The page.
+/// The `/statusz` page.
 pub struct Statusz {
     started: SystemTime,
     /// Without the `v` in front.

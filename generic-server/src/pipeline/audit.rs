@@ -1,5 +1,4 @@
-//! Step: who did what, and what came of it? The events of a request are emitted here; what they hold is gathered by the
-//! request's [`Recorder`] on its way.
+//! Audit filter. Emits a request's audit events; the request's [`Recorder`] collects their content during processing.
 
 use std::{
     sync::Arc,

@@ -1,5 +1,5 @@
-//! Step: who asks? Front proxy, client certificate, bearer token; the first that knows wins, the first that objects
-//! ends the request with a 401, and whom nobody knows is anonymous if that is allowed.
+//! Authentication filter. Tries the front proxy, client certificate, and bearer token in order. The first success wins,
+//! the first rejection ends the request with a 401, and unidentified clients are anonymous if that is allowed.
 
 use std::{collections::HashSet, sync::Arc, time::Instant};
 
@@ -24,7 +24,7 @@ use crate::{
     transport::{Peer, PeerInfo},
 };
 
-/// How requests are authenticated.
+/// The request authentication configuration.
 pub struct Authentication {
     /// Headers of a front proxy.
     pub request_header: Option<RequestHeader>,
@@ -42,7 +42,7 @@ pub struct Authentication {
     pub metrics: AuthenticationMetrics,
 }
 
-/// Where those whom nobody knows are let through as system:anonymous.
+/// The paths on which unauthenticated requests proceed as `system:anonymous`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Anonymous {
     /// Nowhere.

@@ -1,4 +1,4 @@
-//! Metrics of who asks, under upstream's names.
+//! Authentication metrics, under upstream's names.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub(super) enum Attempt {
 const USERS: [&str; 7] =
     ["admin", "client", "kube_proxy", "kubelet", "system:serviceaccount:kube-system:default", "email_id", "other"];
 
-/// The metrics. Their members are looked up once.
+/// Authentication metrics, with their series looked up once in advance.
 pub struct AuthenticationMetrics {
     attempts: [(IntCounter, Histogram); 3],
     users: [IntCounter; USERS.len()],

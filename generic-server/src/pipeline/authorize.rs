@@ -1,4 +1,4 @@
-//! Step: may they?
+//! Authorization filter.
 
 use apimachinery::{
     Str,

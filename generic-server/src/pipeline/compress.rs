@@ -1,4 +1,4 @@
-//! Step on the way back: large answers are compressed for clients that take gzip.
+//! Response filter that compresses large responses for clients that accept gzip.
 
 use apimachinery::request::Verb;
 use http::{HeaderValue, header};

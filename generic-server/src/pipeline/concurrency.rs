@@ -1,4 +1,4 @@
-//! Step: whose turn is it? By priority and fairness, or by a plain limit of requests at once.
+//! Concurrency filter. Applies API Priority and Fairness or a simple in-flight request limit.
 
 use std::{
     pin::pin,
@@ -24,7 +24,7 @@ use crate::{
 /// Nobody waits longer for a turn.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// How many requests run at once.
+/// The mechanism that limits concurrent requests.
 pub enum Concurrency {
     /// By flow schemas and priority levels.
     Fair {

@@ -1,16 +1,16 @@
-//! Step: CORS. Off unless `--cors-allowed-origins` names origins.
+//! CORS filter. Disabled unless `--cors-allowed-origins` is set.
 
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use regex_automata::meta::Regex;
 
 use crate::{body::Body, request::Request, response::Response};
 
-/// What is no regular expression, of those that name origins; what the parser says.
+/// The parse error for an origin pattern that is not a valid regular expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct OriginError(String);
 
-/// The origins that may call from browsers.
+/// The origins allowed to make cross-origin requests.
 pub struct Cors(Regex);
 
 impl Cors {

@@ -1,4 +1,4 @@
-//! Step: a request that is no watch and no stream has a deadline.
+//! Deadline filter. Applies to all requests except watches and streams.
 
 use std::{
     future::Future,

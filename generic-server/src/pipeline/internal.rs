@@ -1,5 +1,5 @@
-//! Requests of this server's own components (controllers): they pass every step but authentication, since it is known who
-//! asks. So admission, audit, flow control, authorization and metrics treat them as any client's.
+//! Requests from in-process components (controllers). Their identity is known, so they skip only authentication.
+//! Admission, audit, flow control, authorization, and metrics treat them like any client request.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The pipeline: what every request passes before a server of the chain sees it, in this order.
+//! The request pipeline: the filters that every request passes, in order, before it reaches the server chain.
 //!
 //! panic → resolve → deadline → CORS → authenticate → trace → audit → impersonate → concurrency → authorize → the chain
 
@@ -52,7 +52,7 @@ use crate::{
     transport::{Lasting, Lifecycle, Peer},
 };
 
-/// The way into the chain.
+/// The entry point to the server chain.
 pub struct Pipeline {
     /// The front server.
     pub front: Arc<GenericServer>,

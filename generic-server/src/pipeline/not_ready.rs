@@ -1,4 +1,5 @@
-//! Step: a server that is told so answers nobody until it is ready for the first time (`--send-retry-after-while-not-ready-once`).
+//! Filter that rejects requests until the server first becomes ready, if `--send-retry-after-while-not-ready-once` is
+//! set.
 
 use http::{HeaderValue, StatusCode, header};
 use tokio_util::sync::CancellationToken;

@@ -1,4 +1,4 @@
-//! Step: a panic ends its request with a 500, and nothing else.
+//! Panic recovery filter. A panic fails only its own request, with a 500.
 
 use std::{future::Future, panic::AssertUnwindSafe};
 

@@ -1,5 +1,5 @@
-//! Step: of which trace is the request part? Its spans are upstream's: one of the request, and those of the steps, each of
-//! which lasts until the request is answered.
+//! Tracing filter. Assigns the request to a trace. Spans match upstream: one for the request and one per filter, each
+//! lasting until the response.
 
 use std::{
     net::SocketAddr,

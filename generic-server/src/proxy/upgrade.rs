@@ -1,4 +1,4 @@
-//! Connections that change their protocol: those of clients, and those to other servers.
+//! Protocol upgrades for client and backend connections.
 
 use apimachinery::meta::status::Status;
 use http::{HeaderMap, Method, StatusCode, Uri};
@@ -14,10 +14,10 @@ use crate::{
     response::Response,
 };
 
-/// A connection that speaks another protocol by now.
+/// An upgraded connection.
 pub type Switched = TokioIo<Upgraded>;
 
-/// What another server says to a request for another protocol.
+/// A backend's response to an upgrade request.
 pub struct Answer {
     /// The status.
     pub status: StatusCode,
@@ -46,7 +46,7 @@ impl Answer {
     }
 }
 
-/// Asks another server for another protocol, which the headers name.
+/// Asks a backend to upgrade to the protocol named in the headers.
 ///
 /// # Errors
 /// It cannot be reached.
@@ -59,7 +59,7 @@ pub async fn ask(
     send(client, method, target, headers, Body::empty()).await.map(Answer::of)
 }
 
-/// Switches the protocol of a client's connection, with these headers, and does this work on it.
+/// Upgrades a client connection, responding with the given headers, and runs `work` on it.
 ///
 /// # Errors
 /// The client's connection cannot be used for anything else.

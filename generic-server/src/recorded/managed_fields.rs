@@ -1,4 +1,4 @@
-//! Objects without their managed fields: `omitManagedFields`.
+//! Strips managed fields from objects for `omitManagedFields`.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! What answers carry for those who record them: the Status or the object that they are, and the tunnel that they open.
+//! Response extensions for components that record responses: the Status or object sent, and any tunnel opened.
 
 pub(crate) mod managed_fields;
 

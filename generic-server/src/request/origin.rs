@@ -1,4 +1,4 @@
-//! What is said of a request to people: where it comes from, and how it came.
+//! Describes a request's source addresses and protocol for human-readable output.
 
 use std::net::IpAddr;
 

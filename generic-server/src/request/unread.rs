@@ -1,5 +1,5 @@
-//! A request's body, and what becomes of it when nobody reads it: common clients lose an answer that comes while they are
-//! still sending, so what is small is read and thrown away first.
+//! Request bodies and draining. Common clients lose a response that arrives while they are still sending, so small
+//! unread bodies are read and discarded first.
 
 use std::{
     pin::Pin,
@@ -29,7 +29,7 @@ struct Bounds {
     time: Duration,
 }
 
-/// A request's body. If it is given up before its end, it goes back to whoever answers the request.
+/// A request body. If dropped before it is fully read, the remainder returns to the code that sends the response.
 pub struct RequestBody {
     incoming: Option<Incoming>,
     rest: Option<Arc<Rest>>,

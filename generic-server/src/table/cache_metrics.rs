@@ -1,4 +1,4 @@
-//! What the watch caches of all resources have seen and done, read when somebody looks.
+//! Watch cache metrics for all resources, collected at scrape time.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -13,7 +13,7 @@ use storage::cache::{FoundBy, Metrics, Waits};
 
 use super::ResourceTable;
 
-/// What the caches of the resources in these tables have seen.
+/// A metrics collector for the watch caches of the resources in the given tables.
 pub struct CacheMetrics {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     described: Vec<Desc>,

@@ -1,4 +1,4 @@
-//! From rows to entries: each with the registry of its resource, which its versions share.
+//! Builds table entries from rows. All versions of a resource share one registry.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -8,11 +8,11 @@ use registry::{Registries, Registry, RegistrySettings, resource::Resource};
 use super::TableEntry;
 use crate::endpoint::Endpoint;
 
-/// Endpoints of virtual resources and of subresources with rules of their own, by `resource` or
+/// Endpoints for virtual resources and for subresources with custom logic, keyed by `resource` or
 /// `resource/subresource`.
 pub type Endpoints = HashMap<GroupResource, Arc<dyn Endpoint>>;
 
-/// The entries of those rows that are served.
+/// Builds table entries for the rows that are served.
 pub fn entries(
     rows: Vec<Resource>,
     settings: &RegistrySettings,

@@ -1,4 +1,4 @@
-//! Metrics of the storage: how many objects there are of each resource, and how large the database is.
+//! Storage metrics: object counts per resource and database size.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::tasks::Task;
 /// The value of a resource whose objects could not be counted, as upstream has it.
 const FAILED: f64 = -1.0;
 
-/// What is measured from time to time.
+/// Periodically sampled storage metrics.
 #[derive(Clone)]
 pub struct StorageMetrics {
     objects: GaugeVec,

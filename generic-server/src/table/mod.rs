@@ -1,5 +1,5 @@
-//! The rows of one server, by group. A table is immutable; one with another group differs from it in that group alone, so
-//! that thousands of groups can come and go one by one.
+//! One server's rows, by group. Tables are immutable, and changing a group yields a table that shares all other groups,
+//! so thousands of groups can be added and removed individually.
 
 mod cache_metrics;
 mod install;
@@ -26,7 +26,7 @@ use crate::{
     openapi::RowParts,
 };
 
-/// A row, and who serves it.
+/// A row with the registry and endpoints that serve it.
 pub struct TableEntry {
     /// The row.
     pub row: Resource,
@@ -40,7 +40,7 @@ pub struct TableEntry {
     pub openapi: RowParts,
 }
 
-/// The rows of one server: group, version, plural name.
+/// One server's rows, indexed by group, version, and plural name.
 #[derive(Clone, Default)]
 pub struct ResourceTable {
     groups: OrdMap<Str, Arc<GroupRows>>,

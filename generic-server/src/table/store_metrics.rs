@@ -1,4 +1,4 @@
-//! What the store and its encryption count of themselves, under upstream's names.
+//! Exports the internal counters of the store and its encryption under upstream's names.
 
 use histograms::families::{describe, family, histogram, number};
 use prometheus::{
@@ -27,7 +27,7 @@ const COUNTS: [(&str, &str, &Count); 2] = [
     ),
 ];
 
-/// The families, read when somebody looks.
+/// The store's metric families, collected at scrape time.
 pub struct StoreMetrics(Vec<Desc>);
 
 impl Default for StoreMetrics {

@@ -1,5 +1,5 @@
-//! Long-running work beside the requests (post-start hooks, controllers), under one supervisor: each has a name, what it
-//! waits for, a ready signal, a cancel token and a restart policy. readyz is derived from the list.
+//! Supervised background tasks (post-start hooks, controllers). Each has a name, dependencies, a ready signal, a
+//! cancellation token, and a restart policy. `/readyz` is derived from the task list.
 
 mod supervisor;
 
@@ -9,12 +9,12 @@ pub use supervisor::{Tasks, TasksError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// What a task ends with: done, or why not.
+/// The result of a task.
 pub type TaskResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 type Run = Box<dyn Fn(TaskContext) -> Pin<Box<dyn Future<Output = TaskResult> + Send>> + Send + Sync>;
 
-/// What happens when a task fails or panics. One that returns `Ok` is done and is not run again.
+/// The restart policy for a task that fails or panics. A task that returns `Ok` is never restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
     /// It stays failed; readyz shows it if it never became ready.
@@ -62,7 +62,7 @@ impl Task {
     }
 }
 
-/// Where a task stands.
+/// The state of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     /// Not ready yet: it waits for others, or works towards it.
@@ -73,7 +73,7 @@ pub enum State {
     Failed(String),
 }
 
-/// One line of readyz.
+/// A task's status, reported as one line of `/readyz`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TaskStatus {
     /// The task's name.
@@ -82,7 +82,7 @@ pub struct TaskStatus {
     pub state: State,
 }
 
-/// What a running task holds.
+/// The context passed to a running task.
 #[derive(Clone, Debug)]
 pub struct TaskContext {
     state: watch::Sender<State>,

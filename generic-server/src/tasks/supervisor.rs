@@ -1,4 +1,4 @@
-//! Runs the tasks: in order of what they wait for, each in its own tokio task so that a panic stays inside.
+//! Runs tasks in dependency order, each in its own tokio task to isolate panics.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,7 +18,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// A task that ran for so long before it failed is treated as if it failed for the first time.
 const LONG_RUN: Duration = Duration::from_secs(300);
 
-/// A list of tasks that cannot be run.
+/// An error that prevents a task list from running.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TasksError {
     /// Two tasks of one name.

@@ -1,4 +1,4 @@
-//! One connection: the TLS handshake with its deadline, HTTP/1.1 or HTTP/2, and its end.
+//! Serves one connection: the TLS handshake with its deadline, HTTP/1.1 or HTTP/2, and shutdown.
 
 use std::{
     any::Any,
@@ -55,7 +55,7 @@ const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
 /// Upstream knows no limit; the parser needs one.
 const MAX_HEADERS: usize = 4096;
 
-/// What the serving flags say of a connection.
+/// Connection settings from the serving flags.
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     /// `--http2-max-streams-per-connection`, with upstream's default for 0 already applied.
@@ -68,7 +68,7 @@ pub struct ConnectionOptions {
     pub request_timeout: Duration,
 }
 
-/// In a response's extensions: it lasts as long as it lasts, as watches do.
+/// A response extension that marks a long-running response, such as a watch.
 #[derive(Clone, Copy, Debug)]
 pub struct Lasting;
 
@@ -88,11 +88,11 @@ impl Default for ConnectionOptions {
     }
 }
 
-/// The other end of the connection that a request came on: in every request's extensions.
+/// The remote peer of a request's connection. Present in every request's extensions.
 #[derive(Clone, Debug)]
 pub struct Peer(Arc<PeerInfo>);
 
-/// A place for something that is found out once a connection.
+/// A slot for a value computed once per connection.
 pub type Memo = ArcSwapOption<Box<dyn Any + Send + Sync>>;
 
 /// Handshakes that failed, of all listeners.
@@ -101,7 +101,7 @@ pub(crate) static HANDSHAKE_ERRORS: LazyLock<IntCounter> = LazyLock::new(|| {
     counter.expect("a constant name is valid")
 });
 
-/// What is known of the other end.
+/// Information about the remote peer.
 #[derive(Debug)]
 pub struct PeerInfo {
     /// The client's address.
@@ -147,8 +147,8 @@ impl std::ops::Deref for Peer {
     }
 }
 
-/// Accepts connections and calls `service` for each request, until the lifecycle says to stop listening. Connections that
-/// are open then go on by themselves; [`Lifecycle::shutdown`] awaits them.
+/// Accepts connections and calls `service` for each request until the lifecycle stops the listener. Open connections
+/// keep running; [`Lifecycle::shutdown`] awaits them.
 pub async fn serve<S, F>(
     listener: Listener,
     tls: Arc<Tls>,

@@ -1,4 +1,4 @@
-//! What a connection writes in one turn leaves together.
+//! Coalesces the writes that a connection makes during one poll.
 //!
 //! h2 flushes after each DATA frame that it does not copy, so every answer would be a TLS record and a system call of its own.
 //! Here writes are gathered until the turn ends; what is large anyway passes without being copied.

@@ -1,6 +1,6 @@
-//! Heads of HTTP/1.1 requests that are none: what hyper cannot parse it answers by itself, with a bare 400. This stands
-//! between it and the connection and puts the answers of Go's server in their place, which clients know. What Go's server
-//! takes and hyper does not is made what both take ([`FirstLine`]).
+//! Handles malformed HTTP/1.1 request heads, to which hyper responds with a bare 400. This layer sits between hyper and
+//! the connection and substitutes the responses of Go's server, which clients expect. Input that Go accepts but hyper
+//! rejects is rewritten so that both accept it ([`FirstLine`]).
 
 use std::{
     io,

@@ -1,5 +1,5 @@
-//! The end of the server's life, in upstream's order: readyz fails, the shutdown delay passes, the listeners close,
-//! requests finish, watches are ended, connections close; then the caller closes the storage.
+//! Graceful shutdown, in upstream's order: `/readyz` fails, the shutdown delay elapses, listeners close, requests
+//! finish, watches end, and connections close. The caller then closes storage.
 
 use std::{
     future::Future,
@@ -23,7 +23,7 @@ use tokio_util::{
 /// How long a connection that is still busy after its streams were told to end may take to say its last words.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
-/// What the `--shutdown-*` flags say.
+/// Settings from the `--shutdown-*` flags.
 #[derive(Clone, Debug)]
 pub struct ShutdownOptions {
     /// `--shutdown-delay-duration`: readyz fails for so long before anything else changes.
@@ -42,7 +42,7 @@ impl Default for ShutdownOptions {
     }
 }
 
-/// A cheap handle to the phases of the shutdown. Every phase is a token: ask `is_cancelled`, or await `cancelled`.
+/// A cheap handle to the shutdown phases. Each phase is a token: check `is_cancelled` or await `cancelled`.
 #[derive(Clone, Debug)]
 pub struct Lifecycle(Arc<Inner>);
 

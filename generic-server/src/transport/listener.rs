@@ -1,4 +1,4 @@
-//! The TCP listener: where the port is bound, and the accept loop that nothing can block.
+//! The TCP listener: binds the port and runs an accept loop that cannot be blocked.
 
 use std::{
     io,
@@ -13,7 +13,7 @@ const BACKLOG: u32 = 4096;
 /// After an accept that failed for want of descriptors or memory, so that the loop does not spin.
 const BACKOFF: Duration = Duration::from_millis(50);
 
-/// Where to listen.
+/// Options for binding the listener.
 #[derive(Clone, Debug)]
 pub struct BindOptions {
     /// `--bind-address`; an unspecified address of either family means all addresses of both.

@@ -1,4 +1,5 @@
-//! Serving: from a TCP connection to a request with its peer, and back. Knows TLS and HTTP, nothing of Kubernetes' API.
+//! The transport layer: turns TCP connections into requests with peer information and sends the responses. Handles TLS
+//! and HTTP, independent of the Kubernetes API.
 //!
 //! `listener` accepts, `tls` decides how a connection is encrypted, `connection` speaks HTTP/1.1 or HTTP/2 on it and calls
 //! the service, `refuse` and `head` say what is no request

@@ -1,5 +1,5 @@
-//! What Go's server refuses of an HTTP/1.1 request before anybody serves it, in its words: a Host that is missing, doubled
-//! or malformed, codings of bodies other than chunks, expectations other than 100-continue.
+//! Rejects the HTTP/1.1 requests that Go's server rejects before dispatch, with the same messages: a missing,
+//! duplicate, or malformed Host, transfer codings other than chunked, and expectations other than 100-continue.
 
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::ext::ReasonPhrase;

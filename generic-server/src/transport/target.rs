@@ -1,5 +1,5 @@
-//! Bytes in a request's target that Go's server takes as they are and hyper does not: they are percent-encoded on their way to
-//! it, which is the same path and the same query. (HTTP/2 has no such place: a path like that ends its stream.)
+//! Percent-encodes request target bytes that Go's server accepts but hyper rejects, yielding an equivalent path and
+//! query. (HTTP/2 has no such hook, so such a path ends its stream.)
 
 /// Where in a request's first line the next byte stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

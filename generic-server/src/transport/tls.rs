@@ -1,4 +1,4 @@
-//! TLS: versions, cipher suites, which certificate is shown for which name, and certificates that are replaced on disk.
+//! TLS: versions, cipher suites, SNI certificate selection, and reloading of certificate files.
 //!
 //! A client certificate is asked for and never judged here, beyond proof that the client holds its key: whether it is
 //! good is for authentication to say, with a 401 instead of a broken connection.
@@ -24,7 +24,7 @@ use x509::{Certificate, CertifiedKeyError};
 /// How often the files are looked at. A replaced certificate is shown to new connections within this time.
 const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Why TLS cannot be set up.
+/// An error setting up TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// A file cannot be read.
@@ -48,7 +48,7 @@ pub enum TlsError {
     Options(String),
 }
 
-/// A name that is no cipher suite.
+/// An unknown cipher suite name.
 #[derive(Debug, thiserror::Error)]
 #[error("Cipher suite {0} not supported or doesn't exist")]
 pub struct CipherSuiteError(pub String);
@@ -62,7 +62,7 @@ pub struct CertificateFiles {
     pub key: PathBuf,
 }
 
-/// A certificate for some names (`--tls-sni-cert-key`).
+/// A certificate for specific server names (`--tls-sni-cert-key`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SniCertificate {
     /// The files.
@@ -71,7 +71,7 @@ pub struct SniCertificate {
     pub names: Vec<String>,
 }
 
-/// What the TLS flags say.
+/// Settings from the TLS flags.
 #[derive(Clone, Debug)]
 pub struct TlsOptions {
     /// Shown when no SNI certificate fits.
@@ -90,7 +90,7 @@ pub struct TlsOptions {
     pub http2: bool,
 }
 
-/// The TLS side of the listener: the current configuration, replaced when its files change.
+/// The listener's TLS configuration, reloaded when its files change.
 pub struct Tls {
     options: TlsOptions,
     tickets: Arc<dyn ProducesTickets>,
@@ -239,7 +239,7 @@ fn iana_name(suite: CipherSuite) -> String {
     suite.as_str().unwrap_or_default().replacen("TLS13_", "TLS_", 1)
 }
 
-/// The names of the cipher suites that this server can use, TLS 1.3's included.
+/// Returns the names of the supported cipher suites, including those of TLS 1.3.
 pub fn known_cipher_suites() -> Vec<String> {
     aws_lc_rs::ALL_CIPHER_SUITES.iter().map(|suite| iana_name(suite.suite())).collect()
 }

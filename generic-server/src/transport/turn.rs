@@ -1,4 +1,4 @@
-//! Runs what the requests of one HTTP/2 connection need.
+//! The executor for the requests of one HTTP/2 connection.
 //!
 //! Most requests are answered from memory, without waiting for anything. Such a one is answered where it was read, in the
 //! task of its connection: there is no task to be made, scheduled and woken for it, and the answers to requests that came

@@ -1,4 +1,4 @@
-//! The storage trait: etcd's semantics, nothing of any engine.
+//! The storage trait: etcd semantics, independent of the engine.
 
 use std::{
     sync::Arc,
@@ -10,10 +10,11 @@ use bytes::Bytes;
 
 use crate::Error;
 
-/// A point in the store's history. One write transaction makes one revision; revisions only rise and are never reused.
+/// A point in the store's history. Each write transaction creates one revision; revisions increase monotonically and
+/// are never reused.
 pub type Revision = u64;
 
-/// One key as the store holds it.
+/// A stored key-value pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key, such as `/registry/pods/default/web`.
@@ -26,7 +27,7 @@ pub struct KeyValue {
     pub mod_revision: Revision,
 }
 
-/// What a write expects to find.
+/// The precondition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
     /// No such key.
@@ -48,7 +49,7 @@ pub struct Range {
     pub at: Option<Revision>,
 }
 
-/// What a range read found.
+/// The result of a range read.
 #[derive(Clone, Debug, Default)]
 pub struct RangeResult {
     /// The keys, in order.
@@ -59,7 +60,7 @@ pub struct RangeResult {
     pub revision: Revision,
 }
 
-/// One change.
+/// A change to one key.
 #[derive(Clone, Debug)]
 pub struct Event {
     /// The revision of the change.
@@ -74,7 +75,7 @@ pub struct Event {
     pub create_revision: Revision,
 }
 
-/// What a watch feeds.
+/// The receiver of a watch's events.
 ///
 /// Called in revision order, from one place at a time. The embedded store calls it after the commit and before the write
 /// is acknowledged: whoever sees a write's answer finds it in every sink. So it must be quick and must not block.

@@ -1,4 +1,4 @@
-//! One suite for every backend: what a [`Store`] must do. A backend's tests call [`run`] with a maker of empty stores.
+//! The conformance suite for every [`Store`] backend. A backend's tests call [`run`] with a factory for empty stores.
 //!
 //! Checks fail by panicking, with what was expected.
 
@@ -15,14 +15,14 @@ use crate::{Error, Event, Expect, KeyValue, Range, RangeResult, Revision, Sink, 
 /// How long anything may take.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A sink that keeps what it is fed.
+/// A sink that records everything it receives.
 #[derive(Default)]
 pub struct Recorder {
     seen: Mutex<Seen>,
     changed: Notify,
 }
 
-/// What a [`Recorder`] was fed.
+/// The data that a [`Recorder`] has received.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// All events so far.
@@ -105,13 +105,13 @@ fn brief(event: &Event) -> (Revision, String, Option<String>, Option<Revision>) 
     (event.revision, event.key.to_string(), value, event.previous.as_ref().map(|previous| previous.mod_revision))
 }
 
-/// Runs the whole suite; `make` gives a store with no keys in it each time (its revision may be any).
+/// Runs the whole suite. Each call to `make` must return an empty store, at any revision.
 pub async fn run<F: Future<Output = Arc<dyn Store>>>(make: impl Fn() -> F) {
     semantics(&make).await;
     limits_are_kept(&*make().await).await;
 }
 
-/// Runs the suite but for the limits on sizes, which a store that adds something to values cannot keep exactly.
+/// Runs the suite without the size limit tests, which a store that adds overhead to values cannot meet exactly.
 pub async fn semantics<F: Future<Output = Arc<dyn Store>>>(make: impl Fn() -> F) {
     create_update_delete(&*make().await).await;
     writes_expect(&*make().await).await;

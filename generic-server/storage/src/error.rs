@@ -1,4 +1,4 @@
-//! What can go wrong in a store.
+//! Storage errors.
 
 use crate::{KeyValue, Revision};
 

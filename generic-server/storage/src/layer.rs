@@ -1,4 +1,4 @@
-//! Stores that are wrapped around other stores and change some of what those do.
+//! Layers: stores that wrap another store and override some of its behavior.
 
 use std::{
     sync::Arc,
@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch};
 
-/// A store around another one. It writes those methods that do something of their own; all others go to the store within.
-/// The methods are those of [`Store`], which every layer is.
+/// A wrapper around another store. Implementors override the methods they need; the rest delegate to the inner store.
+/// The methods mirror [`Store`], which every layer implements.
 #[async_trait]
 #[allow(missing_docs, reason = "the methods are those of Store")]
 pub trait Layer: Send + Sync + 'static {

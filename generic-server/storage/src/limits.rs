@@ -1,14 +1,14 @@
-//! What a store takes: the bounds on keys and values that every backend keeps alike.
+//! Key and value limits that all backends enforce.
 
 use crate::Error;
 
-/// The longest key, in bytes.
+/// The maximum key length, in bytes.
 pub const MAX_KEY: usize = 4096;
 
-/// The largest value, in bytes: what etcd takes by default in a request (1.5 MiB), less the room its other parts need.
+/// The maximum value size, in bytes: etcd's default request limit (1.5 MiB) minus room for the rest of the request.
 pub const MAX_VALUE: usize = 1536 * 1024 - 8 * 1024;
 
-/// Refuses an empty key, one that is too long, and one with a NUL byte (the embedded store's separator).
+/// Rejects a key that is empty, too long, or contains a NUL byte (the embedded store's separator).
 pub fn check_key(key: &str) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::InvalidKey("a key must not be empty".into()));
@@ -22,7 +22,7 @@ pub fn check_key(key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a value that is larger than [`MAX_VALUE`].
+/// Rejects a value larger than [`MAX_VALUE`].
 pub fn check_value(value: &[u8]) -> Result<(), Error> {
     if value.len() > MAX_VALUE {
         return Err(Error::TooLarge { size: value.len(), limit: MAX_VALUE });

@@ -1,4 +1,4 @@
-//! A plain store in memory: the model that the other backends are tested against, and a quick store for tests.
+//! A simple in-memory store: the reference model for testing other backends, and a fast store for tests.
 //!
 //! It keeps the whole history until it is compacted, and nothing survives the process.
 
@@ -17,7 +17,7 @@ use crate::{
     watchers::{Alive, Watcher, Watchers},
 };
 
-/// The store in memory.
+/// The in-memory store.
 pub struct Memory {
     state: Mutex<State>,
     /// For the timers of keys with a TTL, which must not keep the store.

@@ -1,26 +1,25 @@
-//! What stores and encryption count of themselves, one in a process: plain numbers, which the server exports under upstream's
-//! names.
+//! Process-wide storage and encryption counters: plain numbers that the server exports under upstream's names.
 
 use std::sync::{
     Mutex, PoisonError,
     atomic::{AtomicU64, Ordering},
 };
 
-/// Keys that a lease had when another one took its place.
+/// The number of keys attached to a lease when it was superseded.
 pub static LEASE_KEYS: Tally = Tally::new(&[10.0, 50.0, 100.0, 500.0, 1000.0, 2500.0, 5000.0]);
 
-/// Seconds that it took to make a data key.
+/// Data key generation latency, in seconds.
 pub static DATA_KEYS: Tally = Tally::new(&[
     5e-6, 1e-5, 2e-5, 4e-5, 8e-5, 1.6e-4, 3.2e-4, 6.4e-4, 1.28e-3, 2.56e-3, 5.12e-3, 1.024e-2, 2.048e-2, 4.096e-2,
 ]);
 
-/// Data keys that could not be made.
+/// The number of failures to generate a data key.
 pub static DATA_KEY_FAILURES: Count = Count::new();
 
-/// Data keys that were not known when values were read, so that a plugin was asked for them.
+/// The number of data key cache misses on reads, each requiring a plugin call.
 pub static DATA_KEY_MISSES: Count = Count::new();
 
-/// A number that only grows.
+/// A monotonic counter.
 pub struct Count(AtomicU64);
 
 impl Count {
@@ -38,7 +37,7 @@ impl Count {
     }
 }
 
-/// How values are spread.
+/// A histogram.
 pub struct Tally {
     bounds: &'static [f64],
     noted: Mutex<Noted>,
@@ -49,7 +48,7 @@ struct Noted {
     sum: f64,
 }
 
-/// What a [`Tally`] has noted.
+/// A snapshot of a [`Tally`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spread {
     /// The bounds of the buckets.

@@ -1,4 +1,4 @@
-//! The open watches of a store that feeds its sinks itself: who wants which prefix.
+//! Tracks open watches and their prefixes for stores that notify their sinks directly.
 
 use std::{
     collections::BTreeMap,

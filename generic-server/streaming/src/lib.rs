@@ -1,4 +1,4 @@
-//! Streams over one connection, as kubelets and their clients speak them.
+//! The multiplexed streaming protocols used by kubelets and their clients.
 //!
 //! `spdy` is SPDY/3.1 for both ends, `websocket` the server's end of WebSockets. `remote_command` translates a WebSocket
 //! that carries the channels of a command (`v5.channel.k8s.io`) into the SPDY streams that kubelets know; `tunnel` carries
@@ -35,5 +35,5 @@ pub mod throttle;
 pub mod tunnel;
 pub mod websocket;
 
-/// What is read, handed on and sent at once, in bytes.
+/// The number of bytes read, forwarded, or sent at a time.
 pub const PIECE: usize = 16 * 1024;

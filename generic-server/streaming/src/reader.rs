@@ -1,4 +1,4 @@
-//! What is read, a log for one, sent to a client over a WebSocket.
+//! Sends a byte stream, such as a log, to a client over a WebSocket.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::websocket::{Frame, Idle, NORMAL, WebSocketReader, sink};
 
-/// How what is read is sent.
+/// The encoding of outgoing messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// As it is.
@@ -30,8 +30,8 @@ const MAX_FRAME: u64 = 32 << 20;
 /// How long a client may take to take the last message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
-/// The subprotocol and the encoding of the first of a client's protocols that there is: `binary.k8s.io` and
-/// `base64.binary.k8s.io`, or none where none is asked for. `None` if there is none of them.
+/// Selects the client's first supported subprotocol (`binary.k8s.io` or `base64.binary.k8s.io`) and its encoding, or no
+/// subprotocol if none was requested. Returns `None` if all requested ones are unsupported.
 pub fn choose<'a>(asked: impl IntoIterator<Item = &'a str>) -> Option<(Option<&'static str>, Encoding)> {
     let mut asked = asked.into_iter().peekable();
     if asked.peek().is_none() {
@@ -44,14 +44,14 @@ pub fn choose<'a>(asked: impl IntoIterator<Item = &'a str>) -> Option<(Option<&'
     })
 }
 
-/// Where bytes come from.
+/// An asynchronous source of bytes.
 pub trait Pieces: Send {
     /// The next ones; `None` at the end.
     fn next(&mut self) -> impl Future<Output = Option<Bytes>> + Send;
 }
 
-/// Sends an empty message and then what comes, in messages of no great length, until there is no more or the client closes
-/// the WebSocket. What the client sends is passed over.
+/// Sends an empty message, then the data in messages of bounded size, until the source ends or the client closes the
+/// WebSocket. Client messages are discarded.
 pub async fn send<C, P>(client: C, encoding: Encoding, pieces: P)
 where
     C: AsyncRead + AsyncWrite + Send + 'static,
@@ -80,8 +80,8 @@ impl<P: Pieces> Pieces for Parts<P> {
     }
 }
 
-/// Sends each piece as a message, until there is no more or the client closes the WebSocket. What the client sends is passed
-/// over.
+/// Sends each piece as one message until the source ends or the client closes the WebSocket. Client messages are
+/// discarded.
 pub async fn messages<C, P>(client: C, encoding: Encoding, mut pieces: P)
 where
     C: AsyncRead + AsyncWrite + Send + 'static,

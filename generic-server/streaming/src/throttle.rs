@@ -1,4 +1,4 @@
-//! How fast bytes may go in one direction.
+//! Per-direction bandwidth limiting.
 
 use std::{io, num::NonZeroU64, time::Duration};
 
@@ -9,13 +9,13 @@ use tokio::{
 
 use crate::PIECE;
 
-/// Bytes a second.
+/// A rate in bytes per second.
 pub type Rate = NonZeroU64;
 
 /// In how many parts of a second the bytes of a second are spread.
 const PARTS: u64 = 10;
 
-/// Limits the bytes of one direction to a rate; without one it lets all pass.
+/// A bandwidth limiter for one direction. Unlimited if no rate is set.
 pub struct Throttle {
     rate: Option<Rate>,
     /// What may go now, in bytes times nanoseconds: no fraction of a byte is lost.
@@ -82,7 +82,7 @@ impl Throttle {
     }
 }
 
-/// Copies both ways, each at this rate, until one of the ends has nothing more to say; then both are closed, as upstream's
+/// Copies in both directions, each at the given rate, until either side reaches EOF. Then closes both, as upstream's
 /// proxy does.
 pub async fn join<A, B>(mut a: A, mut b: B, rate: Option<Rate>)
 where

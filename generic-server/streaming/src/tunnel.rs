@@ -1,4 +1,4 @@
-//! SPDY through a WebSocket: the bytes of a connection as binary messages, as clients forward ports.
+//! Tunnels SPDY over binary WebSocket messages, which clients use for port forwarding.
 
 use std::{io, time::Duration};
 
@@ -14,19 +14,19 @@ use crate::{
     websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, sink},
 };
 
-/// What the names of subprotocols begin with that carry SPDY.
+/// The name prefix of subprotocols that tunnel SPDY.
 pub const PREFIX: &str = "SPDY/3.1+";
 const SUFFIX: &str = ".k8s.io";
 
 /// How long a client may take to take the last message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
-/// The protocol of streams that a subprotocol carries; `None` if it carries none.
+/// Returns the stream protocol that a subprotocol tunnels, or `None` if it is not a tunnel.
 pub fn carried(subprotocol: &str) -> Option<&str> {
     (subprotocol.starts_with(PREFIX) && subprotocol.ends_with(SUFFIX)).then(|| &subprotocol[PREFIX.len()..])
 }
 
-/// Carries bytes between a client's WebSocket, whose handshake is done, and a connection, until one of them closes.
+/// Relays bytes between a client's established WebSocket and a backend connection until either closes.
 pub async fn carry<C, T>(client: C, backend: T, rate: Option<Rate>)
 where
     C: AsyncRead + AsyncWrite + Send + 'static,

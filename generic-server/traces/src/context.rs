@@ -1,4 +1,4 @@
-//! The identity of a span, and how it is told to others: W3C Trace Context, and the baggage that goes along.
+//! Span identity and its propagation: W3C Trace Context and baggage.
 
 use std::{fmt, sync::Arc};
 
@@ -13,7 +13,7 @@ const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 const MAX_TRACESTATE: usize = 512;
 const MAX_BAGGAGE: usize = 8192;
 
-/// Which span of which trace.
+/// The identity of a span and its trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Context {
     /// The trace.
@@ -24,7 +24,7 @@ pub struct Context {
     pub sampled: bool,
 }
 
-/// What others have added to a trace, which is handed on as it is.
+/// Trace data added by other services, propagated unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Carried {
     tracestate: Option<HeaderValue>,
@@ -33,7 +33,7 @@ pub struct Carried {
     pub(crate) audit_id: Option<Arc<str>>,
 }
 
-/// A span elsewhere, as a request names it.
+/// A remote span referenced by a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remote {
     /// The span.

@@ -1,4 +1,5 @@
-//! Sends spans to a collector, some at a time. One that is not there loses them, and harms nobody.
+//! Exports spans to a collector in batches. If the collector is unavailable, spans are dropped and nothing else is
+//! affected.
 
 use std::{collections::BTreeMap, future::Future, io, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
 
@@ -28,7 +29,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Which names of attributes the resource uses.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
 
-/// Where spans go. There is no encryption, as upstream has none.
+/// The collector's address. As in upstream, the connection is unencrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
     /// `host:port`
@@ -44,10 +45,10 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 type Dialed = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
 
-/// Opens a connection to `host:port`, in place of the usual way.
+/// A custom dialer that connects to `host:port`.
 pub type Dial = Arc<dyn Fn(String) -> Dialed + Send + Sync>;
 
-/// Sends what a tracer has gathered.
+/// An exporter for the spans that a tracer collects.
 pub struct Exporter {
     waiting: mpsc::Receiver<Ended>,
     losses: Losses,

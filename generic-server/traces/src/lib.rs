@@ -1,4 +1,4 @@
-//! Traces of requests: spans, made by whoever does something, sent to an OpenTelemetry collector (OTLP over gRPC).
+//! Request tracing: components create spans, which are exported to an OpenTelemetry collector (OTLP over gRPC).
 //!
 //! A [`Tracer`] makes the span of a request and decides whether its trace is kept: by the parent that a client names, if the
 //! client may do that, else by chance. While [`Span::within`] polls a future that span is the current one of the thread,

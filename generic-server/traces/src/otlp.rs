@@ -1,11 +1,11 @@
-//! The messages of OTLP that are sent: `opentelemetry.proto.collector.trace.v1`, as far as spans need them.
+//! The subset of OTLP messages (`opentelemetry.proto.collector.trace.v1`) needed to export spans.
 
 use prost::Message;
 
-/// The method of a collector that takes spans.
+/// The collector's gRPC method for receiving spans.
 pub const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
 
-/// What a collector is sent.
+/// An export request to a collector.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExportRequest {
     /// Spans by whose they are.
@@ -13,7 +13,7 @@ pub struct ExportRequest {
     pub resource_spans: Vec<ResourceSpans>,
 }
 
-/// What the collector says. Spans that it does not want are its own affair.
+/// The collector's response. Rejected spans are ignored.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExportResponse {}
 
@@ -31,7 +31,7 @@ pub struct ResourceSpans {
     pub schema_url: String,
 }
 
-/// Who a process is.
+/// The attributes that identify a process.
 #[derive(Clone, PartialEq, Message)]
 pub struct Resource {
     /// Its attributes.
@@ -39,7 +39,7 @@ pub struct Resource {
     pub attributes: Vec<KeyValue>,
 }
 
-/// The spans that one part of the program has made.
+/// The spans from one instrumentation scope.
 #[derive(Clone, PartialEq, Message)]
 pub struct ScopeSpans {
     /// The part.
@@ -50,7 +50,7 @@ pub struct ScopeSpans {
     pub spans: Vec<Span>,
 }
 
-/// A part of a program.
+/// An instrumentation scope.
 #[derive(Clone, PartialEq, Message)]
 pub struct Scope {
     /// Its name.
@@ -105,7 +105,7 @@ pub struct Span {
     pub flags: u32,
 }
 
-/// A moment of a span.
+/// A timestamped event within a span.
 #[derive(Clone, PartialEq, Message)]
 pub struct Event {
     /// Since 1970.
@@ -119,7 +119,7 @@ pub struct Event {
     pub attributes: Vec<KeyValue>,
 }
 
-/// A span of another trace.
+/// A link to a span in another trace.
 #[derive(Clone, PartialEq, Message)]
 pub struct Link {
     /// 16 bytes.
@@ -136,7 +136,7 @@ pub struct Link {
     pub flags: u32,
 }
 
-/// What came of a span.
+/// The outcome of a span.
 #[derive(Clone, PartialEq, Message)]
 pub struct Status {
     /// Why it failed.

@@ -1,5 +1,4 @@
-//! Spans that have ended, on their way to whoever sends them: a queue of a fixed length, and the count of what it had no room
-//! for.
+//! A bounded queue of finished spans awaiting export, with a count of those dropped on overflow.
 
 use prometheus::{IntCounterVec, Opts};
 use tokio::sync::mpsc;
@@ -9,7 +8,7 @@ use crate::otlp;
 /// So many spans wait to be sent; more are lost (OpenTelemetry's default).
 pub(crate) const LENGTH: usize = 2048;
 
-/// Which part of the server makes a span.
+/// The server component that creates a span.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Instrument {
     /// Its name.
@@ -30,7 +29,7 @@ pub(crate) struct Ended {
     pub(crate) span: otlp::Span,
 }
 
-/// Spans that were lost.
+/// Counters of dropped spans.
 #[derive(Clone)]
 pub struct Losses(IntCounterVec);
 

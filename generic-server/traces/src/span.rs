@@ -1,4 +1,4 @@
-//! Spans under way, and the one that is current.
+//! Active spans and tracking of the current span.
 
 use std::{
     borrow::Cow,
@@ -23,7 +23,7 @@ const MAX_COUNT: usize = 128;
 /// upstream keeps any length.
 const MAX_TEXT: usize = 1024;
 
-/// Which end of a call a span is.
+/// The role of a span in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanKind {
     /// Neither.
@@ -39,7 +39,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<Active>>> = const { RefCell::new(None) };
 }
 
-/// A span that has begun; it ends when this is dropped. One of a trace that is not kept has nothing in it.
+/// An active span, which ends when dropped. It is empty if the trace is not sampled.
 #[derive(Default)]
 #[must_use]
 pub struct Span(Option<Arc<Active>>);
@@ -59,7 +59,7 @@ struct Recording {
     span: Mutex<Option<otlp::Span>>,
 }
 
-/// What is said of a span or an event.
+/// The attributes of a span or event.
 #[derive(Default)]
 pub struct Attributes(Vec<KeyValue>);
 
@@ -234,7 +234,7 @@ impl Span {
     }
 }
 
-/// Spans that begin one in the other while a request goes its way, and end together when it is answered.
+/// Nested spans that start as a request is processed and end together with the response.
 #[derive(Default)]
 pub struct Nested(Mutex<Vec<Span>>);
 
@@ -282,7 +282,7 @@ impl Drop for Nested {
     }
 }
 
-/// Puts back the span that was current before.
+/// A guard that restores the previously current span.
 #[must_use]
 pub struct Entered(Option<Option<Arc<Active>>>);
 
@@ -350,12 +350,12 @@ fn current() -> Option<Arc<Active>> {
     CURRENT.with_borrow(Clone::clone)
 }
 
-/// Begins a span in the current one.
+/// Starts a child of the current span.
 pub fn span(name: impl Into<Cow<'static, str>>, describe: impl FnOnce(&mut Attributes)) -> Span {
     begin(&COMPONENT, name, SpanKind::Internal, describe)
 }
 
-/// Begins a span in the current one, of a request that goes out by HTTP.
+/// Starts a child of the current span for an outgoing HTTP request.
 pub fn client_span(name: impl Into<Cow<'static, str>>, describe: impl FnOnce(&mut Attributes)) -> Span {
     begin(&HTTP, name, SpanKind::Client, describe)
 }
@@ -377,24 +377,24 @@ impl Instrument {
     }
 }
 
-/// Whether something is kept of the current span.
+/// Returns whether the current span is being recorded.
 pub fn is_recording() -> bool {
     CURRENT.with_borrow(|current| current.as_ref().is_some_and(|active| active.recording.is_some()))
 }
 
-/// Notes something that happens in the current span.
+/// Adds an event to the current span.
 pub fn event(name: &'static str, describe: impl FnOnce(&mut Attributes)) {
     if let Some(current) = current() {
         current.event(name, describe);
     }
 }
 
-/// By what the audit log calls the request that the current span belongs to.
+/// Returns the audit ID of the current span's request.
 pub fn audit_id() -> Option<Arc<str>> {
     current()?.carried.audit_id.clone()
 }
 
-/// Tells whoever gets these headers of which trace they are part.
+/// Injects the current trace context into the headers.
 pub fn inject(headers: &mut HeaderMap) {
     if let Some(current) = current() {
         current.carried.write(&current.context, headers);

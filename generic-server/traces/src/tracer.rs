@@ -1,4 +1,4 @@
-//! Which traces are kept, and where what is kept of them goes.
+//! Samples traces and queues their spans for export.
 
 use std::{borrow::Cow, sync::Arc, time::SystemTime};
 
@@ -9,7 +9,7 @@ use crate::{
     span::{Attributes, Beginning, Span, SpanKind},
 };
 
-/// Makes the first spans of requests.
+/// A factory for the top-level spans of requests.
 #[derive(Clone)]
 pub struct Tracer(Arc<Shared>);
 
@@ -19,7 +19,7 @@ struct Shared {
     queue: Queue,
 }
 
-/// Where a request comes from, as far as traces know.
+/// The trace parent of a request.
 #[derive(Debug)]
 pub enum Parent<'a> {
     /// Nowhere.

@@ -16,7 +16,7 @@ use super::{
     signature::{PublicKey, SignatureAlgorithm},
 };
 
-/// A certificate. Its signature says nothing until a chain is verified.
+/// A certificate. Its signature is untrusted until a chain is verified.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub(super) der: CertificateDer<'static>,
@@ -37,7 +37,7 @@ pub struct Certificate {
     pub(super) extensions: Extensions,
 }
 
-/// Whom a certificate is about.
+/// The subject of a certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subject {
     /// The last CN.

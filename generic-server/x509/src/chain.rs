@@ -1,4 +1,4 @@
-//! Chains: from a certificate to one that is believed.
+//! Builds and verifies chains from a certificate to a trusted root.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use super::{Certificate, X509Error, signature};
 /// So many signatures are checked for one certificate, and no more: whoever sends it chooses what it comes with.
 const MAX_SIGNATURES: u32 = 100;
 
-/// What a certificate is shown for.
+/// The purpose for which a certificate is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose<'a> {
     /// A client says who it is.
@@ -21,7 +21,7 @@ pub enum Purpose<'a> {
     Server(&'a str),
 }
 
-/// Why a file holds no certificates to believe.
+/// An error loading trusted certificates from a file.
 #[derive(Debug, thiserror::Error)]
 pub enum RootsError {
     /// It is no PEM.
@@ -35,7 +35,7 @@ pub enum RootsError {
     NoCertificate,
 }
 
-/// Why a bundle holds no certificate to believe. Shown, it is what Go's clients say.
+/// An error loading trusted certificates from a bundle. Messages match those of Go clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleError {
     /// None of its certificates can be read, the first for this reason.
@@ -46,7 +46,7 @@ pub enum BundleError {
     NoCertificate,
 }
 
-/// The certificates that are believed, by their subjects.
+/// Trusted certificates, indexed by subject.
 #[derive(Debug, Default)]
 pub struct Roots {
     all: Vec<Certificate>,

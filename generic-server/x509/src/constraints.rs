@@ -1,4 +1,4 @@
-//! Name constraints: for which names an authority may sign.
+//! Name constraints, which limit the names that a CA may certify.
 
 use std::net::IpAddr;
 

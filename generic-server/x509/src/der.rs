@@ -1,4 +1,4 @@
-//! The little of DER that issued certificates are written in.
+//! A minimal DER encoder for issuing certificates.
 
 /// Tags.
 pub(crate) const BOOLEAN: u8 = 0x01;

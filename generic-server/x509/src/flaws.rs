@@ -1,10 +1,11 @@
-//! What is wrong with certificates of servers that were believed for long: no names but the common one, signatures with SHA-1.
+//! Detects server certificate flaws that used to be accepted: a common name without alternative names, and SHA-1
+//! signatures.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{Certificate, X509Error, signature::SignatureAlgorithm};
 
-/// What is wrong with the certificates that a server has shown last, whether or not they are believed.
+/// The flaws in the certificates that a server last presented, whether or not they are trusted.
 #[derive(Debug, Default)]
 pub struct Flaws {
     nameless: AtomicBool,

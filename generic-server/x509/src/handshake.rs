@@ -1,5 +1,5 @@
-//! What rustls needs to judge certificates as this crate does: whose signature a handshake carries, who a server or a
-//! client is, and certificates of our own, whatever their version.
+//! Adapts this crate's verification to rustls: checks handshake signatures, verifies servers and clients, and loads our
+//! own certificates of any X.509 version.
 
 use std::sync::Arc;
 
@@ -45,7 +45,8 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// Believes servers whose certificates lead to these roots, for their names; or any server.
+/// A verifier that checks a server's certificate chain and name against the given roots, or accepts any server if there
+/// are none.
 #[derive(Debug)]
 pub struct ServerVerifier {
     roots: Option<Arc<Roots>>,
@@ -120,7 +121,8 @@ impl ServerCertVerifier for ServerVerifier {
     handshake_signatures!();
 }
 
-/// Asks clients for certificates: those that lead to these roots, or any, which are judged after the handshake.
+/// A verifier that requests client certificates. It either checks them against the given roots or accepts any for
+/// verification after the handshake.
 #[derive(Debug)]
 pub struct ClientVerifier {
     roots: Option<Roots>,
@@ -202,7 +204,7 @@ fn verify_tls12_signature(
     if is_good { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
 }
 
-/// Why a certificate and a key are no pair that a server or a client can show: which of the two is wrong.
+/// An error loading a TLS key pair, indicating whether the certificate or the key is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum CertifiedKeyError {
     /// The certificate.
@@ -213,7 +215,7 @@ pub enum CertifiedKeyError {
     Key(PrivateKeyError),
 }
 
-/// What is wrong with a private key.
+/// An error loading a private key.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateKeyError {
     /// It cannot be found in its PEM.
@@ -227,7 +229,7 @@ pub enum PrivateKeyError {
     NoMatch,
 }
 
-/// A certificate chain and its key, from PEM, checked that they go together.
+/// Parses a PEM certificate chain and key, and checks that they match.
 ///
 /// # Errors
 /// Which of the two is wrong, and how.

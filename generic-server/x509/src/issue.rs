@@ -1,5 +1,5 @@
-//! Certificates that an authority issues for requests, as Go's crypto/x509 writes them: the subject anew from its known
-//! attributes, the names of the request, nothing else that the request asks for.
+//! Issues certificates for signing requests, encoded as by Go's crypto/x509. The subject is rebuilt from its known
+//! attributes, the requested names are copied, and everything else requested is ignored.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -8,14 +8,14 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use super::{Certificate, CertificateRequest, X509Error, der};
 
-/// An authority with its key.
+/// A certificate authority with its signing key.
 #[derive(Debug)]
 pub struct Issuer {
     certificate: Certificate,
     key: Arc<dyn SigningKey>,
 }
 
-/// What an issued certificate is good for, and when.
+/// The usages and validity period of an issued certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
     /// Seconds since 1970, both inclusive.
@@ -37,7 +37,7 @@ const SCHEMES: [(SignatureScheme, &[u64]); 5] = [
     (SignatureScheme::ED25519, &[1, 3, 101, 112]),
 ];
 
-/// Why a certificate and a key are no authority: which of the two is wrong, and how.
+/// An error loading a CA, indicating whether the certificate or the key is invalid, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IssuerError {
     /// The certificate.

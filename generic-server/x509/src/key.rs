@@ -1,11 +1,11 @@
-//! Public keys by themselves: of which kind they are, and whether somebody has the private half.
+//! Standalone public keys: key types and proof of possession of the private key.
 
 use aws_lc_rs::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::{prelude::FromDer, public_key, x509::SubjectPublicKeyInfo};
 
 use super::{Certificate, CertificateRequest};
 
-/// A public key, as certificates hold it.
+/// A public key in the format used by certificates.
 #[derive(Clone, Debug)]
 pub struct SubjectKey {
     /// Its encoding.
@@ -14,7 +14,7 @@ pub struct SubjectKey {
     bytes: Vec<u8>,
 }
 
-/// The kinds of keys that Go knows.
+/// The key types that Go supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
     /// Ed25519.

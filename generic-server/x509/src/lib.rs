@@ -1,5 +1,5 @@
-//! X.509 certificates, judged as Go's crypto/x509 judges them: clusters are full of certificates that other verifiers refuse
-//! (of version 1, self-signed ones that are authorities, authorities that show themselves).
+//! X.509 certificate verification compatible with Go's crypto/x509. Clusters commonly use certificates that other
+//! verifiers reject: version 1 certificates, self-signed ones marked as CAs, and CA certificates presented as leaves.
 //!
 //! [`Certificate`] is a parsed certificate, [`Roots`] are those that are believed, and [`Roots::verify`] finds a chain from one
 //! to the other. `handshake` gives rustls what it needs of this, on both sides.
@@ -42,7 +42,7 @@ pub use key::{KeyKind, SubjectKey};
 pub use names::AlternativeNames;
 pub use request::CertificateRequest;
 
-/// Why a certificate is not good, in Go's words.
+/// A certificate error, with Go's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct X509Error(String);
 

@@ -1,4 +1,4 @@
-//! Names in certificates: the strings of distinguished names, and the hosts that a certificate is for.
+//! Names in certificates: distinguished name strings and host name matching.
 
 use std::net::IpAddr;
 

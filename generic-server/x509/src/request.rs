@@ -1,4 +1,4 @@
-//! Requests for certificates (PKCS #10): whom they are for, and whether who asks has the key.
+//! Certificate signing requests (PKCS #10): parses the subject and verifies that the requester holds the key.
 
 use x509_parser::{
     asn1_rs::{Any, Class},

@@ -1,4 +1,4 @@
-//! Signatures of certificates: which algorithms count, and whether one is good.
+//! Certificate signatures: accepted algorithms and verification.
 
 use aws_lc_rs::signature::{self as algorithms, UnparsedPublicKey, VerificationAlgorithm};
 use rustls_pki_types::alg_id;

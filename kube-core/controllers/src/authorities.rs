@@ -1,4 +1,4 @@
-//! The authorities that sign requests: which files hold the one of a signer, and for how long it signs.
+//! Signing CAs: each signer's certificate and key files, and the signing duration.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -9,7 +9,7 @@ pub(crate) const KUBELET_CLIENT: &str = "kubernetes.io/kube-apiserver-client-kub
 pub(crate) const KUBELET_SERVING: &str = "kubernetes.io/kubelet-serving";
 pub(crate) const LEGACY: &str = "kubernetes.io/legacy-unknown";
 
-/// The files of an authority, in PEM.
+/// The PEM files of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorityFiles {
     /// Its certificate.
@@ -18,7 +18,7 @@ pub struct AuthorityFiles {
     pub key: PathBuf,
 }
 
-/// Why an authority cannot sign: which of its files is wrong.
+/// An error loading a signing CA, identifying the invalid file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
     /// The certificate.
@@ -39,7 +39,7 @@ pub enum AuthorityError {
     },
 }
 
-/// Who signs for which signer, and for how long at most. Signers without an authority do not sign.
+/// The CA for each signer, and the maximum certificate duration. Signers without a CA are disabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
     /// kubernetes.io/kube-apiserver-client.

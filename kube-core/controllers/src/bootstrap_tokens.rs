@@ -1,4 +1,4 @@
-//! Deletes bootstrap tokens whose time is over.
+//! Deletes expired bootstrap tokens.
 
 use std::{sync::Arc, time::Duration};
 

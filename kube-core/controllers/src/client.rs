@@ -1,5 +1,6 @@
-//! The way in for controllers: requests that go through this server's own pipeline, each controller as the service account
-//! that kube-controller-manager gives it, so that the bootstrap policy's roles hold for them and audit tells them apart.
+//! The controllers' API client, which sends requests through this server's own pipeline. Each controller uses the same
+//! service account as in kube-controller-manager, so the bootstrap roles apply and audit logs distinguish the
+//! controllers.
 
 mod watch;
 
@@ -48,7 +49,7 @@ pub(crate) fn segment(name: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(name, SEGMENT)
 }
 
-/// Where the pipeline will be once the server is built. Clones are handles to the same one.
+/// A slot that receives the pipeline once the server is built. Clones share the slot.
 #[derive(Clone)]
 pub struct PipelineSlot(sync::watch::Sender<Option<Weak<Pipeline>>>);
 

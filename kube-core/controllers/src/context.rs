@@ -1,4 +1,4 @@
-//! What all controllers have in common.
+//! The context shared by all controllers.
 
 use std::sync::Arc;
 

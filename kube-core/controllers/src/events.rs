@@ -1,4 +1,4 @@
-//! Events by which controllers tell a user what is wrong with an object. The same one again only counts up.
+//! Records events that report problems with an object to users. A repeated event only increments the count.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Metrics of single controllers: registered when a controller works first, kept for the next time.
+//! Per-controller metrics, registered on a controller's first run and reused on later runs.
 
 use std::{
     any::{Any, TypeId},

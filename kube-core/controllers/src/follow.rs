@@ -1,4 +1,4 @@
-//! Following the objects of a kind in its watch cache: what was there, and what is there now.
+//! Subscribes to a kind's watch cache, reporting the old and new state of its objects.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The stored kinds of all servers in this process: built-in ones, and custom ones as they come and go.
+//! The stored kinds of all servers in this process: built-in kinds and the current set of custom kinds.
 
 use std::{
     collections::HashMap,

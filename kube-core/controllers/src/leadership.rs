@@ -1,4 +1,5 @@
-//! Whose controllers work: those of a kube-controller-manager that holds its lease, else those of one server.
+//! Leader election for controllers. A kube-controller-manager that holds its lease takes precedence; otherwise one API
+//! server runs them.
 
 mod lease;
 

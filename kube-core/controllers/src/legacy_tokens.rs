@@ -1,5 +1,5 @@
-//! Tokens of service accounts that were kept in secrets of their own accord, as servers once made them: those that nobody has
-//! used for a year are marked as invalid, and deleted after another.
+//! Cleans up legacy auto-generated service account token secrets. Tokens unused for a year are marked invalid, and are
+//! deleted after another year.
 
 use std::{
     collections::{HashMap, HashSet},

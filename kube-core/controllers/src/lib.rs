@@ -1,5 +1,5 @@
-//! The controllers that make an API whole by itself: namespaces that are deleted go with all that is in them, what nobody
-//! owns any more is collected, pods find a service account and the authority that they trust.
+//! The controllers that make the API self-contained: namespace deletion, garbage collection, and provisioning of the
+//! service account and root CA that pods need.
 //!
 //! Controllers that make pods or need nodes (deployments, jobs, scheduling) are kube-controller-manager's. While one holds its
 //! lease, all of these stand down.
@@ -58,7 +58,7 @@ pub use names::names;
 use registry::{Lister, Listers};
 pub use selection::{Selection, UnknownController};
 
-/// What controllers are built of.
+/// The settings and dependencies of the controllers.
 pub struct ControllerOptions<'a> {
     /// Which of them run.
     pub selection: &'a Selection,
@@ -82,7 +82,7 @@ pub struct ControllerOptions<'a> {
     pub authorities: Authorities,
 }
 
-/// The tasks of the controllers that were asked for; none if there are none.
+/// Builds the tasks for the selected controllers. Returns an empty list if none are selected.
 pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
     if options.selection.is_empty() {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The controllers by name: kube-controller-manager's names, and the older ones that it takes as well.
+//! Controller names as in kube-controller-manager, including its legacy aliases.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -189,7 +189,7 @@ pub(crate) const NAMES: &[Name] = &[
     },
 ];
 
-/// The names, for help and errors.
+/// Returns the controller names, for help text and error messages.
 pub fn names() -> impl Iterator<Item = &'static str> {
     NAMES.iter().map(|known| known.name)
 }

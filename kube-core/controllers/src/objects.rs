@@ -1,4 +1,4 @@
-//! What controllers of single objects have in common: keys, the loop, and writes that must not lose another's.
+//! Helpers for per-object controllers: keys, the work loop, and writes that must not overwrite concurrent changes.
 
 use std::{future::Future, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! What must be in every namespace: one object of a kind, made where it is missing and mended where it has changed.
+//! Ensures that an object exists in every namespace, creating it if missing and repairing it if modified.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! How a controller tells that it does its work.
+//! Controller readiness reporting.
 
 use generic_server::tasks::TaskContext;
 

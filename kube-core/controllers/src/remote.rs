@@ -1,4 +1,4 @@
-//! What other servers have behind the aggregator, by the discovery of the whole chain.
+//! Finds the resources of aggregated API servers through the server chain's discovery.
 
 use apimachinery::{
     Str, Value,

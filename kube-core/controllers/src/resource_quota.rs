@@ -1,5 +1,5 @@
-//! What is used of resource quotas: counted anew when a bound changes, when objects go or use less, and from time to time.
-//! What is made is charged by admission.
+//! Recalculates ResourceQuota usage when a limit changes, when objects are deleted or use less, and periodically.
+//! Admission charges for new objects.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -1,4 +1,4 @@
-//! Cluster roles whose rules are those of the roles that their selectors choose.
+//! Fills aggregated ClusterRoles with the rules of the roles that their selectors match.
 
 use std::{
     collections::HashSet,

@@ -1,4 +1,4 @@
-//! Every namespace has a config map with the authority that pods trust this server by.
+//! Maintains a ConfigMap in every namespace with the CA that pods use to verify this server.
 
 use std::sync::Arc;
 

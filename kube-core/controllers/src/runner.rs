@@ -1,4 +1,4 @@
-//! How a controller runs: as a supervised task, while this server is the one whose controllers work.
+//! Runs a controller as a supervised task while this server is the leader.
 
 use std::sync::Arc;
 

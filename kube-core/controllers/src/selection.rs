@@ -2,12 +2,12 @@
 
 use crate::names::{NAMES, Name};
 
-/// A name of a controller that nobody has. Shown, it is what kube-controller-manager says.
+/// An unknown controller name. The message matches kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not in the list of known controllers")]
 pub struct UnknownController(pub String);
 
-/// What the flag says.
+/// The parsed `--controllers` flag.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection(Vec<Item>);
 

@@ -1,4 +1,4 @@
-//! Every namespace has a service account that pods run as unless they say otherwise: `default`.
+//! Ensures that every namespace has the `default` service account, which pods use unless they specify another.
 
 use std::sync::Arc;
 

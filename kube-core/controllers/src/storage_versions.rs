@@ -1,4 +1,4 @@
-//! StorageVersions forget servers that are gone: whose identity lease is no more.
+//! Removes StorageVersion entries for servers whose identity lease no longer exists.
 
 use std::sync::Arc;
 

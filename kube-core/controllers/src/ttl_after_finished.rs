@@ -1,4 +1,4 @@
-//! Deletes jobs that have been finished for as long as they ask for (`ttlSecondsAfterFinished`).
+//! Deletes finished Jobs once their `ttlSecondsAfterFinished` has elapsed.
 
 use std::{sync::Arc, time::Duration};
 

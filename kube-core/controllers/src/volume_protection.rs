@@ -1,5 +1,5 @@
-//! Claims and volumes that are in use stay until they are not: their finalizers go when no pod has the claim, and when the
-//! volume is not bound.
+//! Protects claims and volumes from deletion while in use. Removes a claim's finalizer once no pod uses it, and a
+//! volume's once it is unbound.
 
 use std::{
     collections::HashSet,

@@ -1,4 +1,4 @@
-//! AlwaysPullImages: every image is pulled before it runs, so that only who may pull it can use it.
+//! AlwaysPullImages: forces a pull before every container start, so only users who can pull an image can run it.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! LimitPodHardAntiAffinityTopology: a pod keeps others off its node, and off no more than that.
+//! LimitPodHardAntiAffinityTopology: limits required pod anti-affinity to the scope of a single node.
 
 use apimachinery::{
     Value,

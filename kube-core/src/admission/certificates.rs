@@ -1,5 +1,5 @@
-//! CertificateApproval, CertificateSigning, CertificateSubjectRestriction and ClusterTrustBundleAttest: who approves and who
-//! signs requests of which signer, what no request may ask for, and who says which authorities a signer has.
+//! CertificateApproval, CertificateSigning, CertificateSubjectRestriction, and ClusterTrustBundleAttest: authorize
+//! approving, signing, and publishing CAs for each signer, and reject forbidden subjects.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! PersistentVolumeClaimResize: a claim grows only where its storage class lets it.
+//! PersistentVolumeClaimResize: allows expanding a claim only if its storage class permits it.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! NodeDeclaredFeatureValidator: a pod that runs on a node is changed only in ways that the node says it knows.
+//! NodeDeclaredFeatureValidator: allows updates to a bound pod only if its node declares the features they need.
 
 use std::{collections::HashSet, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! DefaultStorageClass and DefaultIngressClass: who names no class gets the one that is marked as the default.
+//! DefaultStorageClass and DefaultIngressClass: assign the default class to objects that specify none.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! EventRateLimit: events come no faster than the server, their namespace, their author or what they are about may send them.
+//! EventRateLimit: rate-limits events per server, namespace, user, or involved object.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -34,7 +34,7 @@ const KINDS: [(&str, Kind); 4] = [
     ("User", Kind::User),
 ];
 
-/// One limit, as it is configured.
+/// One configured rate limit.
 #[derive(Clone, Debug)]
 pub struct EventLimit {
     kind: Kind,

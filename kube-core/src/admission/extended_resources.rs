@@ -1,5 +1,4 @@
-//! ExtendedResourceToleration: nodes with special devices are tainted by the devices' name, and pods that ask for the devices
-//! tolerate that.
+//! ExtendedResourceToleration: lets pods that request an extended resource tolerate the node taint named after it.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! DenyServiceExternalIPs: services get no external addresses that they do not have already.
+//! DenyServiceExternalIPs: rejects adding external IPs to services.
 
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;

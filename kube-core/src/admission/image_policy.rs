@@ -1,4 +1,4 @@
-//! ImagePolicyWebhook: somebody else says whether the images of a pod may run.
+//! ImagePolicyWebhook: asks an external service whether a pod's images are allowed.
 
 use std::{fmt, path::Path, sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ const AUDIT_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
 /// What marks the annotations that the webhook sees.
 const ANNOTATIONS: &str = ".image-policy.k8s.io/";
 
-/// Who is asked, and how long answers count.
+/// The image policy webhook and the cache TTLs for its responses.
 #[derive(Clone)]
 pub struct ImagePolicySettings {
     webhook: Arc<KubeconfigWebhook>,

@@ -1,4 +1,4 @@
-//! Admission plugins that are about built-in kinds, one file each.
+//! Admission plugins for built-in kinds, one per file.
 
 mod always_pull_images;
 mod anti_affinity;
@@ -56,7 +56,7 @@ use registry::{
 };
 pub use toleration_limits::TolerationSettings;
 
-/// What the plugins are set up with.
+/// The settings of the admission plugins.
 #[derive(Clone, Debug, Default)]
 pub struct PluginSettings {
     /// How long pods stay on a node that is not ready, in seconds.
@@ -98,7 +98,7 @@ impl PluginSettings {
     }
 }
 
-/// What plugins are made of.
+/// The dependencies of the admission plugins.
 pub struct Surroundings<'a> {
     /// What the plugins read.
     pub listers: &'a Listers,
@@ -123,12 +123,12 @@ const GATED: [(&str, &[&str]); 7] = [
     ("PodTopologyLabels", &["PodTopologyLabelsAdmission"]),
 ];
 
-/// Whether a plugin has nothing to do, as no feature that it is about is on.
+/// Returns whether a plugin is inactive because all of its feature gates are disabled.
 pub fn is_idle(name: &str, features: &Features) -> bool {
     GATED.iter().any(|(plugin, gates)| *plugin == name && !gates.iter().any(|gate| features.is_on(gate)))
 }
 
-/// The plugin called `name`; `None` if it is not one of these.
+/// Builds the plugin called `name`, or returns `None` if this module does not provide it.
 pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Admission>> {
     let Surroundings { listers, authorizer, settings, .. } = surroundings;
     let served = |group: &str, plural: &str| listers.get(group, plural).cloned();

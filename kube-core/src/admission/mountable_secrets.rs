@@ -1,5 +1,5 @@
-//! What a service account that is annotated with `kubernetes.io/enforce-mountable-secrets` lets its pods use: the secrets that
-//! it lists.
+//! Restricts pods to the secrets listed by their service account if it is annotated with
+//! `kubernetes.io/enforce-mountable-secrets`.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,5 @@
-//! NamespaceLifecycle: objects are made only in namespaces that exist and stay; some namespaces cannot be deleted.
+//! NamespaceLifecycle: rejects creates in missing or terminating namespaces, and protects some namespaces from
+//! deletion.
 
 use std::{
     collections::VecDeque,
@@ -25,7 +26,7 @@ const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
 const DELETED_FOR: Duration = Duration::from_secs(30);
 const MAX_DELETED: usize = 100;
 
-/// The plugin.
+/// The NamespaceLifecycle admission plugin.
 pub struct NamespaceLifecycle {
     namespaces: Arc<Lister>,
     deleted: JustDeleted,

@@ -1,4 +1,4 @@
-//! NamespaceAutoProvision and NamespaceExists: what becomes of writes in namespaces that are not there.
+//! NamespaceAutoProvision and NamespaceExists: handle writes to nonexistent namespaces.
 
 use std::sync::Arc;
 

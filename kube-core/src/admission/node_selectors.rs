@@ -1,4 +1,5 @@
-//! PodNodeSelector: a namespace says on which nodes its pods run, and the administrator which labels they may select by.
+//! PodNodeSelector: applies a namespace's node selector to its pods, and limits selectors to labels that the
+//! administrator allows.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,7 +21,7 @@ const DEFAULT: &str = "clusterDefaultNodeSelector";
 
 type Labels = BTreeMap<Str, Str>;
 
-/// What the configuration says: selectors as texts, by namespace.
+/// The configured selector strings, by namespace.
 pub type NodeSelectorSettings = BTreeMap<Str, Str>;
 
 /// Reads the configuration.

@@ -1,5 +1,5 @@
-//! OwnerReferencesPermissionEnforcement: who may not delete an object does not give it owners, by which it would be deleted; and
-//! who may not touch an owner's finalizers does not keep it from being deleted.
+//! OwnerReferencesPermissionEnforcement: setting an object's owners requires permission to delete it, since owners can
+//! cause its deletion. Blocking an owner's deletion requires permission to update its finalizers.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Objects of the cache that plugins ask about again and again, read once for each of their revisions.
+//! Parses cached objects that plugins read frequently, once per revision.
 
 use std::{
     collections::HashMap,

@@ -3,7 +3,7 @@
 use apimachinery::meta::{GoDuration, field_error::FieldError};
 use outbound::KubeconfigError;
 
-/// Why a plugin cannot be configured by what a file says to it. Shown, it is what upstream says where upstream has words.
+/// An invalid plugin configuration. Messages match upstream's where an equivalent exists.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum PluginConfigError {
     /// It is of another kind.

@@ -1,5 +1,6 @@
-//! PodGroupProtection, PodGroupWorkloadExists and JobValidation: pod groups stay while pods are in them, are made of workloads
-//! that are there, and jobs whose pods are scheduled together keep their number. All three are for the gate GenericWorkload.
+//! PodGroupProtection, PodGroupWorkloadExists, and JobValidation: protect PodGroups that still have pods, require their
+//! Workload to exist, and reject parallelism changes on gang-scheduled Jobs. All three belong to the GenericWorkload
+//! feature gate.
 
 use std::sync::Arc;
 

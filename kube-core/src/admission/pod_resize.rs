@@ -1,4 +1,4 @@
-//! PodResizeValidator: a pod is resized only on a node that can hold it then.
+//! PodResizeValidator: allows a resize only if the resized pod fits on its node.
 
 use std::sync::Arc;
 

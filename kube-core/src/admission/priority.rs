@@ -1,4 +1,4 @@
-//! Priority: a pod's priority is that of its class.
+//! Priority: sets a pod's priority from its PriorityClass.
 
 use std::sync::Arc;
 

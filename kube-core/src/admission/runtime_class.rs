@@ -1,4 +1,4 @@
-//! RuntimeClass: a pod takes over what its class of runtimes costs and where its nodes are.
+//! RuntimeClass: applies the class's overhead and scheduling constraints to a pod.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! ServiceAccount: every pod runs as an account of its namespace, finds its token, and uses only what the account lists if the
-//! account says so.
+//! ServiceAccount: gives every pod a service account in its namespace, mounts the token, and limits the pod to the
+//! account's listed secrets if the account requires it.
 
 use std::{sync::Arc, time::Duration};
 

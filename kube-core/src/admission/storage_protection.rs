@@ -1,4 +1,4 @@
-//! StorageObjectInUseProtection: claims, volumes and classes of their attributes are not deleted from under their users.
+//! StorageObjectInUseProtection: protects claims, volumes, and VolumeAttributesClasses from deletion while in use.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! TaintNodesByCondition: a new node is not ready.
+//! TaintNodesByCondition: taints new nodes as not ready.
 
 use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;

@@ -1,4 +1,4 @@
-//! Whether tolerations cover others: whether whatever one tolerates, another one does as well.
+//! Determines whether one toleration covers another, that is, tolerates every taint that the other does.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -1,4 +1,4 @@
-//! PodTolerationRestriction: which taints the pods of a namespace tolerate without saying so, and which they may tolerate.
+//! PodTolerationRestriction: applies a namespace's default tolerations and enforces its allowed tolerations.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::groups::core::pods::qos_class;
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
 
-/// What the configuration says for namespaces that say nothing.
+/// The default and allowed tolerations for namespaces that specify none.
 #[derive(Clone, Debug, Default)]
 pub struct TolerationSettings {
     defaults: Vec<Value>,

@@ -1,4 +1,4 @@
-//! DefaultTolerationSeconds: pods stay for a while on nodes that are in trouble.
+//! DefaultTolerationSeconds: adds tolerations that keep pods on not-ready or unreachable nodes for a limited time.
 
 use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;

@@ -1,4 +1,4 @@
-//! PodTopologyLabels: pods carry the zone and region of the node that they are bound to.
+//! PodTopologyLabels: labels pods with the zone and region of the node they are bound to.
 
 use std::sync::Arc;
 

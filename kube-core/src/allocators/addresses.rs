@@ -1,5 +1,6 @@
-//! Who has which address: an `IPAddress` object for each, named by the address. Making one is a compare-and-swap, so that of
-//! several servers only one can give an address out. Servers before that kept a bitmap, and beside them it is kept as well.
+//! Allocates cluster IPs with one `IPAddress` object per address, named after it. Creation is a compare-and-swap, so
+//! only one server can allocate a given address. The legacy bitmap is also maintained when running alongside older
+//! servers.
 
 use std::{hash::BuildHasher as _, net::IpAddr, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The cluster IPs of one range as a bitmap: how they were kept before there was an object for each.
+//! The legacy bitmap of one range's cluster IPs, which predates `IPAddress` objects.
 
 use std::net::IpAddr;
 

@@ -1,5 +1,5 @@
-//! Which numbers of a range are taken: a bitmap in one object of the store, changed by compare-and-swap. Its form is upstream's,
-//! so that both kinds of servers can share a store.
+//! An allocation bitmap for a range, stored in one object and updated by compare-and-swap. It uses upstream's format,
+//! so both implementations can share a store.
 
 use std::sync::Arc;
 

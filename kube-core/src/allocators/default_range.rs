@@ -1,4 +1,4 @@
-//! The `ServiceCIDR` called `kubernetes`: the range that services have addresses of from the start.
+//! Maintains the `kubernetes` `ServiceCIDR`, the initial range for service IPs.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Which servers of the cluster run: each writes its address into the store, under a lease that ends soon after the server.
+//! Tracks the running API servers. Each writes its address to the store under a lease that expires soon after the
+//! server stops.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The service `kubernetes` in the namespace `default`: this server and its like, as pods reach them.
+//! Maintains the `kubernetes` service in the `default` namespace, through which pods reach the API servers.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 

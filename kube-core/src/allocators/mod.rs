@@ -1,5 +1,4 @@
-//! The addresses and ports of services: who has which, the range they come from, and the service that this server is
-//! itself.
+//! Service IP and port allocation, the default service range, and the API server's own service.
 
 mod addresses;
 mod bitmaps;
@@ -22,7 +21,7 @@ use generic_server::tasks::Task;
 pub(crate) use ports::{NodePorts, PortChange, PortError};
 use registry::{Backing, Registries, Registry};
 
-/// What the operator has said about services.
+/// Operator settings for service networking.
 #[derive(Clone, Debug)]
 pub struct NetworkSettings {
     /// The networks of the default range: one, or two of different families. The first is of the preferred family.
@@ -39,7 +38,7 @@ pub struct NetworkSettings {
     pub reconciler: Reconciler,
 }
 
-/// Who keeps the addresses of the `kubernetes` service.
+/// The reconciler for the endpoints of the `kubernetes` service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reconciler {
     /// The servers, each of which renews a lease in the store as long as it runs.

@@ -1,4 +1,4 @@
-//! Which ports of nodes are taken.
+//! Allocates node ports.
 
 use apimachinery::meta::Status;
 use registry::Backing;

@@ -1,4 +1,4 @@
-//! What a service says, by name.
+//! Named accessors for Service fields.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

@@ -24,7 +24,8 @@ pub(crate) mod storagemigration;
 
 use registry::resource::Resource;
 
-/// The rows of all built-in groups but apiextensions.k8s.io and apiregistration.k8s.io, which have servers of their own.
+/// Returns the rows of all built-in groups except apiextensions.k8s.io and apiregistration.k8s.io, which have their own
+/// servers.
 pub fn resources() -> Vec<Resource> {
     [
         core::resources,

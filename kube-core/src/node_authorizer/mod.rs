@@ -1,5 +1,5 @@
-//! The authorizer of `--authorization-mode=Node`: kubelets read what the pods on their node need, and write what is about
-//! their node.
+//! The authorizer for `--authorization-mode=Node`: kubelets may read objects that their pods need and write objects
+//! related to their node.
 //!
 //! What belongs to a node is looked up in the caches that serve every request: a pod counts for the next request after the
 //! one that bound it. What pods name is read once for each of their revisions.
@@ -26,7 +26,7 @@ pub(crate) fn node_of(user: &User) -> Option<&str> {
     user.in_group(NODES).then_some(node)
 }
 
-/// The authorizer.
+/// The Node authorizer.
 pub struct NodeAuthorizer {
     sources: Sources,
     /// What all nodes may do alike.

@@ -1,4 +1,4 @@
-//! What belongs to a node, by way of its pods.
+//! Finds the objects related to a node through its pods.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -1,4 +1,4 @@
-//! Claims of service account tokens: for whom it is, for how long, and by what it is bound.
+//! Service account token claims: subject, audiences, lifetime, and bound objects.
 
 use apimachinery::{
     Str, Value,

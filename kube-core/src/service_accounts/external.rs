@@ -1,5 +1,5 @@
-//! `--service-account-signing-endpoint`: a process beside this server signs its tokens and says by which keys they are
-//! checked, over gRPC on a unix socket (KEP-740).
+//! `--service-account-signing-endpoint`: an external process signs tokens and provides the verification keys, using
+//! gRPC over a Unix socket (KEP-740).
 
 use std::{
     sync::Arc,
@@ -100,7 +100,7 @@ pub(super) struct ExternalKeys {
     pub(super) refresh_at: Instant,
 }
 
-/// Why an external signer cannot be used. Shown, it is what upstream says.
+/// An error that makes an external signer unusable. Messages match upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerError {
     /// It has given no keys, or none that can be used; why.

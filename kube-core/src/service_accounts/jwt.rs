@@ -1,4 +1,4 @@
-//! Tokens of service accounts: how their signatures are made and checked.
+//! Signs service account tokens and verifies their signatures.
 
 use apimachinery::{Value, object};
 use authn::jwt::{Token, assemble};

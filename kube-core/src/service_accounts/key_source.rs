@@ -1,4 +1,4 @@
-//! Keys of service account tokens: in files, or with an external signer.
+//! Sources of service account token keys: files or an external signer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 /// For how many seconds keys of files may be kept by those who read them here.
 const MAX_AGE: u64 = 3600;
 
-/// Who signs tokens, and by which keys they are checked.
+/// The source of token signatures and verification keys.
 #[derive(Clone)]
 pub enum KeySource {
     /// This server, with keys of files; they may come after it has started.

@@ -1,4 +1,4 @@
-//! The keys of tokens: one signs, all of them check.
+//! Token keys: one is used for signing, and all are used for verification.
 
 use std::{
     io,
@@ -17,7 +17,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use rustls_pki_types::pem::{self, PemObject as _, SectionKind};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
-/// A file whose keys cannot be used.
+/// An error loading a key file.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {fault}", .file.display())]
 pub struct KeyFileError {
@@ -27,7 +27,7 @@ pub struct KeyFileError {
     pub fault: KeyFault,
 }
 
-/// What is wrong with a file of keys.
+/// The reason a key file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFault {
     /// It cannot be read.
@@ -59,7 +59,7 @@ impl KeyFault {
     }
 }
 
-/// The keys of a server.
+/// A server's signing and verification keys.
 pub struct Keys {
     signing: Option<Signer>,
     checking: Vec<VerifyingKey>,

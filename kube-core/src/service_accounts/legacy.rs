@@ -1,5 +1,5 @@
-//! Tokens that a controller keeps in secrets of the type `kubernetes.io/service-account-token`: they do not expire, and are
-//! good as long as their secret holds them.
+//! Legacy tokens that a controller stores in `kubernetes.io/service-account-token` secrets. They never expire and are
+//! valid as long as the secret contains them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Looks up what a token is bound to: its account, and a pod, secret or node.
+//! Looks up the objects that a token is bound to: its service account, and a pod, secret, or node.
 
 use std::sync::{
     Arc,
@@ -15,7 +15,7 @@ use storage::cache::{Object, ReadAt};
 
 use super::claims::LEEWAY;
 
-/// Where the objects are.
+/// Listers for the objects that tokens can be bound to.
 #[derive(Clone)]
 pub struct Lookup {
     pub(super) accounts: Arc<Lister>,

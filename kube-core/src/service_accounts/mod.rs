@@ -1,4 +1,4 @@
-//! Tokens of service accounts: how they are made, checked, and published for others to check.
+//! Service account tokens: issuance, verification, and key publication for external verifiers.
 
 mod claims;
 mod discovery;
@@ -27,7 +27,7 @@ pub(crate) use request::TokenRequests;
 pub(crate) use tracking::task as track;
 pub use verify::Verifier;
 
-/// How tokens are made and checked.
+/// Settings for issuing and verifying tokens.
 #[derive(Clone)]
 pub struct TokenSettings {
     /// The issuers; the first one signs, tokens of all of them are good. Never empty.

@@ -1,4 +1,4 @@
-//! What is told of a token's use, besides whose it is.
+//! Information reported about a token's use, in addition to the user's identity.
 
 use apimachinery::Str;
 use authn::TokenNotes;

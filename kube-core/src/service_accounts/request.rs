@@ -1,4 +1,4 @@
-//! `serviceaccounts/token`: a token is asked for.
+//! `serviceaccounts/token`: serves TokenRequests.
 
 use std::sync::Arc;
 

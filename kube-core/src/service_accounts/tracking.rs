@@ -1,5 +1,5 @@
-//! Since when the cluster's API servers note the use of tokens kept in secrets: the config map
-//! `kube-system/kube-apiserver-legacy-service-account-token-tracking` says it, and cleaners of unused tokens go by it
+//! Records when the cluster's API servers began tracking the use of secret-based tokens, in the ConfigMap
+//! `kube-system/kube-apiserver-legacy-service-account-token-tracking`. Cleanup of unused tokens relies on it
 //! (KEP-2799).
 
 use std::{sync::Arc, time::Duration};

@@ -1,4 +1,4 @@
-//! Tokens whose signature has been checked: a client sends the same one with each request.
+//! Caches tokens with verified signatures, since a client sends the same token with every request.
 
 use std::{
     collections::HashMap,

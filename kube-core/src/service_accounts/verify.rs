@@ -17,7 +17,7 @@ use super::{
     verified::{Verified, VerifiedTokens, fingerprint},
 };
 
-/// Knows tokens of service accounts.
+/// The authenticator for service account tokens.
 pub struct Verifier {
     settings: TokenSettings,
     lookup: Lookup,

@@ -1,4 +1,4 @@
-//! Documents that are posted to a subresource of an object and answered at once: bindings, evictions, token requests.
+//! Create-only subresource requests, which are handled immediately: bindings, evictions, and token requests.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Addresses and networks in fields that were once less strict: what an object already has, it may keep.
+//! Validates IPs and CIDRs in fields that used to be less strict. An object's existing values remain allowed.
 
 use std::collections::HashSet;
 

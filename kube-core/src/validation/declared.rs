@@ -1,4 +1,4 @@
-//! Rules of types that are written down as data: what each member of a type must be like, and all that its parts must be.
+//! Declarative validation: rules expressed as data for each field of a type and its nested types.
 //!
 //! Upstream declares the rules of newer kinds beside their types. What an update leaves as it is, is not judged again.
 

@@ -1,4 +1,4 @@
-//! A value and where it stands in its object.
+//! A value and its field path.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! How upstream shows the structs that have no names in JSON: by the names that Go has for their members, all of them, in
-//! Go's order. Clients see it in what is wrong with a part as a whole.
+//! Formats structs without JSON tags as upstream does: every field, by Go name, in declaration order. Clients see this
+//! in errors about a whole struct.
 
 use std::num::IntErrorKind;
 

@@ -1,4 +1,4 @@
-//! How each kind's rules of updates look at the metadata, where they do not look at what changed alone.
+//! Defines how each kind revalidates metadata on update, for kinds that check more than the changes.
 
 use registry::resource::MetadataRevalidation;
 

@@ -1,4 +1,4 @@
-//! Names of resources that pods, quotas and limits count, and how much of them.
+//! Validates resource names and quantities in pods, quotas, and limit ranges.
 
 use apimachinery::{
     Str,

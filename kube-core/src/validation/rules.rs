@@ -1,4 +1,4 @@
-//! Plain rules that many kinds share, beside those of [`Field`] itself.
+//! Simple validation rules shared by many kinds, in addition to those on [`Field`].
 
 use apimachinery::{Value, meta::field_error::FieldError};
 

@@ -1,4 +1,4 @@
-//! Paths in definitions: of columns, of the scale's parts, of selectable fields.
+//! Validates the JSON paths in CRDs: printer columns, the scale subresource and selectable fields.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Validates `spec.conversion` of definitions.
+//! Validates `spec.conversion` of CRDs.
 
 use std::collections::HashSet;
 

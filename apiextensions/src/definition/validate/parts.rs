@@ -1,4 +1,4 @@
-//! What the versions of a definition have in common, as upstream's internal form hoists it.
+//! The fields shared by all versions of a CRD, hoisted as in upstream's internal type.
 
 use apimachinery::{Value, schema::structural};
 

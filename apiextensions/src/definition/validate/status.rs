@@ -1,4 +1,4 @@
-//! The status of a definition, and the approval of protected groups.
+//! Validates the status of a CRD and the approval annotation for protected groups.
 
 use std::collections::HashSet;
 

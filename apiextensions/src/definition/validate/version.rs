@@ -1,4 +1,4 @@
-//! The versions of a definition, and what they have in common.
+//! Validates the versions of a CRD and the fields they share.
 
 use apimachinery::{
     Value,

@@ -10,7 +10,7 @@ use apimachinery::{
 
 use super::SUFFIX;
 
-/// Manifests that cannot be used. Shown, it is what upstream says.
+/// An error loading manifests. Displays upstream's message.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to load static {of} manifests from {directory:?}: {fault}")]
 pub struct ManifestError {
@@ -22,7 +22,7 @@ pub struct ManifestError {
     pub fault: Box<ManifestFault>,
 }
 
-/// What is wrong with manifests.
+/// The cause of a manifest error.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestFault {
     /// They cannot be read.
@@ -54,7 +54,7 @@ pub enum ManifestFault {
     },
 }
 
-/// What is wrong with an object of a manifest.
+/// An error in one object of a manifest.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ObjectFault {
     /// It cannot be decoded.
@@ -136,7 +136,7 @@ pub enum ObjectFault {
     },
 }
 
-/// Why a webhook cannot be found without looking into the cluster.
+/// The reason a webhook's address cannot be resolved without cluster state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientFault {
     /// It is behind a service.

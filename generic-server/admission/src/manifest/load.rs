@@ -1,5 +1,6 @@
-//! Reading manifests: YAML or JSON, several documents a file, lists of objects. They are decoded strictly, defaulted and judged
-//! like what clients create; and they may name nothing that is in the cluster, for they count before anything there does.
+//! Loads manifests: YAML or JSON, with multi-document files and lists. Objects are strictly decoded, defaulted and
+//! validated as on a create request. They may not refer to cluster objects, because they take effect before any of
+//! those do.
 
 use std::{
     borrow::Cow,

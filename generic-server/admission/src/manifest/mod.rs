@@ -1,6 +1,6 @@
-//! Policies and webhooks that stand in files of the server's (the gate ManifestBasedAdmissionControlConfig): they count
-//! from the first request on, before those of the API, nobody can change them by a request, and they judge writes of what configures
-//! admission, too.
+//! Policies and webhooks loaded from files on the server (feature gate ManifestBasedAdmissionControlConfig). They apply
+//! from the first request, run before those created through the API, cannot be changed through the API, and also cover
+//! writes to admission configuration.
 //!
 //! `load` reads a directory as strictly as a client can ask for; a [`Static`] is what one plugin has made of it, and follows it.
 
@@ -18,10 +18,10 @@ use outbound::WebhookUsers;
 use registry::resource::Resource;
 use tokio_util::sync::CancellationToken;
 
-/// What names of such objects end with, and no others may.
+/// The name suffix required for manifest objects and forbidden for all others.
 pub const SUFFIX: &str = ".static.k8s.io";
 
-/// What the configuration of a plugin says.
+/// The configuration of one plugin.
 #[derive(Clone, Debug, Default)]
 pub struct PluginConfig {
     /// The directory that it reads.
@@ -30,7 +30,7 @@ pub struct PluginConfig {
     pub users: Option<Arc<WebhookUsers>>,
 }
 
-/// What plugins read.
+/// The per-plugin configuration and the state needed to load manifests.
 pub struct Manifests {
     /// What each plugin is told, by its name.
     plugins: Vec<(&'static str, PluginConfig)>,

@@ -1,4 +1,4 @@
-//! How often policies were asked, and what came of it, under upstream's names.
+//! Metrics for policy evaluations and their outcomes, under upstream's names.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! MutatingAdmissionPolicy: writes are changed by what expressions say.
+//! MutatingAdmissionPolicy: mutates objects with CEL expressions.
 
 use std::{sync::Arc, time::Instant};
 

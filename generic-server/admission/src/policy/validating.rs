@@ -1,4 +1,4 @@
-//! ValidatingAdmissionPolicy: writes are refused, or warned of, where expressions say so.
+//! ValidatingAdmissionPolicy: denies writes or adds warnings based on CEL expressions.
 
 use std::{
     sync::Arc,

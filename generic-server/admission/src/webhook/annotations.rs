@@ -1,4 +1,4 @@
-//! What webhooks leave in the audit log.
+//! Audit annotations for webhook calls.
 
 use apimachinery::{Str, Value, codec::json};
 use generic_server::audit::Level;

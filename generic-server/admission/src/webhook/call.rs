@@ -1,4 +1,4 @@
-//! One call of a webhook, and what counts as which failure.
+//! Calls a webhook and classifies its failures.
 
 use std::{pin::pin, time::Instant};
 

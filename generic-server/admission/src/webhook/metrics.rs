@@ -1,4 +1,4 @@
-//! How often webhooks were called, and what came of it, under upstream's names.
+//! Metrics for webhook calls and their outcomes, under upstream's names.
 
 use std::time::Duration;
 

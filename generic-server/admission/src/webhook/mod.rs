@@ -1,4 +1,5 @@
-//! The plugins MutatingAdmissionWebhook and ValidatingAdmissionWebhook: writes are judged by servers that users name.
+//! The MutatingAdmissionWebhook and ValidatingAdmissionWebhook plugins, which delegate admission to user-configured
+//! servers.
 //!
 //! A `source` holds the webhooks of all configurations. For a write, `Webhooks::target` finds out whether a
 //! webhook is to be called, with the same matching and conditions as policies have; `review` writes the question and reads

@@ -1,4 +1,4 @@
-//! MutatingAdmissionWebhook: webhooks are called one after the other, each sees what those before it have changed.
+//! MutatingAdmissionWebhook: calls webhooks sequentially, so each sees the changes of earlier ones.
 
 use std::time::Instant;
 

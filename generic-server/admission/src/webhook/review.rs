@@ -1,4 +1,4 @@
-//! `AdmissionReview` (admission.k8s.io v1 and v1beta1): the question a webhook is asked, and its answer.
+//! Builds `AdmissionReview` requests and parses their responses (admission.k8s.io v1 and v1beta1).
 
 use apimachinery::{Str, Value, codec::json, meta::go_text::quote, object, schema::packed_base64};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};

@@ -1,4 +1,4 @@
-//! The webhooks of all configurations, by the name of the configuration and then in their order there.
+//! The webhooks of all configurations, ordered by configuration name, then by position in the configuration.
 //!
 //! They are read from the watch cache, so that a configuration counts for the next request after the one that wrote it. A
 //! webhook keeps its connections as long as its configuration stays as it is.

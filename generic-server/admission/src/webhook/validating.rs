@@ -1,4 +1,4 @@
-//! ValidatingAdmissionWebhook: all webhooks are called at once, when the object is final.
+//! ValidatingAdmissionWebhook: calls all webhooks concurrently on the final object.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! PEM as Go's `encoding/pem` (of 1.26) reads it. Who signs what a cluster stores reads it so: another reader, that found another
-//! block or other bytes in the same text, would check one thing while another one is signed.
+//! Parses PEM exactly like `encoding/pem` in Go 1.26. Signers use that parser, so a parser that found different blocks
+//! or bytes in the same input would validate one thing while another gets signed.
 
 use base64::{
     Engine as _,
@@ -15,7 +15,7 @@ const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"\n-----END ";
 const DASHES: &[u8] = b"-----";
 
-/// A block.
+/// A PEM block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block<'a> {
     /// What it says to be, as in `CERTIFICATE`.
@@ -26,7 +26,7 @@ pub struct Block<'a> {
     pub der: Vec<u8>,
 }
 
-/// The blocks of a text, in order. What is no block is passed over.
+/// Returns the blocks in order, skipping any other content.
 pub fn blocks(text: &[u8]) -> impl Iterator<Item = Block<'_>> {
     let mut rest = text;
     std::iter::from_fn(move || {
@@ -36,7 +36,7 @@ pub fn blocks(text: &[u8]) -> impl Iterator<Item = Block<'_>> {
     })
 }
 
-/// The first block, and what stands behind it. Takes time in proportion to the text.
+/// Returns the first block and the remaining input. Runs in linear time.
 pub fn first(text: &[u8]) -> Option<(Block<'_>, &[u8])> {
     let mut rest = text;
     loop {

@@ -1,4 +1,4 @@
-//! Documents of files and answers, JSON or YAML, that are to say of what type they are.
+//! Parses JSON or YAML files and responses that are expected to declare their type.
 
 use crate::{
     Value,
@@ -9,7 +9,7 @@ use crate::{
     go_text::{NotAnObject, WrongType, quote},
 };
 
-/// Why a text is no document that could say of what type it is. Shown, it is what upstream says.
+/// An error parsing a document or reading its type. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
     /// It begins as JSON, and is none.
@@ -26,7 +26,7 @@ pub enum DocumentError {
     Type(WrongType),
 }
 
-/// A type that a registry of kinds does not have. Shown, it is what upstream says.
+/// The error for a kind that is not registered in a scheme. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no kind {} is registered for version {} in scheme {registry:?}", quote(.kind), quote(.api_version))]
 pub struct Unregistered {
@@ -43,7 +43,7 @@ pub(super) fn is_json(text: &[u8]) -> bool {
     text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{')
 }
 
-/// Reads a text, JSON or YAML.
+/// Parses a JSON or YAML document.
 ///
 /// # Errors
 /// It is no object. An empty text is none either.
@@ -55,7 +55,7 @@ pub fn read_document(text: &[u8]) -> Result<Value, DocumentError> {
     if document.as_object().is_some() { Ok(document) } else { Err(not_an_object(&document)) }
 }
 
-/// What a document says of its type: the text at `apiVersion` or `kind`; empty if there is none.
+/// Returns a document's `apiVersion` or `kind`, or an empty string if it is absent.
 ///
 /// # Errors
 /// Something else stands there.

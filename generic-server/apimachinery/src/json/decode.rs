@@ -1,4 +1,4 @@
-//! JSON text to [`Value`]. No recursion: nesting costs heap, not stack.
+//! Decodes JSON into a [`Value`]. Not recursive: nesting uses the heap, not the stack.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -12,7 +12,7 @@ use crate::{
     stacks::{self, Lent},
 };
 
-/// How deep objects and lists may nest in a [`Value`].
+/// The maximum nesting depth of objects and lists in a [`Value`].
 ///
 /// Differs: the Go server goes on to 10,000 levels on stacks that grow; here every walk over a tree (and its drop) must
 /// fit a fixed one. Objects that people write stay below 50.
@@ -21,16 +21,17 @@ pub const MAX_DEPTH: usize = 512;
 /// How deep they may nest in a text.
 const MAX_TEXT_DEPTH: usize = 10_000;
 
-/// Reads one JSON text. Of members with one name the last wins; bytes in strings that are not UTF-8 become U+FFFD.
+/// Decodes one JSON document. The last duplicate field wins; invalid UTF-8 in strings becomes U+FFFD.
 pub fn decode(bytes: &[u8]) -> Result<Value, JsonError> {
     let mut parser = Parser::new(bytes, None);
     let value = parser.document().map_err(|fault| *fault)?;
     parser.too_deep.map_or(Ok(value), |fault| Err(*fault))
 }
 
-/// Reads one JSON text as into one of Go's types, not a generic map: objects under a name that comes twice are merged. As
-/// [`decode_strict`] otherwise, but what lies deeper than [`MAX_DEPTH`] becomes `null` and is no error up to upstream's
-/// limit. It says whether anything was cut off: whoever uses the value must make sure that what is left of those places goes.
+/// Decodes JSON as Go does into a struct rather than a generic map: objects under a duplicate key are merged. Otherwise
+/// like [`decode_strict`], except that values deeper than [`MAX_DEPTH`] become `null` instead of failing, up to
+/// upstream's depth limit. Also returns whether anything was truncated; if so, the caller must ensure that the
+/// truncated subtrees are dropped.
 pub fn decode_shallow(bytes: &[u8]) -> Result<(Value, Vec<String>, bool), JsonError> {
     let mut parser = Parser::new(bytes, None);
     let mut value = parser.document().map_err(|fault| *fault)?;
@@ -43,8 +44,8 @@ pub fn decode_shallow(bytes: &[u8]) -> Result<(Value, Vec<String>, bool), JsonEr
     Ok((value, repeated, parser.too_deep.is_some()))
 }
 
-/// Reads one JSON text, and tells which members an object has twice, in upstream's words and in the order of the text:
-/// `duplicate field "spec.containers[0].image"`. No more than 100 are told.
+/// Decodes one JSON document and reports up to 100 duplicate fields in input order, with upstream's message: `duplicate
+/// field "spec.containers[0].image"`.
 pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Vec<String>), JsonError> {
     let mut parser = Parser::new(bytes, None);
     let value = parser.document().map_err(|fault| *fault)?;
@@ -58,8 +59,8 @@ fn duplicates(bytes: &[u8]) -> Result<Vec<String>, JsonError> {
     Ok(findings(bytes, Strict::new(None))?.iter().map(ToString::to_string).collect())
 }
 
-/// What a strict reader of a built-in type minds in a text, in its order; no more than 100. It reads the text once more:
-/// for when it is known that there is something to find.
+/// Returns up to 100 strict decoding errors for a built-in type, in input order. Parses the input again, so call it
+/// only when errors are known to exist.
 pub fn strict_findings(bytes: &[u8], of: &dyn Typed) -> Result<Vec<Finding>, JsonError> {
     findings(bytes, Strict::new(Some(of)))
 }

@@ -1,15 +1,15 @@
-//! [`Value`] to JSON text: compact, members sorted, Go's escapes and numbers.
+//! Encodes a [`Value`] as compact JSON, with sorted fields and Go's escapes and number formats.
 
 use crate::{Map, Value, value::write_float};
 
-/// The compact text of a value, without a line end.
+/// Encodes a value as compact JSON, without a trailing newline.
 pub fn encode(value: &Value) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     encode_into(&mut out, value);
     out
 }
 
-/// Appends the compact text of a value.
+/// Appends a value as compact JSON.
 pub fn encode_into(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Array(items) => {
@@ -27,8 +27,8 @@ pub fn encode_into(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-/// Whether the compact text of a value has more than about `limit` bytes. Looks no further than that: a small document can
-/// be a huge value, where a default that it does not name stands in each of many items.
+/// Returns whether the compact encoding exceeds roughly `limit` bytes. Stops at the limit, because a small document can
+/// become a huge value when a default is applied to each of many items.
 pub fn is_longer_than(value: &Value, limit: usize) -> bool {
     fn take(value: &Value, left: usize) -> Option<usize> {
         match value {
@@ -58,14 +58,14 @@ fn encode_members(out: &mut Vec<u8>, members: &Map) {
     out.push(b'}');
 }
 
-/// The text of a value, indented by two spaces a level, without a line end (`?pretty=true`).
+/// Encodes a value with two-space indentation and no trailing newline (`?pretty=true`).
 pub fn encode_pretty(value: &Value) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     write_pretty(&mut out, value, 0);
     out
 }
 
-/// Appends the indented text of a value that stands `level` levels deep in a document.
+/// Appends the indented encoding of a value at nesting depth `level`.
 pub fn encode_pretty_into(out: &mut Vec<u8>, value: &Value, level: usize) {
     write_pretty(out, value, level);
 }
@@ -112,7 +112,7 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-/// Appends a string with its quotes. `<`, `>`, `&`, U+2028 and U+2029 are escaped, as Go does for HTML's sake.
+/// Appends a quoted string. Escapes `<`, `>`, `&`, U+2028 and U+2029 for HTML safety, as Go does.
 pub fn write_string(out: &mut Vec<u8>, s: &str) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     let bytes = s.as_bytes();
@@ -169,7 +169,8 @@ const STOPS: [bool; 256] = {
     table
 };
 
-/// Compact text, keys sorted, as Go's json.Marshal writes it: `<`, `>`, `&`, U+2028 and U+2029 escaped.
+/// Encodes a value as a string like Go's json.Marshal: compact, keys sorted, with `<`, `>`, `&`, U+2028 and U+2029
+/// escaped.
 pub fn encode_text(value: &Value) -> String {
     String::from_utf8(encode(value)).expect("JSON text is UTF-8")
 }

@@ -1,8 +1,8 @@
-//! JSON syntax errors, in the words of Go's encoding/json.
+//! JSON syntax errors, with the messages of Go's encoding/json.
 
 use std::fmt;
 
-/// A syntax error. Its text is what clients of the Go server see: `invalid character 'x' looking for beginning of value`.
+/// A syntax error. Its message matches upstream's: `invalid character 'x' looking for beginning of value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JsonError {
     /// The text ended inside a value, or is empty.
@@ -20,7 +20,7 @@ pub enum JsonError {
     NumberRange(String),
 }
 
-/// The place in the grammar where a byte was refused.
+/// The grammar context of an unexpected byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     /// A fixed phrase.

@@ -1,4 +1,4 @@
-//! The tokens of JSON: strings, numbers, literals, each with Go's complaint about the byte that does not fit.
+//! Lexes JSON strings, numbers and literals, with Go's error messages for unexpected bytes.
 
 use std::borrow::Cow;
 

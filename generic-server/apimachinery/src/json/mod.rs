@@ -1,4 +1,5 @@
-//! JSON as Kubernetes reads and writes it: sigs.k8s.io/json's grammar and error texts, Go's escapes and numbers.
+//! JSON as Kubernetes reads and writes it: the grammar and error messages of sigs.k8s.io/json, and Go's escapes and
+//! number formats.
 
 mod decode;
 mod encode;

@@ -1,5 +1,5 @@
-//! The order in which upstream writes the members of documents that are no objects of a resource: Go's encoder follows the
-//! structs. Clients' own tests compare such texts (discovery, `Status`), and people read them.
+//! Upstream's field order for documents that are not resource objects (discovery, `Status`), which is Go's struct
+//! order. It matters because client tests compare this output and people read it.
 
 use super::encode::{encode_into, encode_pretty_into, new_line, write_string};
 use crate::{Map, Str, Value};
@@ -116,21 +116,22 @@ fn order_of(document: &Value) -> Option<&'static Order> {
     })
 }
 
-/// The compact text of a document in upstream's order, without a line end. Objects of resources are written by name.
+/// Encodes a document as compact JSON in upstream's field order, without a trailing newline. Fields of resource objects
+/// are sorted by name.
 pub fn encode_document(document: &Value) -> Vec<u8> {
     let mut out = Vec::with_capacity(256);
     write(&mut out, document, order_of(document), None);
     out
 }
 
-/// [`encode_document`], indented.
+/// Like [`encode_document`], but indented.
 pub fn encode_document_pretty(document: &Value) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     write(&mut out, document, order_of(document), Some(0));
     out
 }
 
-/// Something that stands in documents, in the order of its struct.
+/// A nested part of a document that is encoded in struct order.
 #[derive(Clone, Copy, Debug)]
 pub enum Part {
     /// A group of an APIGroupList.
@@ -163,7 +164,7 @@ impl Part {
     }
 }
 
-/// Appends a part of a document; `level`: how deep it stands in an indented one.
+/// Appends part of a document. `level` is its nesting depth if the output is indented.
 pub fn encode_part_into(out: &mut Vec<u8>, part: Part, value: &Value, level: Option<usize>) {
     write(out, value, part.order(), level);
 }

@@ -1,4 +1,4 @@
-//! Looks into the JSON text of a stored object without building a tree: its metadata, and single fields.
+//! Reads metadata and individual fields from a stored object's JSON without building a tree.
 //!
 //! It runs on every object when a watch cache loads. It trusts that the text once was a whole JSON value: what it skips
 //! it does not judge, but whatever the bytes are, it ends and does not panic.
@@ -7,7 +7,7 @@ use std::{borrow::Cow, ops::Range};
 
 use super::lexer::{Lexer, plain_end};
 
-/// What an object's metadata says, borrowed from its text.
+/// An object's metadata, borrowed from its JSON.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MetaRef<'a> {
     /// `metadata.name`
@@ -30,7 +30,7 @@ pub struct MetaRef<'a> {
     pub range: Range<usize>,
 }
 
-/// The metadata of an object; `None` if there is none or the text is not an object's.
+/// Returns an object's metadata, or `None` if it has none or the input is not an object.
 pub fn metadata(bytes: &[u8]) -> Option<MetaRef<'_>> {
     let mut top = Members::of(bytes, 0)?;
     while let Some((name, value)) = top.next()? {
@@ -62,8 +62,7 @@ fn metadata_at(bytes: &[u8], range: Range<usize>) -> Option<MetaRef<'_>> {
     Some(meta)
 }
 
-/// The metadata of an object, and what [`field`] finds for each of these paths, in one pass over the text. Of a member
-/// that comes twice the first one counts.
+/// Returns an object's metadata and the result of [`field`] for each path, in one pass. The first duplicate field wins.
 pub fn metadata_and_fields<'a, S: AsRef<str>>(
     bytes: &'a [u8],
     paths: &[&[S]],
@@ -131,7 +130,7 @@ fn labels(bytes: &[u8], range: Range<usize>) -> Option<Vec<(Cow<'_, str>, Cow<'_
     Some(labels)
 }
 
-/// The text of the member at the end of a chain of objects, as written: `"node-1"`, `12`, `{…}`.
+/// Returns the raw JSON of the field at a path of object keys: `"node-1"`, `12`, `{…}`.
 pub fn field<'a>(bytes: &'a [u8], path: &[&str]) -> Option<&'a [u8]> {
     let mut range = 0..bytes.len();
     for step in path {
@@ -147,7 +146,7 @@ pub fn field<'a>(bytes: &'a [u8], path: &[&str]) -> Option<&'a [u8]> {
     bytes.get(range)
 }
 
-/// One step into a document.
+/// One step of a path into a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
     /// The member of an object that has this name; the last one, if it is repeated.
@@ -156,7 +155,7 @@ pub enum Step<'a> {
     Item(usize),
 }
 
-/// The text of the value at the end of these steps, as written.
+/// Returns the raw JSON of the value at a path.
 pub fn at<'a>(bytes: &'a [u8], steps: &[Step<'_>]) -> Option<&'a [u8]> {
     let mut range = 0..bytes.len();
     for step in steps {
@@ -195,7 +194,7 @@ fn item(bytes: &[u8], pos: usize, index: usize) -> Option<Range<usize>> {
     None
 }
 
-/// The names of an object's members, in the order of the text and as often as they are there; none if it is no object's.
+/// Returns an object's field names in input order, including duplicates. Empty if the input is not an object.
 pub fn names(bytes: &[u8]) -> Vec<Cow<'_, str>> {
     let mut names = Vec::new();
     let Some(mut members) = Members::of(bytes, 0) else { return names };
@@ -205,13 +204,13 @@ pub fn names(bytes: &[u8]) -> Vec<Cow<'_, str>> {
     names
 }
 
-/// The string at the end of a chain of objects; `None` if it is not there or not a string.
+/// Returns the string at a path of object keys, or `None` if it is absent or not a string.
 pub fn text<'a>(bytes: &'a [u8], path: &[&str]) -> Option<Cow<'a, str>> {
     let value = field(bytes, path)?;
     text_at(value, 0..value.len())
 }
 
-/// The object's text with this `metadata.resourceVersion`, in place of the one that it may have.
+/// Returns the object's JSON with `metadata.resourceVersion` set, replacing any existing value.
 pub fn with_resource_version(bytes: &[u8], meta: &MetaRef<'_>, version: u64) -> Vec<u8> {
     let mut number = itoa::Buffer::new();
     let number = number.format(version);

@@ -1,4 +1,4 @@
-//! `Value` for serde and serde_json, for code that builds or reads documents with them.
+//! Integrates `Value` with serde and serde_json, for code that builds or reads documents with them.
 
 use std::{fmt, sync::Arc};
 

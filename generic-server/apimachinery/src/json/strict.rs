@@ -1,5 +1,4 @@
-//! Strict decoding errors: members that come twice, members that a type does not
-//! have; in the order of the text, as sigs.k8s.io/json notes them.
+//! Strict decoding errors: duplicate and unknown fields, in input order, as sigs.k8s.io/json reports them.
 
 use std::{collections::HashSet, fmt};
 
@@ -11,7 +10,7 @@ const MAX_FINDINGS: usize = 100;
 /// Differs: upstream looks at repetitions of one finding without end; their paths may be long.
 const MAX_LOOKS: usize = 1000;
 
-/// One thing that a strict reader minds.
+/// A strict decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Finding {
     /// A member that its object has twice, by its path: `metadata.name`.
@@ -40,7 +39,7 @@ pub(super) struct Strict<'s> {
     pub(super) findings: Vec<Finding>,
 }
 
-/// What a type says of the containers in its values.
+/// A type that describes the container structure of its values.
 pub trait Typed {
     /// What a value of this type is.
     fn container(&self) -> Container<'_>;
@@ -52,7 +51,7 @@ pub trait Fields {
     fn field(&self, name: &str) -> Option<&dyn Typed>;
 }
 
-/// A container, as far as its type knows it.
+/// The container structure that a type expects.
 #[derive(Clone, Copy)]
 pub enum Container<'s> {
     /// An object with these fields.

@@ -179,14 +179,14 @@ impl<'a> OwnerReference<'a> {
     }
 }
 
-/// The kind of an object by its `apiVersion` and `kind`.
+/// Returns an object's group, version and kind from its `apiVersion` and `kind`.
 pub fn kind_of(object: &Value) -> GroupVersionKind {
     let api_version = object.str_at(&["apiVersion"]).unwrap_or("");
     let kind = object.get("kind").and_then(Value::as_shared_str).cloned().unwrap_or_default();
     GroupVersionKind::from_api_version(api_version, kind)
 }
 
-/// An object's metadata for writing. Members that become empty are removed.
+/// A mutable view of an object's metadata. Fields that become empty are removed.
 #[derive(Debug)]
 pub struct MetaMut<'a>(&'a mut Map);
 

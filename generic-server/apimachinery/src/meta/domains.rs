@@ -1,4 +1,4 @@
-//! Names with a domain in them: `webhook.example.com`, `example.com/controller`.
+//! Validates domain-qualified names: `webhook.example.com`, `example.com/controller`.
 //!
 //! Other than the grammars of [`names`] these make field errors themselves, as upstream's do: what they
 //! show is not always the whole value.
@@ -10,12 +10,12 @@ use super::{
     names,
 };
 
-/// A domain of at least three segments: what webhooks are called.
+/// Validates a domain with at least three segments, as used for webhook names.
 pub fn fully_qualified_name(name: &str, path: impl Display + Copy) -> Vec<FieldError> {
     domain(name, 3, "three", path)
 }
 
-/// A domain of at least two segments, each a label; a dot may stand at its end.
+/// Validates a domain with at least two segments, each a DNS label. A trailing dot is allowed.
 pub fn fully_qualified_domain_name(name: &str, path: impl Display + Copy) -> Vec<FieldError> {
     let trimmed = name.strip_suffix('.').unwrap_or(name);
     if trimmed.is_empty() && !name.is_empty() {
@@ -46,7 +46,7 @@ fn joined(value: &str, messages: Vec<String>, path: impl Display) -> Vec<FieldEr
     if messages.is_empty() { Vec::new() } else { vec![FieldError::invalid(path, value, messages.join(","))] }
 }
 
-/// A domain, a slash and a path: what controllers are called.
+/// Validates a domain followed by a slash and a path, as used for controller names.
 pub fn domain_prefixed_path(text: &str, path: impl Display + Copy) -> Vec<FieldError> {
     if text.is_empty() {
         return vec![FieldError::required(path, "")];
@@ -66,7 +66,7 @@ pub fn domain_prefixed_path(text: &str, path: impl Display + Copy) -> Vec<FieldE
     errors
 }
 
-/// A qualified name that must have its domain.
+/// Validates a qualified name whose domain prefix is required.
 pub fn domain_prefixed_key(key: &str, path: impl Display + Copy) -> Vec<FieldError> {
     if key.is_empty() {
         return vec![FieldError::required(path, "")];

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::go_text::quote;
 
-/// A text that is no duration; the messages are Go's.
+/// A duration parse error, with Go's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("time: {what} duration {text}")]
 pub struct DurationError {
@@ -12,7 +12,7 @@ pub struct DurationError {
     text: String, // in quotes
 }
 
-/// A span of time in nanoseconds, at most about 292 years either way.
+/// A signed duration in nanoseconds, limited to about 292 years.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GoDuration {
     /// The whole span.

@@ -1,11 +1,11 @@
-//! Field errors: what is wrong with one field of an object, in upstream's words.
+//! Field validation errors, with upstream's messages.
 
 use std::{fmt, sync::Arc};
 
 use super::go_text;
 use crate::{Str, Value};
 
-/// The kinds of field errors. Their names are the reasons of a Status' causes.
+/// The kinds of field errors. Their names appear as the reasons of Status causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum FieldErrorKind {
     /// A reference to something that does not exist.
@@ -67,7 +67,7 @@ impl FieldErrorKind {
     }
 }
 
-/// The value that an error shows.
+/// The offending value shown in an error.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BadValue {
     /// None is shown.
@@ -110,7 +110,7 @@ impl fmt::Display for BadValue {
     }
 }
 
-/// One thing that is wrong with one field.
+/// A validation error for one field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
     /// What kind of fault.
@@ -233,7 +233,7 @@ impl std::error::Error for FieldError {}
 /// So many bytes of errors are shown. A list has as many errors as items, and each of them may show the whole list.
 const MAX_TEXT: usize = 4 << 20;
 
-/// The first errors, as many as a client is shown: all but for those of hostile objects.
+/// Returns the leading errors that fit the size limit for a response. Only hostile objects reach the limit.
 ///
 /// Differs: upstream shows them all, whatever that takes.
 pub fn shown(errors: &[FieldError]) -> &[FieldError] {
@@ -247,8 +247,8 @@ pub fn shown(errors: &[FieldError]) -> &[FieldError] {
     &errors[..count.max(1).min(errors.len())]
 }
 
-/// Several errors as one text, as upstream's aggregates read: one stands alone, more stand in brackets; repeated texts
-/// are left out. `None` if there are none.
+/// Joins errors into one message like upstream's aggregates: duplicates are dropped, and multiple errors are bracketed.
+/// Returns `None` if there are no errors.
 pub fn aggregate(errors: &[FieldError]) -> Option<String> {
     let mut texts: Vec<String> = Vec::with_capacity(errors.len());
     let mut seen = std::collections::HashSet::with_capacity(errors.len());
@@ -265,7 +265,7 @@ pub fn aggregate(errors: &[FieldError]) -> Option<String> {
     }
 }
 
-/// A list of messages on one field as errors: what the functions of [`names`](super::names) return.
+/// Converts the messages returned by the functions in [`names`](super::names) into errors on one field.
 pub fn invalid_each(field: impl fmt::Display + Copy, value: &str, messages: Vec<String>) -> Vec<FieldError> {
     messages.into_iter().map(|m| FieldError::invalid(field, Str::from(value), m)).collect()
 }

@@ -1,11 +1,11 @@
-//! URLs as Go's net/url reads them, with its words for what is none.
+//! Parses URLs like Go's net/url, with the same error messages.
 
 use super::{
     go_text::quote,
     netip::{self, AddrError},
 };
 
-/// Why a text is no URL. Shown, it is what Go says behind `parse "URL": `.
+/// A URL parse error. Displays the part of Go's message after `parse "URL": `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
     /// A control character stands in it.
@@ -46,7 +46,7 @@ pub enum UrlError {
     Escape(String),
 }
 
-/// The parts of a URL. Escapes are undone in the host alone.
+/// The components of a URL. Only the host is unescaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GoUrl<'a> {
     /// In lower case; empty for a reference without one.
@@ -179,7 +179,7 @@ impl<'a> GoUrl<'a> {
     }
 }
 
-/// A path with what cannot stand in it escaped.
+/// Percent-encodes the bytes that are not allowed in a path.
 pub fn escape_path(path: &[u8]) -> String {
     let mut out = String::with_capacity(path.len() + 8);
     for b in path {
@@ -216,7 +216,7 @@ fn is_plain(b: u8) -> bool {
     b.is_ascii_alphanumeric() || b"-_.~".contains(&b)
 }
 
-/// Undoes well-formed escapes.
+/// Decodes well-formed percent escapes.
 pub fn unescape(text: &str) -> Vec<u8> {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());

@@ -1,4 +1,4 @@
-//! Names of groups, versions, kinds and resources, and how they read in messages.
+//! Group, version, kind and resource identifiers, and their formatting in messages.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ pub struct GroupKind {
     pub kind: Str,
 }
 
-/// A kind in a version.
+/// A group, version and kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupVersionKind {
     /// The group; empty for core.
@@ -33,7 +33,7 @@ pub struct GroupVersionKind {
     pub kind: Str,
 }
 
-/// A kind in a version, whose names are somebody else's.
+/// A borrowed group, version and kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GvkRef<'a> {
     /// The group; empty for core.
@@ -65,7 +65,7 @@ pub struct GroupResource {
     pub resource: Str,
 }
 
-/// A resource without its version, whose names are somebody else's.
+/// A borrowed group and resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GrRef<'a> {
     /// The group; empty for core.
@@ -91,7 +91,7 @@ impl<'a> GrRef<'a> {
     }
 }
 
-/// A resource in a version, whose names are somebody else's.
+/// A borrowed group, version and resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct GvrRef<'a> {
     /// The group; empty for core.
@@ -114,7 +114,7 @@ impl<'a> GvrRef<'a> {
     }
 }
 
-/// A resource in a version.
+/// A group, version and resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupVersionResource {
     /// The group; empty for core.
@@ -125,7 +125,7 @@ pub struct GroupVersionResource {
     pub resource: Str,
 }
 
-/// An apiVersion that has more than one slash.
+/// The error for an apiVersion with more than one slash.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected GroupVersion string: {0}")]
 pub struct BadGroupVersion(pub String);

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::{field_error::FieldError, names};
 use crate::Value;
 
-/// What an IntOrString field holds when it counts something.
+/// An IntOrString value interpreted as a count or a percentage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IntOrPercent {
     /// A number.
@@ -14,7 +14,7 @@ pub enum IntOrPercent {
     Percent(i64),
 }
 
-/// A text that is no percentage; the messages are upstream's.
+/// A percentage parse error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid value for IntOrString: {0}")]
 pub struct NotAPercentage(String);
@@ -53,7 +53,7 @@ impl IntOrPercent {
     }
 }
 
-/// A field that holds a number of at least 0, or a percentage.
+/// Validates a non-negative integer or a percentage.
 pub fn validate_int_or_percent(value: &Value, path: impl Display) -> Option<FieldError> {
     match value {
         Value::String(text) => {
@@ -67,7 +67,7 @@ pub fn validate_int_or_percent(value: &Value, path: impl Display) -> Option<Fiel
     }
 }
 
-/// A percentage must not be over 100; of other values this says nothing.
+/// Rejects percentages above 100 and ignores all other values.
 pub fn validate_at_most_100_percent(value: &Value, path: impl Display) -> Option<FieldError> {
     let text = value.as_str()?;
     if !names::percent(text).is_empty() {

@@ -1,4 +1,4 @@
-//! IP addresses and CIDRs as fields hold them.
+//! Parses and validates IP addresses and CIDRs in API fields.
 //!
 //! Two readers exist upstream: a strict one for what is written now, and a sloppy one that older objects were written by
 //! (leading zeros are read as decimal). What only the sloppy one reads is refused with its own message.
@@ -16,7 +16,7 @@ pub enum Family {
     V6,
 }
 
-/// What a field asks of an address or CIDR beyond the grammar.
+/// A field's constraints on an address or CIDR, beyond syntax.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IpRules {
     /// What the sloppy reader reads is fine.
@@ -27,7 +27,7 @@ pub struct IpRules {
     pub family: Option<Family>,
 }
 
-/// Reads an address; leading zeros are decimal.
+/// Parses an address, treating octets with leading zeros as decimal.
 pub fn parse_sloppy(text: &str) -> Option<IpAddr> {
     if !text.contains(':') {
         return parse_v4_sloppy(text).map(IpAddr::V4);
@@ -59,7 +59,7 @@ fn decimal(text: &str) -> Option<u32> {
     (!text.is_empty() && text.bytes().all(|c| c.is_ascii_digit())).then(|| text.parse().ok()).flatten()
 }
 
-/// The family of an address.
+/// Returns the family of an address.
 pub fn family(ip: IpAddr) -> Family {
     match unmapped(ip) {
         IpAddr::V4(_) => Family::V4,
@@ -78,7 +78,7 @@ fn is_mapped(ip: IpAddr) -> bool {
     unmapped(ip) != ip
 }
 
-/// An address, by the rules of its field.
+/// Validates an IP address against the given rules.
 pub fn ip(text: &str, rules: IpRules) -> Vec<String> {
     let Some(ip) = parse_sloppy(text) else {
         return vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()];
@@ -108,7 +108,7 @@ fn wrong_family(ip: IpAddr, rules: IpRules, what: &str) -> Option<String> {
     Some(format!("must be an {name} {what}"))
 }
 
-/// What is odd about an address that the sloppy rules let pass; the text of a warning for the field at `path`.
+/// Returns a warning for the field at `path` if it holds a nonstandard address that the sloppy rules accept.
 pub fn ip_warning(path: impl std::fmt::Display, text: &str) -> Option<String> {
     let ip = parse_sloppy(text)?;
     let shown = quote(text);
@@ -128,7 +128,7 @@ pub fn ip_warning(path: impl std::fmt::Display, text: &str) -> Option<String> {
     }
 }
 
-/// An address that traffic can be sent to: none of the special ones.
+/// Validates that an address is a usable traffic destination, not a special-purpose address.
 pub fn non_special_ip(text: &str) -> Vec<String> {
     let Some(ip) = parse_sloppy(text).map(unmapped) else {
         return vec!["must be a valid IP address".to_owned()];
@@ -150,7 +150,7 @@ pub fn non_special_ip(text: &str) -> Vec<String> {
     out
 }
 
-/// An address and the length of a prefix.
+/// An address and a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Cidr {
     /// The address, with whatever bits stand behind the prefix.
@@ -206,7 +206,7 @@ impl Cidr {
     }
 }
 
-/// A CIDR of a network, by the rules of its field.
+/// Validates a network CIDR against the given rules.
 pub fn cidr(text: &str, rules: IpRules) -> Vec<String> {
     let Some(cidr) = Cidr::parse_sloppy(text) else {
         return vec!["must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)".to_owned()];
@@ -230,7 +230,7 @@ pub fn cidr(text: &str, rules: IpRules) -> Vec<String> {
     out
 }
 
-/// What is odd about a CIDR that the sloppy rules let pass; the texts of warnings for the field at `path`.
+/// Returns warnings for the field at `path` if it holds a nonstandard CIDR that the sloppy rules accept.
 pub fn cidr_warnings(path: impl std::fmt::Display, text: &str) -> Vec<String> {
     let Some(cidr) = Cidr::parse_sloppy(text) else { return Vec::new() };
     let shown = quote(text);

@@ -1,4 +1,4 @@
-//! What all objects share: names, metadata, selectors, quantities, times, and the errors about them.
+//! Types common to all objects: names, metadata, selectors, quantities, times and their errors.
 
 pub mod accessor;
 pub mod domains;

@@ -1,12 +1,11 @@
-//! The grammars of names. Each check returns upstream's messages, none if the text is fine; a fine text costs no
-//! allocation.
+//! Name validation. Each check returns upstream's messages; valid input returns none and does not allocate.
 
 use std::{
     fmt::Display,
     hash::{BuildHasher, Hasher},
 };
 
-/// A rule for an object's name. With `prefix`, the text is a generateName: it may end in a dash.
+/// A validator for object names. If `prefix` is set, the name is a generateName and may end in a dash.
 pub type NameRule = fn(name: &str, prefix: bool) -> Vec<String>;
 
 const LABEL_1123: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
@@ -17,7 +16,7 @@ const LABEL_KEY: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
 const LABEL_KEY_TEXT: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an \
                               alphanumeric character";
 
-/// `must be no more than N characters`
+/// Formats `must be no more than N characters`.
 pub fn max_len_message(max: usize) -> String {
     format!("must be no more than {max} characters")
 }
@@ -26,7 +25,7 @@ fn max_bytes_message(max: usize) -> String {
     format!("must be no more than {max} bytes")
 }
 
-/// `must be between A and B, inclusive`
+/// Formats `must be between A and B, inclusive`.
 pub fn range_message(low: impl Display, high: impl Display) -> String {
     format!("must be between {low} and {high}, inclusive")
 }
@@ -61,7 +60,7 @@ fn is_subdomain(text: &str) -> bool {
     text.split('.').all(is_label_1123)
 }
 
-/// A label of DNS by RFC 1123, of at most 63 bytes: what namespaces and containers are called.
+/// Validates an RFC 1123 DNS label of at most 63 bytes, as used for namespace and container names.
 pub fn dns1123_label(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 63 {
@@ -79,7 +78,7 @@ pub fn dns1123_label(text: &str) -> Vec<String> {
     out
 }
 
-/// A subdomain of DNS by RFC 1123, of at most 253 bytes: what most objects are called.
+/// Validates an RFC 1123 DNS subdomain of at most 253 bytes, as used for most object names.
 pub fn dns1123_subdomain(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 253 {
@@ -91,7 +90,7 @@ pub fn dns1123_subdomain(text: &str) -> Vec<String> {
     out
 }
 
-/// A subdomain of either case.
+/// Validates a subdomain, ignoring case.
 pub fn caseless_dns1123_subdomain(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 253 {
@@ -105,7 +104,7 @@ pub fn caseless_dns1123_subdomain(text: &str) -> Vec<String> {
     out
 }
 
-/// A subdomain whose labels may hold and start with underscores: DNS search paths.
+/// Validates a subdomain whose labels may contain or start with underscores, as in DNS search paths.
 pub fn dns1123_subdomain_with_underscore(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 253 {
@@ -124,7 +123,7 @@ pub fn dns1123_subdomain_with_underscore(text: &str) -> Vec<String> {
     out
 }
 
-/// `*.` and a subdomain.
+/// Validates `*.` followed by a subdomain.
 pub fn wildcard_dns1123_subdomain(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 253 {
@@ -138,7 +137,7 @@ pub fn wildcard_dns1123_subdomain(text: &str) -> Vec<String> {
     out
 }
 
-/// A label of DNS by RFC 1035, of at most 63 bytes, that starts with a letter.
+/// Validates an RFC 1035 DNS label: at most 63 bytes, starting with a letter.
 pub fn dns1035_label(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 63 {
@@ -156,8 +155,8 @@ fn is_label_key_name(text: &str) -> bool {
     framed(text.as_bytes(), |c| c.is_ascii_alphanumeric(), |c| matches!(c, b'-' | b'_' | b'.'))
 }
 
-/// A qualified name, which is what keys of labels and annotations, finalizers and many others are: a name of at most 63
-/// bytes, and before a slash an optional subdomain.
+/// Validates a qualified name: an optional subdomain and slash, then a name of at most 63 bytes. Used for label keys,
+/// annotation keys, finalizers and more.
 pub fn qualified_name(text: &str) -> Vec<String> {
     let examples = &["MyName", "my.name", "123-abc"];
     let mut out = Vec::new();
@@ -196,7 +195,7 @@ pub fn qualified_name(text: &str) -> Vec<String> {
     out
 }
 
-/// A label's value: empty, or like a label's name, of at most 63 bytes.
+/// Validates a label value: empty, or at most 63 bytes with the syntax of a label name.
 pub fn label_value(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 63 {
@@ -210,7 +209,7 @@ pub fn label_value(text: &str) -> Vec<String> {
     out
 }
 
-/// A name that can be one segment of a URL's path.
+/// Validates that a name is usable as one URL path segment.
 pub fn path_segment_name(text: &str) -> Vec<String> {
     if matches!(text, "." | "..") {
         return vec![format!("may not be '{text}'")];
@@ -218,7 +217,7 @@ pub fn path_segment_name(text: &str) -> Vec<String> {
     path_segment_prefix(text)
 }
 
-/// Why upstream's own client does not ask for an object of this name.
+/// Returns the error with which upstream's client refuses to request an object of this name, if any.
 pub fn unaskable_name(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("resource name may not be empty".to_owned());
@@ -228,7 +227,7 @@ pub fn unaskable_name(name: &str) -> Option<String> {
         .then(|| format!("invalid resource name {}: [{}]", super::go_text::quote(name), problems.join(" ")))
 }
 
-/// The start of a name that can be one segment of a URL's path.
+/// Validates a name prefix for use in one URL path segment.
 pub fn path_segment_prefix(text: &str) -> Vec<String> {
     let illegal = ['/', '%'].into_iter().filter(|c| text.contains(*c));
     illegal.map(|c| format!("may not contain '{c}'")).collect()
@@ -242,7 +241,7 @@ fn dot_messages(text: &str, out: &mut Vec<String>) {
     }
 }
 
-/// A key of a ConfigMap or Secret, of at most 253 bytes.
+/// Validates a ConfigMap or Secret key of at most 253 bytes.
 pub fn config_map_key(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 253 {
@@ -256,7 +255,7 @@ pub fn config_map_key(text: &str) -> Vec<String> {
     out
 }
 
-/// An environment variable's name by the strict, older rule.
+/// Validates an environment variable name under the older, strict rule.
 pub fn env_var_name(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     let letter = |c: u8| c.is_ascii_alphabetic() || matches!(c, b'-' | b'.' | b'_');
@@ -271,7 +270,7 @@ pub fn env_var_name(text: &str) -> Vec<String> {
     out
 }
 
-/// An environment variable's name by the rule of today: printable ASCII without `=`.
+/// Validates an environment variable name under the current rule: printable ASCII except `=`.
 pub fn relaxed_env_var_name(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.is_empty() {
@@ -285,7 +284,7 @@ pub fn relaxed_env_var_name(text: &str) -> Vec<String> {
     out
 }
 
-/// A port's name, of at most 15 bytes.
+/// Validates a port name of at most 15 bytes.
 pub fn port_name(text: &str) -> Vec<String> {
     let mut out = Vec::new();
     if text.len() > 15 {
@@ -306,22 +305,22 @@ pub fn port_name(text: &str) -> Vec<String> {
     out
 }
 
-/// A port's number: 1 to 65535.
+/// Validates a port number: 1 to 65535.
 pub fn port_number(port: i64) -> Vec<String> {
     in_range(port, 1, 65535)
 }
 
-/// A number within inclusive bounds.
+/// Validates that a number is within inclusive bounds.
 pub fn in_range(number: i64, low: i64, high: i64) -> Vec<String> {
     if (low..=high).contains(&number) { Vec::new() } else { vec![range_message(low, high)] }
 }
 
-/// A user or group id: 0 to 2147483647.
+/// Validates a user or group ID: 0 to 2147483647.
 pub fn unix_id(id: i64) -> Vec<String> {
     in_range(id, 0, 2_147_483_647)
 }
 
-/// A whole number and `%`.
+/// Validates a whole number followed by `%`.
 pub fn percent(text: &str) -> Vec<String> {
     let digits = text.strip_suffix('%').unwrap_or("");
     if !digits.is_empty() && digits.bytes().all(|c| c.is_ascii_digit()) {
@@ -331,7 +330,7 @@ pub fn percent(text: &str) -> Vec<String> {
     vec![regex_message(message, "[0-9]+%", &["1%", "93%"])]
 }
 
-/// A header's name.
+/// Validates an HTTP header name.
 pub fn http_header_name(text: &str) -> Vec<String> {
     if !text.is_empty() && text.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-') {
         return Vec::new();
@@ -340,7 +339,7 @@ pub fn http_header_name(text: &str) -> Vec<String> {
     vec![regex_message(message, "[-A-Za-z0-9]+", &["X-Header-Name"])]
 }
 
-/// An identifier of C.
+/// Validates a C identifier.
 pub fn c_identifier(text: &str) -> Vec<String> {
     let letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
     if text.bytes().next().is_some_and(letter) && text.bytes().all(|c| letter(c) || c.is_ascii_digit()) {
@@ -351,7 +350,7 @@ pub fn c_identifier(text: &str) -> Vec<String> {
     vec![regex_message(message, "[A-Za-z_][A-Za-z0-9_]*", &["my_name", "MY_NAME", "MyName"])]
 }
 
-/// The reason of a condition.
+/// Validates the reason of a condition.
 pub fn condition_reason(text: &str) -> Vec<String> {
     let word = |c: u8| c.is_ascii_alphanumeric() || c == b'_';
     let bytes = text.as_bytes();
@@ -383,8 +382,8 @@ pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
     unmasked(name, prefix, dns1123_subdomain)
 }
 
-/// The [`NameRule`] of kinds whose schema says that they are named by a subdomain: what a name begins with is not looked at,
-/// and the limit is one of bytes.
+/// The [`NameRule`] of kinds whose schema declares the name to be a subdomain. It skips generateName prefixes and
+/// reports the length limit in bytes.
 pub fn name_is_declared_subdomain(name: &str, prefix: bool) -> Vec<String> {
     match prefix {
         true => Vec::new(),
@@ -393,7 +392,7 @@ pub fn name_is_declared_subdomain(name: &str, prefix: bool) -> Vec<String> {
     }
 }
 
-/// The [`NameRule`] of kinds that leave names to the rules of paths, which hold for all kinds.
+/// The [`NameRule`] of kinds that rely only on the path segment checks common to all kinds.
 pub fn any_name(_name: &str, _prefix: bool) -> Vec<String> {
     Vec::new()
 }
@@ -408,12 +407,12 @@ pub fn name_is_dns1035_label(name: &str, prefix: bool) -> Vec<String> {
     unmasked(name, prefix, dns1035_label)
 }
 
-/// The [`NameRule`] of RBAC objects and others that take almost anything.
+/// The [`NameRule`] of RBAC and other kinds that accept almost any name.
 pub fn name_is_path_segment(name: &str, prefix: bool) -> Vec<String> {
     if prefix { path_segment_prefix(name) } else { path_segment_name(name) }
 }
 
-/// A name from a generateName: its first 58 bytes and five random characters, at most 63 together.
+/// Generates a name from the first 58 bytes of a generateName and five random characters, at most 63 bytes in total.
 pub fn generate_name(base: &str) -> String {
     // Each RandomState has keys of its own, from the system's randomness: enough for names, and no dependency.
     let random = std::hash::RandomState::new().build_hasher().finish();

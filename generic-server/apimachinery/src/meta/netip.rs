@@ -1,10 +1,10 @@
-//! IP addresses and prefixes as Go's net/netip reads them, with its words for what is none.
+//! Parses IP addresses and prefixes like Go's net/netip, with the same error messages.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::go_text::quote;
 
-/// Why a text is no address. Shown, it is what Go says.
+/// An address parse error. Displays Go's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ParseAddr({}): {reason}{}", quote(.text), place(.at))]
 pub struct AddrError {
@@ -16,7 +16,7 @@ pub struct AddrError {
     pub at: String,
 }
 
-/// Why a text is no prefix. Shown, it is what Go says.
+/// A prefix parse error. Displays Go's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("netip.ParsePrefix({}): {reason}", quote(.text))]
 pub struct PrefixError {
@@ -26,7 +26,7 @@ pub struct PrefixError {
     pub reason: PrefixFault,
 }
 
-/// What is wrong with a prefix.
+/// The cause of a prefix parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixFault {
     /// Nothing parts the address from its length.
@@ -53,7 +53,7 @@ fn place(at: &str) -> String {
 /// Why a text is no address: what is wrong, and the part of the text from where it is, if that is told.
 type Fault<'a> = (&'static str, &'a str);
 
-/// An address and its zone, which is empty if there is none.
+/// Parses an address and its zone, which is empty if absent.
 ///
 /// # Errors
 /// Why it is none.
@@ -67,7 +67,7 @@ pub fn parse_addr(text: &str) -> Result<(IpAddr, &str), AddrError> {
     parsed.map_err(|(reason, at)| AddrError { text: text.to_owned(), reason, at: at.to_owned() })
 }
 
-/// An address and how many of its bits are the network's.
+/// Parses an address and its prefix length.
 ///
 /// # Errors
 /// Why it is none.

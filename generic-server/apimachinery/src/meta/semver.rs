@@ -1,10 +1,10 @@
-//! Semantic versions, read as strictly as upstream reads them.
+//! Parses semantic versions as strictly as upstream.
 
 use std::cmp::Ordering;
 
 use crate::go_text::quote;
 
-/// A version; what is built of it does not count.
+/// A semantic version. Build metadata is ignored.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Version {
     /// Major, minor, patch.
@@ -19,7 +19,7 @@ enum Part {
     Text(String),
 }
 
-/// Why a text is no version. Shown, it is what upstream says.
+/// A version parse error. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// There is no text.

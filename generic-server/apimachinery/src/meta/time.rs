@@ -1,11 +1,11 @@
-//! Points in time as the API writes them: `Time` in seconds, `MicroTime` in microseconds, both RFC 3339 in UTC.
+//! API timestamps: `Time` with second precision and `MicroTime` with microsecond precision, both RFC 3339 in UTC.
 
 use std::{
     fmt,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// A text that is no time; the messages are those of Go's time.Parse.
+/// A timestamp parse error, with the message of Go's time.Parse.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("parsing time {0}")]
 pub struct TimeError(String);
@@ -17,7 +17,7 @@ pub struct Timestamp {
     nanos: u32,   // after that second
 }
 
-/// Which of the two forms a field has.
+/// The precision of a timestamp field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimeForm {
     /// metav1.Time: whole seconds are written; fractions are read and dropped.

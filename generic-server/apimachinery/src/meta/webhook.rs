@@ -1,9 +1,9 @@
-//! How webhooks are reached: a URL, or a service of the cluster.
+//! Validates webhook client configurations: a URL or an in-cluster service.
 
 use super::{field_error::FieldError, go_text::quote, go_url::GoUrl, names};
 use crate::{Value, value::Path};
 
-/// A clientConfig: exactly one of `url` and `service`.
+/// Validates a clientConfig, which must set exactly one of `url` and `service`.
 pub fn validate_client_config(config: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let url = config.get("url").and_then(Value::as_str);
     let service = config.get("service").filter(|s| s.as_object().is_some());

@@ -1,4 +1,5 @@
-//! What one patch may cost: depth, copied bytes, moved items. A patch of a few bytes can otherwise multiply a document.
+//! Per-patch limits on depth, copied bytes and moved items. Without them, a tiny patch could multiply the size of a
+//! document.
 
 use super::PatchError;
 use crate::{Value, json::MAX_DEPTH};

@@ -1,10 +1,11 @@
-//! Values as Go's `%v` prints them: some upstream error texts show a patch that way.
+//! Formats values like Go's `%v`, which some upstream error messages use to show a patch.
 
 use std::fmt::Write;
 
 use crate::{Value, value::write_float};
 
-/// `map[a:1 b:[x y] c:<nil>]`, keys sorted. The text stops growing at `MAX` bytes: it is meant for a person.
+/// Formats a value as `map[a:1 b:[x y] c:<nil>]`, with sorted keys. The output is for humans and stops growing at `MAX`
+/// bytes.
 pub fn go_format(value: &Value) -> String {
     let mut out = String::new();
     write(&mut out, value);

@@ -1,12 +1,12 @@
-//! JSON Patch (RFC 6902), as `application/json-patch+json` is applied: with upstream's leniencies (negative indexes
-//! count from the end, a copy of nothing adds null) and its limits.
+//! JSON Patch (RFC 6902, `application/json-patch+json`), with upstream's limits and leniencies: negative indexes count
+//! from the end, and copying a missing value adds null.
 
 use std::sync::Arc;
 
 use super::{PatchError, budget::Budget};
 use crate::{Str, Value};
 
-/// More operations than this are refused with 413.
+/// The maximum number of operations in a patch. Larger patches are rejected with 413.
 pub const MAX_OPERATIONS: usize = 10_000;
 
 /// Applies all operations in order; if one fails, the patch fails.
@@ -28,7 +28,7 @@ pub fn apply(doc: &Value, patch: &Value) -> Result<Value, PatchError> {
     Ok(work.doc)
 }
 
-/// The operations of a patch; 400 if it is not a list of objects.
+/// Returns the operations of a patch, or a 400 if it is not a list of objects.
 pub fn operations(patch: &Value) -> Result<&[Value], PatchError> {
     let operations = match patch {
         Value::Array(items) => items.as_slice(),
@@ -41,9 +41,9 @@ pub fn operations(patch: &Value) -> Result<&[Value], PatchError> {
     }
 }
 
-/// What `fieldValidation` Warn and Strict find in a patch before it is applied: the strict decoding errors
-/// (`json patch unknown field "[0].extra"`), or a 400 for members of the wrong type. Duplicate members are the decoder's
-/// to find.
+/// Checks a patch before it is applied, for `fieldValidation` Warn and Strict. Returns the strict decoding errors
+/// (`json patch unknown field "[0].extra"`), or a 400 for fields of the wrong type. Duplicate fields are left to the
+/// decoder.
 pub fn strict_errors(patch: &Value) -> Result<Vec<String>, PatchError> {
     let decoding = |found: &Value, place: &str| {
         PatchError::BadRequest(format!(
@@ -76,8 +76,8 @@ pub fn strict_errors(patch: &Value) -> Result<Vec<String>, PatchError> {
     Ok(unknown)
 }
 
-/// Of the repeated members that the decoder has found in a patch, those that count, in the words of
-/// [`strict_errors`]: a member that no operation has is unknown, and no more than that.
+/// Formats the decoder's duplicate field errors like those of [`strict_errors`]. Skips fields that no operation has,
+/// which are reported only as unknown.
 pub fn repeated(found: &[String]) -> impl Iterator<Item = String> {
     let known = |text: &&String| {
         let member = text.split_once("].").map_or("", |(_, path)| path.split(['.', '[', '"']).next().unwrap_or(""));

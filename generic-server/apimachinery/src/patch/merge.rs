@@ -1,11 +1,11 @@
-//! JSON Merge Patch (RFC 7386), as `application/merge-patch+json` is applied.
+//! JSON Merge Patch (RFC 7386, `application/merge-patch+json`).
 
 use std::sync::Arc;
 
 use super::PatchError;
 use crate::{Map, Str, Value};
 
-/// Merges `patch` into `doc`: members that are null disappear, objects merge, everything else replaces.
+/// Merges `patch` into `doc`: null removes a field, objects are merged, and any other value replaces the old one.
 ///
 /// What replaces something other than an object loses its nulls, in lists too; what replaces an object with a list
 /// keeps them (both as upstream has it). A patch that is neither object nor list is refused with 400. A list becomes the
@@ -21,8 +21,8 @@ pub fn apply(doc: &Value, patch: &Value) -> Result<Value, PatchError> {
     }
 }
 
-/// The extra check that `fieldValidation` Warn and Strict make before the patch is merged: it has to be an object (or
-/// null, which [`apply`] refuses).
+/// Checks that a patch is an object (or null, which [`apply`] rejects). Runs before the merge for `fieldValidation`
+/// Warn and Strict.
 pub fn check_type(patch: &Value) -> Result<(), PatchError> {
     match patch {
         Value::Object(_) | Value::Null => Ok(()),

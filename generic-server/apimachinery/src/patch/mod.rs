@@ -16,7 +16,7 @@ pub mod strategic;
 
 pub use gofmt::go_format;
 
-/// Why a patch was refused, by the Status that upstream answers.
+/// A patch error, classified by the Status that upstream returns.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
     /// 400 `BadRequest` with this message.

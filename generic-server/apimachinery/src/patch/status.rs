@@ -1,4 +1,4 @@
-//! The Status that a refused patch answers.
+//! Converts patch errors to a Status.
 
 use super::{PatchError, apply::ApplyError};
 use crate::meta::{Cause, FieldError, GroupKind, GroupResource, Status};

@@ -1,4 +1,4 @@
-//! JSON texts for the tests of this folder.
+//! JSON helpers for the patch tests.
 
 use crate::{Value, codec};
 

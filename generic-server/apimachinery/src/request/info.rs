@@ -1,4 +1,4 @@
-//! The request info: verb, resource and names that a request is about.
+//! The request info: the verb, resource and names of a request.
 
 use super::Verb;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// What a request asks for: the attributes that routing, authorization, metrics and audit share.
+/// The request attributes shared by routing, authorization, metrics and audit.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RequestInfo {
     /// The path, decoded.
@@ -44,7 +44,7 @@ pub struct RequestInfo {
     pub label_selector: Vec<Requirement>,
 }
 
-/// What the shape of a resource path is, before anybody looks whether it exists.
+/// The shape of a resource path, whether or not the resource exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Route {
     /// No resource path.

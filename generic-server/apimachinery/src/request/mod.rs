@@ -1,4 +1,4 @@
-//! What a request to the API asks for: its query, its verb, and the attributes that its path names.
+//! Parses API requests: the query, the verb and the attributes in the path.
 //!
 //! `resolve` reads a method and a path as upstream's RequestInfo resolver does. Routing, authorization, flow control, metrics
 //! and audit share the result.

@@ -2,7 +2,7 @@
 
 use crate::Str;
 
-/// The pairs of a query, decoded, in order.
+/// The decoded query parameters, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Query(Vec<(Str, Str)>);
 

@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Reads the method, the decoded path and the query.
+/// Builds the request info from the method, the decoded path and the query.
 pub fn resolve(method: &str, path: &str, query: &Query) -> RequestInfo {
     let mut info =
         RequestInfo { path: path.into(), method: Str::from(method.to_ascii_lowercase()), ..RequestInfo::default() };
@@ -94,7 +94,7 @@ pub fn resolve(method: &str, path: &str, query: &Query) -> RequestInfo {
     info
 }
 
-/// The attributes of an action that nobody has asked for yet, but that somebody asks about.
+/// Builds the request info for a hypothetical request, such as one in an authorization check.
 pub fn resource_info(verb: &str, of: GvrRef<'_>) -> RequestInfo {
     RequestInfo {
         is_resource: true,
@@ -114,12 +114,13 @@ fn pinned_name(selector: &str) -> Option<Str> {
     (!name.is_empty() && names::path_segment_name(name).is_empty()).then(|| name.into())
 }
 
-/// The terms of a field selector; none if it cannot be read: authorizers see less of a selection then, never more.
+/// Returns the terms of a field selector, or none if it does not parse, so authorizers never see a request as more
+/// restricted than it is.
 pub fn field_terms(selector: &str) -> Vec<Term> {
     FieldSelector::parse(selector).map(|selector| selector.terms().to_vec()).unwrap_or_default()
 }
 
-/// The requirements of a label selector; none if it cannot be read.
+/// Returns the requirements of a label selector, or none if it does not parse.
 pub fn label_requirements(selector: &str) -> Vec<Requirement> {
     LabelSelector::parse(selector).map(|selector| selector.requirements().to_vec()).unwrap_or_default()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What a request wants to do with a resource.
+/// The operation that a request performs on a resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Verb {

@@ -1,4 +1,4 @@
-//! Custom resources on their way in: what reading one does before it is an object of its kind.
+//! Decodes incoming custom resources against their schema.
 
 use super::{
     DecodeError, Schema, apply_defaults, decode, drop_nulls,
@@ -7,16 +7,16 @@ use super::{
 };
 use crate::Value;
 
-/// Reads a custom resource as its version's schema has it: metadata is decoded as ObjectMeta, there and in embedded
-/// resources, defaults are set, unspecified members and meaningless nulls removed. Returns the members that went, in the
-/// order in which upstream's strict decoding names them: of the metadata, of the rest, of embedded metadata.
+/// Decodes a custom resource against its version's schema: decodes root and embedded metadata as ObjectMeta, applies
+/// defaults, and removes unknown fields and meaningless nulls. Returns the removed fields in upstream's strict decoding
+/// order: root metadata, the rest of the object, embedded metadata.
 ///
 /// Nothing is copied when nothing changes. An error says what upstream says after `cannot be handled as a KIND: `.
 pub fn read_custom(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
     read(schema, value, drop_nulls)
 }
 
-/// [`read_custom`] of what applying a configuration has made: nulls in it were meant, and stay to be validated.
+/// Like [`read_custom`], for the result of an apply. Its nulls are intentional and are kept for validation.
 pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
     read(schema, value, |_, _| {})
 }
@@ -34,7 +34,7 @@ fn read(
     Ok(unknown)
 }
 
-/// Decodes the metadata of an object, and returns what ObjectMeta does not know.
+/// Decodes an object's metadata and returns the fields unknown to ObjectMeta.
 pub fn read_metadata(value: &mut Value) -> Result<Vec<String>, DecodeError> {
     let Some(metadata) = value.get("metadata").filter(|m| !m.is_null()) else { return Ok(Vec::new()) };
     let (read, foreign) = decode(object_meta(), metadata.clone())?;

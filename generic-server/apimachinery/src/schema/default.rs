@@ -1,10 +1,10 @@
-//! Static defaults: what a schema says of absent members, as structural schemas apply them.
+//! Applies static schema defaults to absent fields, with structural schema semantics.
 
 use super::{Field, Object, Schema, Shape};
 use crate::Value;
 
-/// Sets absent members that have a default, in every object that is there: nested ones, list items, values of maps. A `null`
-/// where the schema is not nullable counts as absent. Nothing is copied when nothing is missing.
+/// Applies defaults to absent fields in every object present, including nested objects, list items and map values. A
+/// `null` in a non-nullable field counts as absent. Copies nothing if no field is missing.
 ///
 /// Defaults are themselves filled in, as upstream does: the default of a member may be an object with members that have some.
 pub fn apply_defaults(schema: &Schema, value: &mut Value) {
@@ -13,7 +13,7 @@ pub fn apply_defaults(schema: &Schema, value: &mut Value) {
     }
 }
 
-/// Removes nulls that are members of objects, where the schema is neither nullable nor has a default.
+/// Removes null fields whose schema is not nullable and has no default.
 pub fn drop_nulls(schema: &Schema, value: &mut Value) {
     if has_nulls(schema, value) {
         remove_nulls(schema, value);

@@ -1,5 +1,5 @@
-//! Resources inside custom resources (`x-kubernetes-embedded-resource`): their metadata decoded as ObjectMeta, checked as
-//! objects.
+//! Resources embedded in custom resources (`x-kubernetes-embedded-resource`): decodes their metadata as ObjectMeta and
+//! validates them as objects.
 
 use super::{Schema, Shape, builtin, decode};
 use crate::{
@@ -8,8 +8,8 @@ use crate::{
     value::Path,
 };
 
-/// Makes the metadata of embedded resources what ObjectMeta holds. Returns the paths of members that it does not know,
-/// sorted. Nothing is copied when nothing changes.
+/// Coerces the metadata of embedded resources to ObjectMeta and returns the sorted paths of unknown fields. Copies
+/// nothing if nothing changes.
 ///
 /// Errors are those with which upstream refuses to decode the object: metadata of wrong types, an apiVersion or kind that
 /// is no string.
@@ -115,8 +115,8 @@ pub(super) fn own_metadata(members: &mut Map, at: &Path<'_>, unknown: &mut Vec<S
     Ok(())
 }
 
-/// What is wrong with the embedded resources of a custom resource: each needs an apiVersion and a kind, and metadata that
-/// would do for an object (whose name may be missing). The resource itself is checked as every object is.
+/// Validates the embedded resources of a custom resource. Each needs an apiVersion, a kind and valid metadata, though
+/// the name is optional. The root object gets the usual object validation instead.
 pub fn validate_embedded(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if embeds(schema) {

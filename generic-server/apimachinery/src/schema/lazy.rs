@@ -1,4 +1,4 @@
-//! Schemas that are read when they are first asked for.
+//! Schemas that are parsed on first use.
 
 use std::{
     fmt,
@@ -10,7 +10,7 @@ use super::Schema;
 
 type Make = Box<dyn FnOnce() -> Schema + Send>;
 
-/// A shared schema, which may not be there yet: of thousands of custom resources only few are in use.
+/// A shared, lazily parsed schema. Of thousands of CRDs, typically only a few are in use.
 #[derive(Clone)]
 pub struct LazySchema(Arc<LazyLock<Schema, Make>>);
 

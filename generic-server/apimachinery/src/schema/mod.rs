@@ -1,4 +1,4 @@
-//! The one schema engine: a built-in type and a CRD's structural schema are the same [`Schema`].
+//! The schema engine. Built-in types and the structural schemas of CRDs use the same [`Schema`].
 
 pub mod builtin;
 mod custom;

@@ -1,9 +1,9 @@
-//! Schemas as OpenAPI documents publish them: definitions of built-in types and the kinds of CRDs, for v2 and v3.
+//! Renders the schemas of built-in types and CRDs as OpenAPI v2 and v3 definitions.
 
 use super::{Field, IntFormat, ListType, PatchStrategy, Schema, Shape, ShortForm, StringFormat, TypeId, builtin};
 use crate::{Map, Str, Value, array, meta::GvkRef, object};
 
-/// Which OpenAPI.
+/// An OpenAPI version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Flavor {
     /// Swagger 2.0, which kubectl before 1.27 reads: no defaults, no alternatives.
@@ -12,7 +12,7 @@ pub enum Flavor {
     V3,
 }
 
-/// How built-in definitions are told.
+/// Options for rendering built-in definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Telling {
     /// In which OpenAPI.
@@ -27,10 +27,10 @@ impl From<Flavor> for Telling {
     }
 }
 
-/// The prose of a built-in definition, or of one of its members.
+/// A lookup for the description of a built-in definition or one of its fields.
 pub type Prose<'a> = &'a dyn Fn(TypeId, Option<&str>) -> Option<Str>;
 
-/// A kind of a CRD.
+/// A kind defined by a CRD.
 #[derive(Clone, Copy, Debug)]
 pub struct CustomKind<'a> {
     /// The group.
@@ -86,7 +86,7 @@ fn definition_of(shape: &Shape) -> Option<TypeId> {
     builtin::by_name(name)
 }
 
-/// The definitions that a definition refers to, without repetition.
+/// Returns the definitions that a definition refers to, without duplicates.
 pub fn references(id: TypeId) -> Vec<TypeId> {
     fn collect(shape: &Shape, out: &mut Vec<TypeId>) {
         match shape {
@@ -103,7 +103,7 @@ pub fn references(id: TypeId) -> Vec<TypeId> {
     out
 }
 
-/// A built-in definition.
+/// Renders a built-in definition.
 pub fn definition(id: TypeId, telling: impl Into<Telling>, prose: Prose<'_>) -> Value {
     let telling = telling.into();
     let schema = builtin::schema(id);

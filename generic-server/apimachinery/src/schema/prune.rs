@@ -1,16 +1,16 @@
-//! Pruning: members that a structural schema does not specify are removed.
+//! Prunes fields that a structural schema does not specify.
 
 use super::{Field, Schema, Shape, types::FieldsInOrder};
 use crate::{Map, Value, value::Path};
 
-/// Removes what the schema of a custom resource does not specify, and returns the removed members' paths, sorted, as strict
-/// decoding names them (`spec.items[1].m`). `apiVersion`, `kind` and `metadata` stay, at the root and in embedded resources.
-/// Nothing is copied when nothing is removed.
+/// Removes the fields that a custom resource's schema does not specify and returns their sorted paths in strict
+/// decoding format (`spec.items[1].m`). Keeps `apiVersion`, `kind` and `metadata` at the root and in embedded
+/// resources. Copies nothing if nothing is removed.
 pub fn prune(schema: &Schema, value: &mut Value) -> Vec<String> {
     run(Spec { schema: Some(schema), root: true }, value)
 }
 
-/// As [`prune`], for a value inside a resource: a default in a schema.
+/// Like [`prune`], for a value below the root, such as a schema default.
 pub fn prune_part(schema: &Schema, value: &mut Value) -> Vec<String> {
     run(Spec { schema: Some(schema), root: false }, value)
 }

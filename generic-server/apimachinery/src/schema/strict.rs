@@ -1,12 +1,11 @@
-//! Strict decoding's errors in the order of the document.
+//! Sorts strict decoding errors into document order.
 
 use std::collections::HashMap;
 
 use crate::json;
 
-/// Sorts the errors of strict decoding (`duplicate field "a.b"`, `unknown field "c"`) by where the members stand in the JSON
-/// text, as upstream's decoder meets them: a duplicate where it is the second time, an unknown member where it is first.
-/// Others stay in front.
+/// Sorts strict decoding errors (`duplicate field "a.b"`, `unknown field "c"`) by position in the JSON, as upstream's
+/// decoder encounters them: duplicates at the second occurrence, unknown fields at the first. Other errors sort first.
 pub fn in_document_order(text: &[u8], mut errors: Vec<String>) -> Vec<String> {
     if errors.len() > 1 {
         let mut scan = Scan { text, at: 0, path: String::new(), met: HashMap::new() };

@@ -1,4 +1,4 @@
-//! Schemas as the strict reader of JSON sees them.
+//! Adapts schemas to the strict JSON decoder.
 
 use super::{Object, Schema, Shape};
 use crate::json::{Container, Fields, Typed};

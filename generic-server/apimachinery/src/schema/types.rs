@@ -1,15 +1,15 @@
-//! The shape of objects: what decoding, defaulting, pruning, validation, patching, apply, protobuf and OpenAPI all read.
+//! The schema types shared by decoding, defaulting, pruning, validation, patching, apply, protobuf and OpenAPI.
 
 use std::sync::Arc;
 
 use super::Pattern;
 use crate::{Map, Str, Value, value::order};
 
-/// Which definition of the built-in facts table; resolved by [`super::builtin`].
+/// The ID of a definition in the built-in facts table, resolved by [`super::builtin`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TypeId(pub u16);
 
-/// One node of a type: a shape, and what is said about the place where it stands.
+/// A schema node: a shape and the attributes that apply where it is used.
 #[derive(Clone, Debug, Default)]
 pub struct Schema {
     /// What values look like.
@@ -39,7 +39,7 @@ pub struct Schema {
     pub plain: bool,
 }
 
-/// What values of a node look like.
+/// The structure of a node's values.
 #[derive(Clone, Debug, Default)]
 pub enum Shape {
     /// Anything at all (`JSON`, `RawExtension`, a schema without a type).
@@ -69,7 +69,7 @@ pub enum Shape {
     Ref(TypeId),
 }
 
-/// What may stand in place of a JSON Schema.
+/// An alternative form accepted in place of a JSON Schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShortForm {
     /// A list of schemas (`JSONSchemaPropsOrArray`).
@@ -80,7 +80,7 @@ pub enum ShortForm {
     Strings,
 }
 
-/// What a string holds, for built-in types whose Go type parses it.
+/// The format of a built-in string field whose Go type parses it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StringFormat {
     /// Any text.
@@ -110,7 +110,7 @@ pub enum IntFormat {
     Uint8,
 }
 
-/// An object's members.
+/// The fields of an object type.
 #[derive(Clone, Debug, Default)]
 pub struct Object {
     /// The known members, sorted by name.
@@ -129,7 +129,7 @@ pub struct Object {
     pub unions: Option<Value>,
 }
 
-/// One known member.
+/// A declared field.
 #[derive(Clone, Debug, Default)]
 pub struct Field {
     /// The JSON name.
@@ -159,7 +159,7 @@ pub struct Embedded {
     pub message: Str,
 }
 
-/// How a member is written in protobuf.
+/// The protobuf encoding of a field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProtoField {
     /// The field number.

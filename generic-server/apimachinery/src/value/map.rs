@@ -1,4 +1,4 @@
-//! `Map`: the members of an object, sorted by key, shared until written.
+//! `Map`: the fields of an object, sorted by key and copied on write.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -13,7 +13,7 @@ pub(crate) fn order(a: &str, b: &str) -> Ordering {
     a.as_bytes().first().cmp(&b.as_bytes().first()).then_with(|| a.cmp(b))
 }
 
-/// An object's members, sorted by key. A lookup is a binary search; cloning shares.
+/// An object's fields, sorted by key. Lookups use binary search; clones share storage.
 ///
 /// One insertion costs O(n): whoever builds or merges many members uses [`Map::from_entries`] or [`Map::extend`].
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,4 +1,4 @@
-//! The JSON tree that every object is, while it is not just bytes: cheap to clone, copied only where it is written.
+//! The JSON tree that represents every decoded object: cheap to clone, and copied only where modified.
 
 mod map;
 mod number;

@@ -1,7 +1,7 @@
 //! Numbers as Go's encoding/json writes them.
 
-/// Appends a float as Go's encoder does: the shortest digits that read back, in decimal notation between 1e-6 and
-/// 1e21, else with an exponent of at least two digits; no fraction if there is none (`1`, not `1.0`).
+/// Appends a float as Go's encoder does: the shortest digits that round-trip, in decimal notation between 1e-6 and 1e21
+/// and with a signed exponent otherwise. Whole numbers have no fraction (`1`, not `1.0`).
 pub fn write_float(out: &mut Vec<u8>, f: f64) {
     if !f.is_finite() {
         out.extend_from_slice(b"null");

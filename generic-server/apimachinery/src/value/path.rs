@@ -15,8 +15,8 @@ pub enum Segment {
     Key(Str),
 }
 
-/// A field path, as a chain that lives on the stack while a tree is walked: making a child costs nothing, the text is
-/// made only for an error.
+/// A field path, kept as a linked list on the stack during traversal. Creating a child is free; the path is formatted
+/// only for errors.
 #[derive(Clone, Copy, Debug)]
 pub struct Path<'a> {
     parent: Option<&'a Path<'a>>,

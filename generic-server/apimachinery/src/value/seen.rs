@@ -10,8 +10,7 @@ use super::Value;
 /// How many values are compared one by one before they are hashed.
 const FEW: usize = 16;
 
-/// A set of what came by so far. Lists are short as a rule, and then nothing is hashed; long ones cost no more than their
-/// length.
+/// A set of the items seen so far. Short lists, the common case, need no hashing; long ones take linear time.
 pub struct Seen<T> {
     few: Vec<T>,
     many: HashSet<T>,
@@ -53,7 +52,7 @@ impl<T: Eq + Hash + Copy> FromIterator<T> for Seen<T> {
     }
 }
 
-/// A value that is told from others by what it holds, as `==` does: what sets of whole values are made of.
+/// A wrapper that compares a value by content, as `==` does, for use in sets of whole values.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Content<'a>(pub &'a Value);
 
@@ -85,7 +84,7 @@ impl Hash for Content<'_> {
     }
 }
 
-/// The indexes of the values that stood in the list before, in order.
+/// Returns the indexes of values that duplicate an earlier one, in order.
 pub fn repeated(values: &[Value]) -> impl Iterator<Item = usize> + use<'_> {
     let mut seen = Seen::default();
     values.iter().enumerate().filter_map(move |(i, value)| (!seen.insert(Content(value))).then_some(i))

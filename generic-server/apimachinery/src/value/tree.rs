@@ -1,4 +1,4 @@
-//! `Value`: the tree's node.
+//! `Value`: a node of the JSON tree.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Batch mode: events wait in a queue that is bounded by events and by bytes, and go out in batches, beside the requests.
+//! Batch mode: buffers events in a queue bounded by count and bytes, and sends them in batches in the background.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ use crate::metrics::Metrics;
 /// The plugin that upstream counts what finds no room under.
 const PLUGIN: &str = "buffered";
 
-/// How events are gathered.
+/// Batching settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batching {
     /// Events that wait at most.

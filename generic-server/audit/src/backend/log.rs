@@ -1,4 +1,4 @@
-//! The log: lines are written one after the other, those that have gathered meanwhile together.
+//! The log backend: writes lines in order, combining those that accumulate during a write.
 //!
 //! What somebody waits for and can be written at once is written by whoever brings it: a line costs a microsecond then, and a
 //! thread that had to be woken would cost many. A thread writes the rest: what nobody waits for, what is not for a regular
@@ -23,7 +23,7 @@ use crate::{ack::Ack, metrics::Metrics};
 
 const PLUGIN: &str = "log";
 
-/// How a line looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// JSON.
@@ -32,7 +32,7 @@ pub enum Format {
     Legacy,
 }
 
-/// A log, and the thread that writes it. The thread ends with its last owner.
+/// An audit log and its writer thread. The thread exits when the last owner is dropped.
 #[derive(Clone)]
 pub struct Log {
     format: Format,

@@ -1,5 +1,5 @@
-//! Where events go. Backends are handed lines that are encoded already, and never hold up who hands them over: whether
-//! and for what a request waits is the mode's to say.
+//! Audit backends. They receive encoded lines and never block the caller; the mode determines whether a request waits,
+//! and for what.
 
 mod batch;
 mod log;
@@ -27,7 +27,7 @@ pub(crate) const MAX_WAITING: usize = 64 << 20;
 /// How long the end of the server waits for a backend.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
-/// How a backend is fed.
+/// The delivery mode of a backend.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Mode {
     /// Beside the requests; what finds no room is lost.
@@ -38,7 +38,7 @@ pub enum Mode {
     BlockingStrict,
 }
 
-/// Limits of sizes, in bytes.
+/// Size limits, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Longer events go without their bodies, or not at all.
@@ -47,7 +47,7 @@ pub struct Limits {
     pub batch: usize,
 }
 
-/// One backend.
+/// An audit backend.
 pub struct Backend {
     limits: Option<Limits>,
     feed: Feed,
@@ -59,7 +59,7 @@ enum Feed {
     Blocking { strict: bool },
 }
 
-/// What is at the end of it.
+/// The destination of a backend.
 pub enum Output {
     /// A file, or standard output.
     Log(Log),

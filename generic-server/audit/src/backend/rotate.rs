@@ -1,5 +1,5 @@
-//! A log file that is set aside when it has its size; what was set aside is compressed and removed by a thread of its own.
-//! Names and order are those of upstream's files, so that either server goes on with the other's.
+//! Size-based log rotation. A dedicated thread compresses and deletes rotated files. File names and order match
+//! upstream's, so either server can continue with the other's files.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -14,7 +14,7 @@ use apimachinery::meta::time::{TimeForm, Timestamp};
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 
-/// A file, and what becomes of it.
+/// The path and rotation settings of a log file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogFile {
     /// The file that is written.

@@ -1,4 +1,4 @@
-//! A token bucket: so many at once, and so many per second.
+//! A token bucket with a burst size and a per-second rate.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The webhook: lists of events are sent to somebody else's server, and again if that fails, with growing pauses.
+//! The webhook backend: sends event lists to a remote server and retries with increasing backoff.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ const BATCHES: usize = 32;
 /// Events that requests wait for at once.
 const EVENTS: usize = 1024;
 
-/// Sends a list of events.
+/// A transport for event lists.
 #[async_trait]
 pub trait Deliver: Send + Sync {
     /// Sends it once, within a time of its own.
@@ -30,12 +30,12 @@ pub trait Deliver: Send + Sync {
     async fn deliver(&self, list: Bytes) -> Result<(), DeliveryError>;
 }
 
-/// Why a list of events was not taken: what whoever sends it says.
+/// The transport's error for an event list that was not delivered.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct DeliveryError(pub Box<dyn std::error::Error + Send + Sync>);
 
-/// A webhook.
+/// The audit webhook backend.
 #[derive(Clone)]
 pub struct Webhook {
     client: Arc<dyn Deliver>,

@@ -1,4 +1,4 @@
-//! An event as JSON, with the members in the order of upstream's type.
+//! Encodes events as JSON, in upstream's field order.
 
 use std::{io::Write as _, net::IpAddr};
 

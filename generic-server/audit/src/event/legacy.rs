@@ -1,4 +1,4 @@
-//! An event as one line of text: `--audit-log-format=legacy`.
+//! Formats an event as one line of text (`--audit-log-format=legacy`).
 
 use std::fmt::Write as _;
 

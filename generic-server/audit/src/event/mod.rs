@@ -1,4 +1,4 @@
-//! An event (`audit.k8s.io/v1`): what is told of a request at one of its stages.
+//! Audit events (`audit.k8s.io/v1`), each describing one stage of a request.
 
 pub(crate) mod encode;
 mod legacy;
@@ -57,7 +57,7 @@ pub struct User {
     pub extra: Vec<(Str, Vec<Str>)>,
 }
 
-/// What the request is about.
+/// The target object of a request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ObjectReference {
     /// The resource.
@@ -78,7 +78,7 @@ pub struct ObjectReference {
     pub subresource: Str,
 }
 
-/// A body, as JSON.
+/// A JSON request or response body.
 #[derive(Clone, Debug)]
 pub enum Document {
     /// Compact JSON in pieces, which are known to be sound.
@@ -96,7 +96,7 @@ impl Document {
     }
 }
 
-/// Why an event could not be written as JSON.
+/// An error encoding an event as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure(pub String);
 
@@ -114,7 +114,7 @@ pub(crate) struct Prepared {
     pub(crate) legacy: Option<Bytes>,
 }
 
-/// An event that is gathered.
+/// An audit event under construction.
 #[derive(Clone, Debug, Default)]
 pub struct Event {
     pub(crate) level: Level,

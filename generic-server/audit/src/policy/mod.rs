@@ -1,4 +1,4 @@
-//! The policy (`audit.k8s.io/v1`): the first rule that matches a request says at which level it is recorded.
+//! The audit policy (`audit.k8s.io/v1`). The first matching rule determines a request's audit level.
 
 mod read;
 #[cfg(test)]
@@ -27,7 +27,7 @@ impl Stages {
     }
 }
 
-/// What rules look at: the attributes of a request, as authorization sees them.
+/// The request attributes that rules match on, the same as for authorization.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes<'a> {
     /// The user's name and groups; none if nobody could be authenticated.
@@ -60,7 +60,7 @@ pub(crate) struct Verdict {
     pub(crate) omit_managed_fields: bool,
 }
 
-/// A policy.
+/// An audit policy.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     rules: Vec<Rule>,

@@ -1,5 +1,5 @@
-//! Reading a policy: YAML or JSON, decoded as upstream does (strictly, and if only that fails, leniently with a warning),
-//! and validated with upstream's messages.
+//! Parses a YAML or JSON policy and validates it with upstream's messages. Like upstream, falls back to lenient
+//! decoding with a warning if only strict decoding fails.
 
 use apimachinery::{
     Str, Value,
@@ -16,7 +16,7 @@ use apimachinery::{
 use super::{GroupResources, Names, Policy, Rule, Stages, Verdict};
 use crate::{event::Stage, level::Level};
 
-/// A policy that was read, and what is odd about its text.
+/// A parsed policy and any decoding warning.
 #[derive(Debug)]
 pub struct ReadPolicy {
     /// The policy.
@@ -25,7 +25,7 @@ pub struct ReadPolicy {
     pub warning: Option<String>,
 }
 
-/// Why a text is no policy. Shown, it is what upstream says.
+/// An error loading a policy. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum PolicyError {
     /// It cannot be decoded.
@@ -42,7 +42,7 @@ pub enum PolicyError {
     NoRules,
 }
 
-/// Why a text cannot be decoded as a policy.
+/// An error decoding a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodingFault {
     /// It is no document.

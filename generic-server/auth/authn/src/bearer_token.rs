@@ -1,4 +1,4 @@
-//! Bearer tokens, whatever their kind: who knows one says whose it is.
+//! The common interface of bearer token authenticators.
 
 use std::{error::Error, fmt, sync::Arc};
 
@@ -6,7 +6,7 @@ use apimachinery::Str;
 use async_trait::async_trait;
 use auth::User;
 
-/// Whose a token is.
+/// The identity that a token authenticates.
 #[derive(Clone, Debug)]
 pub struct TokenOwner {
     /// The user.
@@ -17,7 +17,7 @@ pub struct TokenOwner {
     pub notes: Option<Arc<TokenNotes>>,
 }
 
-/// What is told of a token's use, besides whose it is.
+/// The audit annotations and client warnings that using a token produces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TokenNotes {
     /// Of those who read the audit log.
@@ -40,7 +40,7 @@ impl TokenOwner {
     }
 }
 
-/// Why a token of a kind that somebody knows is nobody's. Shown, it is what upstream's server says.
+/// The reason a token of a recognized type was rejected. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// It is not good, for this reason.
@@ -95,7 +95,7 @@ fn joined(errors: &[TokenError]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Knows bearer tokens of one kind.
+/// An authenticator for one type of bearer token.
 #[async_trait]
 pub trait TokenAuthenticator: Send + Sync {
     /// The token's owner; `None` if this is no token of the kind. The token must be for one of `audiences`; `None` asks for
@@ -116,11 +116,11 @@ pub(crate) fn audiences_of(own: &Arc<[Str]>, asked: Option<&[Str]>) -> Option<Ar
     (!shared.is_empty() || own.is_empty()).then_some(shared)
 }
 
-/// All kinds of tokens that a server knows, asked in order: the first one that knows a token wins.
+/// A server's token authenticators, tried in order. The first to accept a token wins.
 #[derive(Default)]
 pub struct TokenAuthenticators(pub Vec<Arc<dyn TokenAuthenticator>>);
 
-/// A token that nobody knows as somebody's. Shown, it is what upstream's server says.
+/// The error for a token that no authenticator accepts. Displays upstream's message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnknownToken {
     /// What those object who know its kind, in the order in which they were asked.

@@ -1,4 +1,5 @@
-//! Bootstrap tokens: what nodes authenticate with before they have a certificate. They are kept in secrets of kube-system.
+//! Bootstrap tokens, which nodes authenticate with until they have a certificate. They are stored as Secrets in
+//! kube-system.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -15,10 +16,10 @@ use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";
 
-/// The secret of a name in kube-system, as it is now.
+/// A lookup of the current Secret with a given name in kube-system.
 pub type FindSecret = Arc<dyn Fn(&str) -> Option<Value> + Send + Sync>;
 
-/// Knows bootstrap tokens.
+/// The bootstrap token authenticator.
 pub struct BootstrapTokens {
     audiences: Arc<[Str]>,
     find: FindSecret,

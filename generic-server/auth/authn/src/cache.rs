@@ -1,4 +1,5 @@
-//! Verdicts on tokens, kept for a while: a client sends the same token with each request. Tokens themselves are not kept.
+//! Caches token authentication results, since clients send the same token with every request. The tokens themselves are
+//! not stored.
 
 use std::{
     collections::HashMap,
@@ -27,7 +28,7 @@ type Verdict = Result<Option<TokenOwner>, TokenError>;
 /// The hash of a token and the audiences that it was asked for.
 type Key = [u8; 32];
 
-/// Authenticators behind a cache. Who asks for a token that is being judged gets that verdict.
+/// Authenticators behind a cache. Concurrent lookups of the same token share one result.
 pub struct CachedTokens {
     inner: Vec<Arc<dyn TokenAuthenticator>>,
     /// How long an owner is kept; zero: not at all.
@@ -40,7 +41,7 @@ pub struct CachedTokens {
     metrics: CacheMetrics,
 }
 
-/// What is counted of all such caches, under upstream's names.
+/// Metrics for all token caches, under upstream's names.
 #[derive(Clone)]
 pub struct CacheMetrics {
     requests: IntCounterVec,
@@ -96,7 +97,7 @@ impl Drop for Active {
     }
 }
 
-/// The system gives no random numbers, which keys of the cache are made with.
+/// The error returned when the system cannot supply the randomness needed for cache keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the system gives no random numbers")]
 pub struct NoRandomNumbers;

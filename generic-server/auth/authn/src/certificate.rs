@@ -1,4 +1,4 @@
-//! Identity from client certificates, and from a front proxy's headers behind one.
+//! Authenticates client certificates, and the request headers of a front proxy that presents one.
 
 use std::{
     any::Any,
@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderName};
 use rustls_pki_types::CertificateDer;
 use x509::{Certificate, Purpose, Roots, RootsError, X509Error};
 
-/// Why a certificate names no user. Shown, it is what upstream's server logs.
+/// The reason a certificate does not identify a user. Displays upstream's log message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
     /// There is none.
@@ -34,7 +34,7 @@ pub enum CertificateError {
     NoFrontProxy(String),
 }
 
-/// A bundle of certificate authorities that client certificates are judged by. Replaced as a whole when its file changes.
+/// The CA bundle that verifies client certificates. It is replaced as a whole when its file changes.
 pub struct ClientCertificates {
     roots: ArcSwap<Roots>,
 }
@@ -152,7 +152,7 @@ fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs().cast_signed())
 }
 
-/// `--requestheader-*`: which headers a front proxy (an aggregator before this server) names the user in.
+/// The `--requestheader-*` options: the headers in which a front proxy, such as an aggregator, passes the user.
 #[derive(Clone, Debug, Default)]
 pub struct RequestHeaderOptions {
     /// Common names that the proxy's certificate may have; none means any.
@@ -171,7 +171,7 @@ pub struct RequestHeaderOptions {
 const STANDARD: [&str; 3] = ["x-remote-user", "x-remote-uid", "x-remote-group"];
 const STANDARD_EXTRA: &str = "x-remote-extra-";
 
-/// Believes headers of requests that come with the front proxy's certificate.
+/// An authenticator that trusts the headers of requests that present the front proxy's certificate.
 pub struct RequestHeader {
     /// The proxy's authorities.
     pub authorities: Arc<ClientCertificates>,

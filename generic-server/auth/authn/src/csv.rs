@@ -1,4 +1,4 @@
-//! Comma-separated values (RFC 4180) as Go's reader takes them.
+//! Parses CSV (RFC 4180) like Go's reader.
 
 /// A record, and the line (from 1) on which it begins.
 pub(super) struct Record {
@@ -6,7 +6,7 @@ pub(super) struct Record {
     pub(super) fields: Vec<String>,
 }
 
-/// A quote that does not stand where it may. Shown, it is what Go says.
+/// The error for a misplaced quote. Displays Go's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("parse error on line {line}, column {column}: {fault}")]
 pub struct CsvError {
@@ -18,7 +18,7 @@ pub struct CsvError {
     pub fault: CsvFault,
 }
 
-/// What is wrong with a quote.
+/// The kind of quoting error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsvFault {
     /// It stands in a field that does not begin with one.

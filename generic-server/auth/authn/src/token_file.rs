@@ -9,7 +9,7 @@ use auth::User;
 
 use super::{CsvError, TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of, csv};
 
-/// Why a file of tokens cannot be used. Shown, it is what upstream's server says.
+/// An error loading a token file. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenFileError {
     /// It is no CSV.

@@ -1,4 +1,4 @@
-//! `--authentication-token-webhook-*`: another server judges tokens, asked with a TokenReview.
+//! `--authentication-token-webhook-*`: authenticates tokens by sending a TokenReview to a remote server.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ const KIND: &str = "TokenReview";
 const REGISTRY: &str = "plugin/pkg/authenticator/token/webhook/webhook.go:201";
 /// The versions that a webhook can be asked in.
 const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
-/// How long one call may take, and the largest answer that is read, in bytes.
+/// The timeout for one webhook call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_ANSWER: usize = 3 << 20;
 /// The pause before the second call.
@@ -30,7 +30,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 )]
 pub struct UnsupportedVersion(pub String);
 
-/// Tokens that a webhook knows.
+/// The webhook token authenticator.
 pub struct WebhookTokens {
     webhook: KubeconfigWebhook,
     version: &'static str,
@@ -61,7 +61,7 @@ impl WebhookTokens {
     }
 }
 
-/// The version of that name.
+/// Returns the supported API version with this name.
 ///
 /// # Errors
 /// There is none.

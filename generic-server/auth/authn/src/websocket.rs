@@ -1,4 +1,4 @@
-//! Bearer tokens of WebSockets: browsers cannot set their headers, so a token may come as one of the subprotocols.
+//! Bearer tokens for WebSockets. Browsers cannot set headers on them, so a token may be sent as a subprotocol.
 
 use auth::header_text;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -10,7 +10,7 @@ use http::{
 /// What a subprotocol begins with that is a token.
 const PREFIX: &str = "base64url.bearer.authorization.k8s.io.";
 
-/// Why a subprotocol is no token. Shown, it is what upstream's server logs.
+/// An error extracting a token from the subprotocols. Displays upstream's log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WebSocketTokenError {
     /// There are several.
@@ -27,8 +27,8 @@ pub enum WebSocketTokenError {
     Alone,
 }
 
-/// Takes the token out of a WebSocket request's subprotocols; `None` if there is none. A token goes no further, whoever
-/// the user turns out to be.
+/// Removes the token from a WebSocket request's subprotocols and returns it, or `None` if there is none. The token is
+/// never passed on, whatever the authentication result.
 ///
 /// # Errors
 /// What says that it is a token is none.

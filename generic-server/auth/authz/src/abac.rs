@@ -1,4 +1,4 @@
-//! The authorizer of `--authorization-mode=ABAC`: policies in a file, one JSON object a line.
+//! The `--authorization-mode=ABAC` authorizer: policies in a file, one JSON object per line.
 
 use apimachinery::{
     Str, Value,
@@ -16,7 +16,7 @@ const VERSIONED: &str = "abac.authorization.kubernetes.io/v1beta1";
 /// Whom policies for everybody are for.
 const AUTHENTICATED: &str = "system:authenticated";
 
-/// A line of a policy file that is none. Shown, it is what upstream's server says.
+/// An invalid line in a policy file. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error reading policy file {file}, line {line}: {text}: {fault}")]
 pub struct PolicyFileError {
@@ -30,7 +30,7 @@ pub struct PolicyFileError {
     pub fault: Box<PolicyFault>,
 }
 
-/// What is wrong with a line.
+/// The reason a policy line is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFault {
     /// It is no document.
@@ -59,7 +59,7 @@ struct Policy {
     path: Str,
 }
 
-/// The policies of a file: what one of them allows is allowed.
+/// The policies of a file. A request is allowed if any policy allows it.
 #[derive(Clone, Debug, Default)]
 pub struct Abac(Vec<Policy>);
 

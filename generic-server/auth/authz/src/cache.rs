@@ -1,4 +1,4 @@
-//! Answers that are kept for a while: so many, and the one that was used least recently goes first.
+//! A bounded LRU cache for responses, with expiration.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -9,7 +9,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// A cache of bounded size whose entries end.
+/// A bounded cache with expiring entries.
 pub struct ExpiringCache<V> {
     capacity: usize,
     entries: Mutex<Entries<V>>,

@@ -1,4 +1,4 @@
-//! The authorizers of a server in their order, made of its configuration and made anew when that changes.
+//! The ordered authorizer chain, built from the configuration and rebuilt when it changes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::{
     metrics::Decisions,
 };
 
-/// Why a configuration's authorizers cannot be used. Shown, it is what upstream's server says.
+/// An error building the configured authorizers. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum AuthorizersError {
     /// The configuration is wrong.
@@ -31,7 +31,7 @@ pub enum AuthorizersError {
     Kubeconfig(#[from] KubeconfigError),
 }
 
-/// What authorizers are made of that stay when the configuration changes.
+/// The authorizers and dependencies that persist across configuration reloads.
 pub struct Authorizers {
     /// Of the type Node.
     pub node: Arc<dyn Authorizer>,
@@ -93,7 +93,7 @@ impl Authorizer for Counted {
     }
 }
 
-/// The authorizers of a file that may change.
+/// An authorizer chain that is reloaded when its configuration file changes.
 pub struct ReloadableAuthorizer {
     authorizers: Authorizers,
     /// Among them the types that the server began with: they stay.

@@ -1,4 +1,4 @@
-//! Match conditions: expressions that say which requests a webhook is asked about (KEP-3221).
+//! Match conditions: expressions that select the requests sent to a webhook (KEP-3221).
 
 use std::sync::{Arc, LazyLock};
 
@@ -9,7 +9,7 @@ use cel::{Decl, Env, Program, SelectorSupport, Type};
 /// As many conditions as a webhook may have.
 const MAX_CONDITIONS: usize = 64;
 
-/// The conditions of a webhook, in their order. Without any, all requests match.
+/// A webhook's match conditions, in order. An empty list matches all requests.
 #[derive(Clone, Debug, Default)]
 pub struct Conditions(Vec<Condition>);
 

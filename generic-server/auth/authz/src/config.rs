@@ -1,4 +1,5 @@
-//! `--authorization-config`: which authorizers decide, in which order (KEP-3221). The flags of old make the same of what they say.
+//! `--authorization-config`: the authorizers and their order (KEP-3221). The legacy flags are translated into the same
+//! configuration.
 
 use std::{
     path::{Path, PathBuf},
@@ -21,7 +22,7 @@ use cel::SelectorSupport;
 
 use super::{Conditions, ReviewVersion, WebhookSettings};
 
-/// What kind of authorizer.
+/// The type of an authorizer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthorizerType {
     /// Policies in a file.
@@ -67,7 +68,7 @@ impl AuthorizerType {
     }
 }
 
-/// One authorizer.
+/// The configuration of one authorizer.
 #[derive(Clone, Debug)]
 pub struct AuthorizerConfig {
     /// Its type.
@@ -123,7 +124,7 @@ fn schema(version: &str) -> Schema {
     config::root(format!("{version}.AuthorizationConfiguration"), [list("authorizers", authorizer)])
 }
 
-/// Why a file is no configuration of authorizers. Shown, it is what upstream's server says.
+/// An error loading the authorization configuration. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum AuthorizationConfigError {
     /// It cannot be read.
@@ -145,7 +146,7 @@ pub enum AuthorizationConfigError {
     },
 }
 
-/// An authorizer of which there can be one, under a name that is not its own.
+/// The error for a singleton authorizer that does not have its required name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected name {} for authorizer {} instead of {name}", .of_type.name().to_ascii_lowercase(), .of_type.name())]
 pub struct Misnamed {
@@ -164,7 +165,7 @@ fn selection(misnamed: &[Misnamed], missing: &[AuthorizerType]) -> Vec<String> {
     told
 }
 
-/// What a configuration is judged by beside itself.
+/// The server settings that a configuration is validated against.
 #[derive(Clone, Debug, Default)]
 pub struct AuthorizationRules {
     /// Types that the server has begun with and cannot do without.
@@ -173,7 +174,7 @@ pub struct AuthorizationRules {
     pub selectors: SelectorSupport,
 }
 
-/// Reads a file's content.
+/// Parses and validates a configuration file's content.
 ///
 /// # Errors
 /// All that is wrong with it.

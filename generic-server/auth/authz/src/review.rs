@@ -1,4 +1,4 @@
-//! A question as a webhook is asked it: a SubjectAccessReview.
+//! Builds the SubjectAccessReview sent to a webhook.
 
 use apimachinery::{
     Str, Value,
@@ -7,7 +7,7 @@ use apimachinery::{
 };
 use auth::{Attributes, User};
 
-/// The versions of the group authorization.k8s.io that webhooks speak.
+/// The authorization.k8s.io versions supported for webhooks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReviewVersion {
     /// `v1`

@@ -1,4 +1,4 @@
-//! The authorizer that asks a webhook: what it answers counts for a while.
+//! The webhook authorizer, which caches decisions for a limited time.
 
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ const REGISTRY: &str = "k8s.io/client-go/kubernetes/scheme/register.go:82";
 /// The pause before the second attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// How a webhook is asked.
+/// The settings of an authorization webhook.
 #[derive(Clone, Debug)]
 pub struct WebhookSettings {
     /// What the authorizer is called.
@@ -47,7 +47,7 @@ pub struct WebhookSettings {
     pub conditions: Conditions,
 }
 
-/// The authorizer.
+/// The webhook authorizer.
 pub struct WebhookAuthorizer {
     settings: WebhookSettings,
     webhook: KubeconfigWebhook,

@@ -1,4 +1,4 @@
-//! The manifests of a directory, which are followed like one file.
+//! A directory of manifests, reloaded as a unit.
 
 use std::{
     io,
@@ -10,7 +10,7 @@ use super::{Content, Stamp, hash};
 /// Which files hold manifests, by what follows the last dot of their names.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
-/// The manifests of a directory: those of its files, by name, that are not empty.
+/// The non-empty manifest files of a directory, sorted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Directory(Vec<(PathBuf, Vec<u8>)>);
 

@@ -1,4 +1,4 @@
-//! Lists, maps and structs, by what they are made of.
+//! Type-checks list, map and struct literals from their elements.
 
 use super::{Checker, unify::general};
 use crate::{

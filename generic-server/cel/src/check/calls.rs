@@ -1,4 +1,4 @@
-//! Calls of functions and operators: which overloads fit.
+//! Resolves overloads for function and operator calls.
 
 use super::{Checker, Reference};
 use crate::{

@@ -1,4 +1,4 @@
-//! Comprehensions, which macros are made into: what goes over a list or a map.
+//! Type-checks comprehensions, the loops over lists and maps that macros expand to.
 
 use super::Checker;
 use crate::{

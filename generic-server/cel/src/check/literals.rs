@@ -1,5 +1,5 @@
-//! Literals that cannot work, found before anything is evaluated: durations, timestamps, patterns, forms, and lists and maps of
-//! several types.
+//! Detects invalid literals at compile time: durations, timestamps, regular expressions, format strings, and mixed-type
+//! lists and maps.
 
 use apimachinery::{meta::GoDuration, schema::pattern::Regex};
 

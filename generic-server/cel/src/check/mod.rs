@@ -1,4 +1,4 @@
-//! Finds out the type of every node, and which overloads calls may mean.
+//! The type checker: infers the type of every node and the candidate overloads of every call.
 
 mod aggregates;
 mod calls;

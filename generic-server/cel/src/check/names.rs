@@ -1,4 +1,4 @@
-//! What names mean, and chains of them: variables, types, fields.
+//! Resolves simple and qualified names to variables, types and fields.
 
 use super::{Checker, Reference};
 use crate::{

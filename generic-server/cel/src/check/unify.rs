@@ -1,4 +1,4 @@
-//! Which types fit which, while some are not known yet.
+//! Unifies types that may contain unresolved type parameters.
 
 use crate::types::Type;
 

@@ -1,5 +1,5 @@
-//! What calls cost when they are made. Differs: work that upstream does not do (copying of lists), or does without counting it
-//! (comparing what lists hold), is counted, so that no expression can take long.
+//! The runtime cost of calls. Differs: work that upstream does not do (copying lists) or does not charge for (comparing
+//! list elements) is charged, so that no expression can run long.
 
 use crate::{
     cost::{CHARACTER, PATTERN_CHARACTER, compares_sizes},

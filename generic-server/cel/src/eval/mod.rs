@@ -1,4 +1,4 @@
-//! Evaluates compiled expressions, and counts what that costs.
+//! Evaluates compiled expressions and tracks their cost.
 
 mod charge;
 mod plan;

@@ -1,4 +1,4 @@
-//! What evaluation follows: the tree with its names resolved.
+//! The evaluation plan: the syntax tree with names resolved.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `authorizer`: asks whether somebody may do something.
+//! `authorizer`: authorization checks from expressions.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const GROUP: &str = "kubernetes.authorization.GroupCheck";
 const RESOURCE: &str = "kubernetes.authorization.ResourceCheck";
 const DECISION: &str = "kubernetes.authorization.Decision";
 
-/// Who answers what expressions ask.
+/// The authorizer that expressions query.
 pub trait Authorize: Send + Sync + std::fmt::Debug {
     /// Whether the question's user may do what it says.
     ///
@@ -25,7 +25,7 @@ pub trait Authorize: Send + Sync + std::fmt::Debug {
     fn authorize(&self, question: &Question) -> Result<AuthorizerVerdict, AuthorizerError>;
 }
 
-/// Whether authorizers are told what a collection is selected by (the gate AuthorizeWithSelectors).
+/// Whether authorizers receive field and label selectors (feature gate AuthorizeWithSelectors).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum SelectorSupport {
     /// They are.
@@ -50,7 +50,7 @@ pub(crate) fn needs_selectors(function: &str) -> bool {
     SELECTOR_FUNCTIONS.contains(&function)
 }
 
-/// What an expression is told of who may do something.
+/// The authorization decision returned to an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorizerVerdict {
     /// Whether it is allowed.
@@ -59,12 +59,12 @@ pub struct AuthorizerVerdict {
     pub reason: Str,
 }
 
-/// Why it could not be found out who may do something, as `error()` tells it to the expression.
+/// An authorizer failure, which `error()` exposes to the expression.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct AuthorizerError(pub String);
 
-/// What is asked.
+/// The attributes of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Question {
     /// A service account to ask for, in place of who makes the request: its namespace and name.
@@ -122,22 +122,22 @@ impl Opaque for Decision {
     }
 }
 
-/// The type of the variable `authorizer`.
+/// Returns the type of the `authorizer` variable.
 pub fn authorizer_type() -> Type {
     Type::opaque(AUTHORIZER)
 }
 
-/// The type of a variable that asks for a certain resource.
+/// Returns the type of a variable that checks access to a specific resource.
 pub fn resource_check_type() -> Type {
     Type::opaque(RESOURCE)
 }
 
-/// The value of the variable `authorizer`.
+/// Returns the value of the `authorizer` variable.
 pub fn authorizer(who: Arc<dyn Authorize>) -> Value {
     Value::Opaque(Arc::new(Asking { kind: AUTHORIZER, who, question: Question::default() }))
 }
 
-/// The value of a variable that asks for a certain resource.
+/// Returns the value of a variable that checks access to a specific resource.
 pub fn resource_check(who: Arc<dyn Authorize>, question: Question) -> Value {
     Value::Opaque(Arc::new(Asking { kind: RESOURCE, who, question }))
 }

@@ -1,4 +1,4 @@
-//! Conversions between the language's own types: `int("1")`, `string(1)`.
+//! Conversions between CEL's built-in types: `int("1")`, `string(1)`.
 
 use apimachinery::meta::{GoDuration, go_text};
 

@@ -1,4 +1,4 @@
-//! `'%s: %d'.format([…])`, with numbers written as in American English.
+//! `'%s: %d'.format([…])`, with en-US number formatting.
 
 use super::{conversions::plain_text, strings::quote};
 use crate::{

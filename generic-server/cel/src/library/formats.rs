@@ -1,4 +1,4 @@
-//! `format`: named formats of text.
+//! `format`: named string formats.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! `jsonpatch.escapeKey`: a map's key as a part of a JSON pointer.
+//! `jsonpatch.escapeKey`: escapes a map key for use in a JSON pointer.
 
 use std::sync::LazyLock;
 

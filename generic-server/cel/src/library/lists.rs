@@ -1,4 +1,4 @@
-//! Functions of lists: Kubernetes' own, and cel-go's lists library.
+//! List functions from Kubernetes and from cel-go's lists library.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! The functions that expressions can call. Each has overloads; an overload is its types and what it does.
+//! The functions that expressions can call. Each has overloads, which pair a signature with an implementation.
 
 pub(crate) mod authorizer;
 pub(crate) mod conversions;

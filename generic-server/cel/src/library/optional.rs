@@ -1,4 +1,4 @@
-//! Values that may be missing (cel-go's optional types).
+//! Optional values (cel-go's optional types).
 
 use super::{Library, args, standard::index};
 use crate::{

@@ -1,4 +1,4 @@
-//! `quantity()`: the quantities of resources.
+//! `quantity()`: resource quantities.
 
 use std::{cmp::Ordering, sync::Arc};
 

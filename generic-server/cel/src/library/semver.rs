@@ -1,4 +1,4 @@
-//! `semver()`: semantic versions, read as strictly as upstream reads them.
+//! `semver()`: semantic versions, parsed as strictly as upstream.
 
 use std::{cmp::Ordering, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Lists as sets (cel-go's sets library).
+//! Set operations on lists (cel-go's sets library).
 
 use super::{Library, args, lists::items};
 use crate::{

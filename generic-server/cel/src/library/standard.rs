@@ -1,4 +1,4 @@
-//! What the language defines: operators, containers, sizes, text.
+//! The CEL standard library: operators, containers, sizes and strings.
 
 use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The extended functions of strings (cel-go's strings library, version 2). Positions count code points.
+//! Extended string functions (cel-go's strings library, version 2). Indexes count code points.
 
 use super::{Library, args, format_string::format};
 use crate::{

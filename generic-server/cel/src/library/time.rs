@@ -1,4 +1,4 @@
-//! Points in time and spans of time.
+//! Timestamp and duration functions.
 
 use apimachinery::meta::Timestamp;
 use jiff::{

@@ -1,4 +1,4 @@
-//! `url()` and what can be asked of it.
+//! `url()` and its accessors.
 
 use std::{collections::BTreeMap, sync::Arc};
 

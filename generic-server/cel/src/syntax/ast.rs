@@ -1,10 +1,10 @@
-//! The tree of an expression, macros already expanded.
+//! The syntax tree of an expression, after macro expansion.
 
 use apimachinery::Str;
 
 use super::source::Offset;
 
-/// A node. Its number is its index in the tables that the checker makes.
+/// A syntax tree node. Its ID indexes the type checker's tables.
 #[derive(Clone, Debug)]
 pub struct Expr {
     /// Unique in its expression.
@@ -15,7 +15,7 @@ pub struct Expr {
     pub kind: ExprKind,
 }
 
-/// What a node is.
+/// The kind of a node.
 #[derive(Clone, Debug)]
 pub enum ExprKind {
     /// A constant.
@@ -66,7 +66,7 @@ pub struct Select {
     pub test: bool,
 }
 
-/// A call of a function by name; operators have the names of `operator`.
+/// A function call by name. Operators use the names in `operator`.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// Its name.
@@ -119,7 +119,7 @@ pub struct Member {
     pub optional: bool,
 }
 
-/// Goes over a range with an accumulator.
+/// A comprehension, which iterates over a range with an accumulator.
 #[derive(Clone, Debug)]
 pub struct Fold {
     /// What is gone over.

@@ -1,4 +1,4 @@
-//! Macros: calls that are rewritten while they are read. Their nodes stand where the call stands.
+//! Macros: calls that are expanded during parsing. Generated nodes take the source position of the call.
 
 use apimachinery::Str;
 

@@ -1,4 +1,4 @@
-//! From text to a tree: tokens, grammar, macros.
+//! Parses source into a syntax tree: lexer, grammar and macros.
 
 pub mod ast;
 mod macros;

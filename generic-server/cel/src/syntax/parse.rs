@@ -1,5 +1,5 @@
-//! The grammar, as the language definition has it, by recursive descent: `operators` from the loosest to the tightest,
-//! `operands` below them. Here are the tokens, the nodes, and what a syntax error is.
+//! A recursive descent parser for the grammar in the language definition: `operators` from lowest to highest
+//! precedence, then `operands`. This module handles tokens, node creation and syntax errors.
 
 mod operands;
 mod operators;
@@ -20,7 +20,7 @@ const DEEPEST: usize = 250;
 const OPERAND: &str =
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
 
-/// A tree, and how many nodes have been numbered in it.
+/// A syntax tree and the number of node IDs assigned.
 #[derive(Clone, Debug)]
 pub struct Parsed {
     /// The root.
@@ -29,7 +29,7 @@ pub struct Parsed {
     pub nodes: u32,
 }
 
-/// Reads an expression.
+/// Parses an expression.
 pub fn parse(text: &str) -> Result<Parsed, Issues> {
     let length = text.chars().count();
     if length > MAX_CODE_POINTS {

@@ -1,14 +1,14 @@
-//! The text of an expression, and what is wrong with it, shown with the line where it stands.
+//! Expression source and compile errors, displayed with the offending line.
 
 use std::fmt::{self, Write};
 
-/// Where something stands: a number of code points from the beginning.
+/// A source position, in code points from the start.
 pub type Offset = u32;
 
 /// At most this many issues are told.
 const SHOWN: usize = 100;
 
-/// One thing that is wrong.
+/// A compile error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issue {
     /// Where.
@@ -23,7 +23,8 @@ impl Issue {
     }
 }
 
-/// All that is wrong with one expression. `Display` writes what clients see: each issue with its place, the line, and a mark below it.
+/// All compile errors of one expression. `Display` produces the client-facing message: each error with its position,
+/// the source line, and a marker below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issues {
     text: String,

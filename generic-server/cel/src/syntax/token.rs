@@ -1,4 +1,4 @@
-//! Text to tokens.
+//! The lexer.
 
 use apimachinery::Str;
 
@@ -60,7 +60,7 @@ const RESERVED: [&str; 21] = [
     "while",
 ];
 
-/// Whether a word is no name in expressions.
+/// Returns whether a word is reserved and cannot be an identifier.
 pub fn is_reserved(word: &str) -> bool {
     RESERVED.contains(&word)
 }

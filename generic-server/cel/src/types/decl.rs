@@ -1,4 +1,4 @@
-//! What expressions know of data: the shape that a schema promises, and how large a value of it can be.
+//! Type declarations for data: the shape that a schema guarantees, and the maximum size of its values.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -43,7 +43,7 @@ pub struct Decl {
     base: Option<Arc<Decl>>,
 }
 
-/// What a value is.
+/// The kind of a declared value.
 #[derive(Clone, Debug)]
 pub enum DeclKind {
     /// Anything: what the JSON says.
@@ -387,7 +387,7 @@ fn object(schema: &Schema, root: bool, name: &str) -> Decl {
     Decl::new(DeclKind::Object(fields), size, 0)
 }
 
-/// The name that a field has in expressions; `None` if it cannot be named.
+/// Escapes a field name for use in expressions. Returns `None` if the name cannot be represented.
 pub fn escape(name: &str) -> Option<Cow<'_, str>> {
     let special = |c: char| matches!(c, '_' | '.' | '-' | '/');
     let first = name.chars().next()?;

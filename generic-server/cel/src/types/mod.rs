@@ -7,7 +7,7 @@ use std::{fmt, sync::Arc};
 use apimachinery::Str;
 use decl::Decl;
 
-/// A type.
+/// A CEL type.
 #[derive(Clone, Debug)]
 pub enum Type {
     /// Anything; what is done with it is checked when it is evaluated.

@@ -1,4 +1,4 @@
-//! Lists, maps and objects of documents, seen through their declaration. Nothing is converted before it is looked at.
+//! JSON lists, maps and objects, typed by their declaration and converted lazily on access.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -14,14 +14,14 @@ use crate::types::{
     decl::{Decl, DeclKind, unescape},
 };
 
-/// A list or an object of a document.
+/// A JSON list or object with its declaration.
 #[derive(Clone, Debug)]
 pub struct Data {
     json: Json, // an array or an object
     decl: Arc<Decl>,
 }
 
-/// A part of a document as a value.
+/// Converts a JSON value to a CEL value.
 pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
     let wrong = |expected: &str| Err(Error::Failed(format!("invalid data, expected a {expected}")));
     if json.is_null() {

@@ -47,7 +47,7 @@ pub enum Value {
     Struct(Arc<(Str, BTreeMap<Str, Value>)>),
 }
 
-/// A value of a library's type.
+/// A value of a library-defined type.
 pub trait Opaque: Any + Send + Sync + fmt::Debug {
     /// The name of its type.
     fn type_name(&self) -> &'static str;
@@ -66,7 +66,7 @@ pub trait Opaque: Any + Send + Sync + fmt::Debug {
     }
 }
 
-/// Why an evaluation failed, in upstream's words.
+/// An evaluation error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// Something does not work with these values.
@@ -95,7 +95,7 @@ impl Error {
 /// The result of an evaluation.
 pub type Result<T = Value, E = Error> = std::result::Result<T, E>;
 
-/// A key of a map. Integers are the same whether they have a sign or not.
+/// A map key. Signed and unsigned integers with the same value are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// `bool`

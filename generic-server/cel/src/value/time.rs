@@ -1,4 +1,4 @@
-//! Points in time and spans of time, as text and as numbers.
+//! Converts timestamps and durations to and from strings and numbers.
 
 use apimachinery::meta::{GoDuration, TimeForm, Timestamp};
 

@@ -1,4 +1,4 @@
-//! The applier: the thread that decides all writes.
+//! The applier: the single thread that applies all writes.
 
 use std::{
     collections::VecDeque,

@@ -1,4 +1,4 @@
-//! What a start reads: the store's log, of which the state in memory is made.
+//! Rebuilds the in-memory state from the store's log at startup.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},

@@ -43,7 +43,7 @@ const UNIT: usize = 1024;
 /// Values read at once when all are looked at.
 const CHUNK: usize = 256;
 
-/// What a database takes.
+/// The request and storage limits of a database.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// Operations in a transaction (`--max-txn-ops`).
@@ -116,7 +116,7 @@ impl Shared {
     }
 }
 
-/// A database in a folder.
+/// A database in a data directory.
 pub struct Database {
     shared: Arc<Shared>,
     queue: mpsc::UnboundedSender<Queued>,

@@ -1,4 +1,4 @@
-//! Changes of the past, for watches that begin there or have fallen behind.
+//! Replays past changes for watches that start at an old revision or have fallen behind.
 
 use std::sync::Arc;
 

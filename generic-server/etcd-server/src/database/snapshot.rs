@@ -1,11 +1,11 @@
-//! Snapshots as clients have saved them, brought back.
+//! Restores snapshots saved by clients.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 use storage::embedded::{holds_store, start_from, verify};
 
-/// Makes a snapshot the content of a data folder that holds no store yet; does nothing if it holds one.
+/// Restores a snapshot into a data directory. Does nothing if the directory already contains a store.
 ///
 /// # Errors
 /// The file cannot be read, is damaged or cut short, was made by a newer version, or is no snapshot of this store.

@@ -1,8 +1,8 @@
-//! Why flags are refused, in etcd's words.
+//! Flag errors, with etcd's messages.
 
 use crate::compaction::RetentionError;
 
-/// Why etcd cannot start with the flags that it is given.
+/// A flag error that prevents startup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FlagError {
     /// An argument is no flag.
@@ -79,7 +79,7 @@ impl FlagError {
     }
 }
 
-/// Why a text is no URL of a server.
+/// The reason a server URL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlFault {
     /// It has no scheme.

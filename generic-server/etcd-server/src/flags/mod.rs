@@ -1,4 +1,4 @@
-//! etcd's flags and environment, as they are typed, checked, and made a configuration.
+//! Parses and validates etcd's flags and environment variables into a configuration.
 
 mod error;
 mod table;
@@ -21,7 +21,7 @@ const QUOTA: u64 = 2 << 30;
 const CLIENTS: &str = "http://localhost:2379";
 const PEERS: &str = "http://localhost:2380";
 
-/// What the arguments ask for.
+/// The action that the command line requests.
 #[derive(Debug)]
 pub enum Asked {
     /// To serve.
@@ -32,7 +32,7 @@ pub enum Asked {
     Help,
 }
 
-/// What the flags say.
+/// The parsed flags.
 #[derive(Debug)]
 pub struct Flags {
     /// How the server works.
@@ -41,7 +41,7 @@ pub struct Flags {
     pub log_level: LevelFilter,
 }
 
-/// All flags, for people.
+/// Returns the help text for all flags.
 pub fn help() -> String {
     let row = |row: &Row| {
         let value = if row.kind == Kind::Value { " VALUE" } else { "" };

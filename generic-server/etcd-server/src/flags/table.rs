@@ -1,4 +1,4 @@
-//! etcd's flags: one table, which the parser and the help read.
+//! The table of etcd's flags, shared by the parser and the help text.
 
 /// What a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

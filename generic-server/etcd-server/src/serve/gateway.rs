@@ -1,4 +1,5 @@
-//! Reads and writes of keys as JSON over HTTP, as etcd's gateway has them: `/v3/kv/range`, `put`, `deleterange`, `compaction`.
+//! Key reads and writes as JSON over HTTP, compatible with etcd's gateway: `/v3/kv/range`, `put`, `deleterange`,
+//! `compaction`.
 //!
 //! Bytes are in base64, and numbers of 64 bits are strings. What is as it is by default is left out of answers.
 

@@ -1,4 +1,4 @@
-//! What is served as plain HTTP: health, version, metrics.
+//! The plain HTTP endpoints: health, version and metrics.
 
 use ::http::{Method, Response, StatusCode, Uri, header::CONTENT_TYPE};
 use tonic::body::Body;

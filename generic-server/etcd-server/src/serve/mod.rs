@@ -1,4 +1,4 @@
-//! The server: where clients connect, and what they are served.
+//! The server: listeners and request routing.
 
 mod gateway;
 mod http;
@@ -55,7 +55,7 @@ const PONG: Duration = Duration::from_secs(20);
 const MAX_STREAMS: u32 = 10_000;
 const WINDOW: u32 = 1 << 20;
 
-/// An address where clients connect.
+/// A listen address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listen {
     /// Host and port; port 0 picks a free one.
@@ -66,7 +66,7 @@ pub struct Listen {
     pub metrics_only: bool,
 }
 
-/// How a server works.
+/// The server configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The folder with the data.
@@ -93,7 +93,7 @@ pub struct Config {
     pub retention: Option<Retention>,
 }
 
-/// A server that listens.
+/// A server with bound listeners.
 pub struct Server {
     app: Arc<App>,
     listeners: Vec<(TcpListener, Option<TlsAcceptor>, bool)>,

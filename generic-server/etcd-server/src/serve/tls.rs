@@ -1,4 +1,4 @@
-//! TLS for clients: the server's certificate, and certificates that clients must show.
+//! TLS for client connections: the server certificate and client certificate verification.
 
 use std::{
     path::{Path, PathBuf},
@@ -10,7 +10,7 @@ use rustls::{ServerConfig, crypto::aws_lc_rs, sign::SingleCertAndKey};
 use tokio_rustls::TlsAcceptor;
 use x509::{CertifiedKeyError, ClientVerifier, Roots};
 
-/// Files in PEM.
+/// The paths of the PEM files for TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The server's certificate, then its intermediates (`--cert-file`).

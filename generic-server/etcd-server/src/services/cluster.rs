@@ -1,4 +1,4 @@
-//! The cluster, which has one member.
+//! The Cluster service, for a single member.
 
 use std::sync::Arc;
 

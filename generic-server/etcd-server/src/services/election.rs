@@ -1,4 +1,4 @@
-//! Elections: one leader of a name at a time, which tells a value, as long as its lease lives.
+//! The Election service: one leader per name at a time, which publishes a value and leads while its lease is alive.
 
 use std::sync::Arc;
 

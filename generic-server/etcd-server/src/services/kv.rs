@@ -1,4 +1,4 @@
-//! Keys: reads, writes, transactions, compaction.
+//! The KV service: reads, writes, transactions and compaction.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Leases.
+//! The Lease service.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Locks: one holder of a name at a time, as long as its lease lives.
+//! The Lock service: one holder per name at a time, while its lease is alive.
 
 use std::sync::Arc;
 

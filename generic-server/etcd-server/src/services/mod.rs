@@ -1,4 +1,4 @@
-//! The services of etcd's API, each in a file.
+//! The services of etcd's API, one per file.
 
 mod cluster;
 mod election;

@@ -1,5 +1,5 @@
-//! Turns, as etcd's locks and elections have them: keys with a common prefix, each of a lease, and the one that was created
-//! first has its turn. Clients that do the same themselves (etcdctl, clientv3/concurrency) stand in the same queues.
+//! Wait queues for etcd's locks and elections: leased keys under a common prefix, where the oldest key is the holder.
+//! Clients that implement this protocol themselves (etcdctl, clientv3/concurrency) share the same queues.
 
 use std::sync::Arc;
 

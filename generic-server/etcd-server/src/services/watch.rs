@@ -1,4 +1,4 @@
-//! Watches.
+//! The Watch service.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What requests have found, and the answers made of it when the values have been read.
+//! Request outcomes, and the responses built from them once the values are read.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Validates requests, whatever the state is.
+//! Validates requests independently of the database state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

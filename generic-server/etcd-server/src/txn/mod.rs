@@ -1,4 +1,4 @@
-//! Requests that read and write keys: what is wrong with them, what they do to a state, and their answers.
+//! Key read and write requests: validation, execution and responses.
 
 mod answer;
 mod check;

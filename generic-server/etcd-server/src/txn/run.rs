@@ -1,4 +1,4 @@
-//! What requests do: they are applied to a state that becomes the current one when the writes are on the disk.
+//! Applies requests to a staged state, which becomes current once the writes are on disk.
 
 use std::sync::Arc;
 

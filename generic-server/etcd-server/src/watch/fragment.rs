@@ -1,4 +1,4 @@
-//! Responses of watches in parts, for clients that take none beyond a size.
+//! Fragments watch responses for clients with a message size limit.
 
 use prost::Message as _;
 

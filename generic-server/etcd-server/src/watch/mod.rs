@@ -1,4 +1,4 @@
-//! Watches: one task a stream, which tells all watchers of its client what has changed, as fast as the client takes it.
+//! Watches. One task per stream sends changes to all of that client's watchers, as fast as the client reads.
 //!
 //! Watchers that are in step share a position: they have been told of everything up to it. New changes come from the window
 //! of the newest ones. A watcher that begins in the past, and all of a stream whose client was so slow that the window has

@@ -1,4 +1,4 @@
-//! One watcher: what it wants to be told, and how far it is.
+//! A single watcher: its filters and its progress.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! A proxy that is asked for a connection by `CONNECT` (RFC 9110).
+//! Tunnels a connection through a proxy with `CONNECT` (RFC 9110).
 
 use std::io;
 

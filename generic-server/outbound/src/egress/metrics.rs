@@ -6,7 +6,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, 
 
 use super::packet::PacketType;
 
-/// The families.
+/// The egress metric families.
 #[derive(Clone)]
 pub struct EgressMetrics {
     starts: IntCounterVec,

@@ -1,5 +1,5 @@
-//! Through which proxies connections leave (`--egress-selector-config-file`): HTTP CONNECT over TCP (with TLS) or over a
-//! socket, or a konnectivity server (gRPC) over a socket. What is not configured is dialed as usual.
+//! Selects proxies for outbound connections (`--egress-selector-config-file`): HTTP CONNECT over TCP (with TLS) or a
+//! Unix socket, or a konnectivity server (gRPC) over a Unix socket. Unconfigured networks are dialed directly.
 
 mod connect;
 mod metrics;
@@ -20,7 +20,7 @@ use crate::{
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
-/// A part of the world that this server calls.
+/// A class of egress destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
     /// Webhooks that are named by a URL, other API servers, collectors.
@@ -47,7 +47,7 @@ impl Network {
     }
 }
 
-/// How a connection through a proxy comes about.
+/// The protocol and transport of a proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proxy {
     /// `CONNECT`, over TCP to `host:port`.
@@ -63,7 +63,7 @@ pub enum Proxy {
     Konnectivity(PathBuf),
 }
 
-/// How a proxy is believed, and what it is shown.
+/// The TLS trust settings and client identity for a proxy.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProxyTls {
     /// Authorities of its certificate, PEM; empty: those that the machine believes.
@@ -83,7 +83,7 @@ impl fmt::Debug for ProxyTls {
 /// What opens the connections to a network; `None`: they are opened as usual.
 type Selection = (Network, Option<Dial>);
 
-/// Why connections cannot leave as they are configured to.
+/// An error applying the egress configuration.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum EgressConfigError {
     /// A proxy cannot be called.
@@ -102,7 +102,7 @@ pub enum EgressConfigError {
     NotConfigured(Network),
 }
 
-/// How connections leave to each network.
+/// The egress route for each network.
 #[derive(Clone, Default)]
 pub struct Egress {
     /// Of each network that is configured what opens connections; `None` there: they are opened as usual. `None` as a whole:

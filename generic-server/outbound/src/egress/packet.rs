@@ -1,4 +1,4 @@
-//! The messages of konnectivity: `ProxyService.Proxy`, a stream of packets each way.
+//! The konnectivity messages for `ProxyService.Proxy`, a bidirectional packet stream.
 
 use prost::{Message, Oneof};
 

@@ -1,4 +1,4 @@
-//! A connection through a konnectivity server: a gRPC stream of its own, on a connection of its own.
+//! A tunnel through a konnectivity server, with a dedicated gRPC stream and connection.
 
 use std::{io, time::Duration};
 

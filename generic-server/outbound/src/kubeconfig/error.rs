@@ -1,4 +1,4 @@
-//! Why a kubeconfig file cannot be used, in client-go's words.
+//! Kubeconfig errors, with client-go's messages.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use apimachinery::{codec::yaml::YamlError, json::JsonError, meta::go_text::quote
 
 use crate::tls::ClientError;
 
-/// Why a kubeconfig file, or one that it names, cannot be used.
+/// An error loading a kubeconfig file or a file that it refers to.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum KubeconfigError {
     /// The file cannot be read.
@@ -52,7 +52,7 @@ pub enum KubeconfigError {
     Client(#[from] ClientError),
 }
 
-/// What is wrong with the content of a kubeconfig file.
+/// An error in the content of a kubeconfig file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KubeconfigFault {
     /// It is no JSON, although it begins like it.

@@ -1,11 +1,11 @@
-//! AlwaysAdmit and AlwaysDeny: the plugins that do not look.
+//! The unconditional plugins AlwaysAdmit and AlwaysDeny.
 
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 
 use super::{Admission, Attributes, Steps};
 
-/// Admits everything, as a chain without it does.
+/// A no-op plugin that admits every request.
 pub struct AlwaysAdmit;
 
 impl Admission for AlwaysAdmit {
@@ -14,7 +14,7 @@ impl Admission for AlwaysAdmit {
     }
 }
 
-/// Admits nothing.
+/// A plugin that denies every request.
 pub struct AlwaysDeny;
 
 #[async_trait]

@@ -20,7 +20,7 @@ pub(super) enum Step {
     Validate,
 }
 
-/// The times of single plugins, and of all of them together.
+/// Latency metrics for each plugin and for the whole chain.
 #[derive(Clone)]
 pub struct AdmissionMetrics {
     plugins: HistogramVec,

@@ -1,4 +1,4 @@
-//! Admission: what may be changed about a write, and whether it may happen, beyond authorization and the kind's own rules.
+//! Admission control: mutates and validates writes, in addition to authorization and the kind's own validation.
 
 mod always;
 mod metrics;
@@ -27,7 +27,7 @@ use crate::{
     resource::Resource,
 };
 
-/// What a write does.
+/// The operation being admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
     /// A new object.
@@ -64,7 +64,7 @@ pub enum OperationOptions<'a> {
     Delete(&'a DeleteOptions),
 }
 
-/// A write that asks to be admitted.
+/// The attributes of a write under admission.
 pub struct Attributes<'a> {
     /// What it does.
     pub operation: Operation,
@@ -134,7 +134,7 @@ impl Attributes<'_> {
     }
 }
 
-/// Which steps of admission a plugin takes part in.
+/// The admission phases that a plugin takes part in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Steps {
     /// Of none: it is there for its name.
@@ -169,7 +169,8 @@ pub trait Admission: Send + Sync {
     }
 }
 
-/// Plugins in order: all mutate, once more if one asks for that, then all validate. The default has none.
+/// An ordered chain of plugins. All mutate, a second time if one requests reinvocation, and then all validate. The
+/// default is empty.
 #[derive(Default)]
 pub struct Chain {
     mutating: Vec<Measured>,
@@ -249,7 +250,7 @@ impl Clock {
     }
 }
 
-/// The chain that a plugin belongs to, for what the plugin writes itself.
+/// A weak reference to a plugin's chain, for admitting the plugin's own writes.
 #[derive(Clone)]
 pub struct OwnChain(pub Weak<Chain>);
 

@@ -1,4 +1,4 @@
-//! What makes the plugins run once more: one of them has changed the object after others had seen it.
+//! Reinvocation: runs the plugins again when one changed the object after others had seen it.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -7,7 +7,7 @@ use std::{
 
 use apimachinery::Value;
 
-/// What is remembered of one write from the first round of its admission to the second.
+/// The state of one write, carried from the first admission round to the second.
 #[derive(Debug, Default)]
 pub struct Reinvocation(Mutex<Rounds>);
 

@@ -1,4 +1,4 @@
-//! Documents in CBOR. Upstream reads built-in ones right into their types, and has words of its own for what is wrong.
+//! Decodes CBOR bodies. Upstream decodes built-in kinds directly into their types and has CBOR-specific error messages.
 
 use apimachinery::{
     Str, Value,
@@ -11,7 +11,7 @@ use apimachinery::{
 use super::{Expected, conform_text};
 use crate::options::FieldValidation;
 
-/// The apiVersion and the kind of a document, as it says, or why it does not.
+/// Returns the apiVersion and kind that a document declares, or an error message.
 pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), String> {
     let meta = cbor::type_meta(bytes);
     let (api_version, kind) = meta.map_err(|error| format!("unable to determine group/version/kind: {error}"))?;

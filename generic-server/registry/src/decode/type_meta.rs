@@ -1,15 +1,15 @@
-//! A document's type, as Go's decoder finds it before anything else is read.
+//! Detects a document's type as Go's decoder does before decoding the rest.
 
 use apimachinery::{Value, codec::json::scan, meta::go_text::json_type_name};
 
-/// Go's words for a kind or apiVersion that is no text, where a document's type is looked for.
+/// Returns Go's type detection error for a kind or apiVersion that is not a string.
 pub fn no_text_in(document: &Value) -> Option<String> {
     ["apiVersion", "kind"].into_iter().find_map(|key| type_text(document, key, None).err())
 }
 
-/// A document's `kind` or `apiVersion`; empty if it has none. Where Go looks for a document's type alone, a member may be
-/// called by the name in any case, and of several the last one counts: of `text` if the document was read from JSON, else in
-/// the order of their names.
+/// Returns a document's `kind` or `apiVersion`, or an empty string if absent. As in Go's type detection, field names
+/// match case-insensitively and the last match wins: in the order of `text` if the document came from JSON, otherwise
+/// in name order.
 pub fn type_text(document: &Value, key: &str, text: Option<&[u8]>) -> Result<String, String> {
     let members = document.as_object().into_iter().flatten();
     let named = members.map(|(name, value)| (name.as_str(), value)).filter(|(name, _)| is_called(name, key));

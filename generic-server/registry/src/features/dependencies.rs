@@ -1,4 +1,4 @@
-//! Features that need others: one that is on while another that it needs is off stops the start.
+//! Feature gate dependencies. Startup fails if an enabled feature requires a disabled one.
 
 /// A feature and those that it needs, sorted by name.
 #[rustfmt::skip]

@@ -1,7 +1,7 @@
-//! The feature gates that v1.36 knows: since which version of Kubernetes each feature is how far and whether it is on. Those
-//! that nothing here asks for are about other components, or about the insides of upstream's server.
+//! The feature gates of v1.36, with their stage and default in each Kubernetes version. Gates that this server never
+//! checks belong to other components or to upstream's internals.
 
-/// How far a feature is. `AllAlpha` and `AllBeta` speak of all that are so far.
+/// The maturity of a feature. `AllAlpha` and `AllBeta` apply to all features at that stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Off, and may go again.
@@ -26,7 +26,7 @@ impl Stage {
     }
 }
 
-/// What a feature is when nothing is said, and whether anything may be said.
+/// A gate's default, and whether it is locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preset {
     /// Off.
@@ -39,10 +39,11 @@ pub enum Preset {
     LockedOn,
 }
 
-/// A part of a feature's life: the minor version of Kubernetes 1 that it begins with, and what the gate is from there on.
+/// A phase in a feature's lifecycle: the Kubernetes 1.x minor version where it starts, and the stage and preset from
+/// then on.
 pub type Phase = (u32, Stage, Preset);
 
-/// One gate.
+/// A feature gate.
 #[derive(Debug)]
 pub struct Gate {
     /// Its name.
@@ -51,7 +52,7 @@ pub struct Gate {
     pub phases: &'static [Phase],
 }
 
-/// What a gate is in one version.
+/// The stage, default and lock state of a gate in one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spec {
     /// How far the feature is.
@@ -76,7 +77,7 @@ impl Gate {
     }
 }
 
-/// The gate of this name.
+/// Looks up a gate by name.
 pub fn find(name: &str) -> Option<&'static Gate> {
     GATES.iter().find(|gate| gate.name == name)
 }
@@ -88,7 +89,7 @@ const fn row(name: &'static str, phases: &'static [Phase]) -> Gate {
 use Preset::*;
 use Stage::*;
 
-/// Sorted by name.
+/// All feature gates, sorted by name.
 #[rustfmt::skip]
 pub static GATES: &[Gate] = &[
     row("AggregatedDiscoveryRemoveBetaType", &[(0, Stable, Off), (33, Deprecated, On), (35, Deprecated, LockedOn)]),

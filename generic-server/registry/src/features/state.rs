@@ -1,4 +1,4 @@
-//! Gates as they are set: which features are on in a server that behaves like a version of Kubernetes.
+//! Determines the enabled features from the gate settings and the emulated version.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{
     versions::{BINARY, Minor, Versions},
 };
 
-/// A gate that cannot be set so. Shown, it is what upstream says.
+/// An invalid gate setting. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
     /// There is none of this name.
@@ -48,7 +48,7 @@ pub enum GateError {
     },
 }
 
-/// Gates as they are set.
+/// The configured feature gate settings.
 #[derive(Clone, Debug, Default)]
 pub struct GateState {
     versions: Versions,
@@ -141,7 +141,7 @@ fn refusal(gate: &Gate, value: bool, versions: Versions) -> Option<GateError> {
     }
 }
 
-/// What `--help` says of gates that may be set: one line each, as upstream writes it.
+/// Returns one `--help` line per settable gate, in upstream's format.
 pub fn help_lines() -> Vec<String> {
     let line = |gate: &Gate| {
         let spec = gate.at(BINARY)?;

@@ -1,13 +1,13 @@
-//! Which version of Kubernetes the server behaves like. Everything here speaks of minor versions of Kubernetes 1.
+//! The emulated Kubernetes version. All numbers here are Kubernetes 1.x minor versions.
 
 use std::fmt;
 
-/// The minor version that this server is.
+/// The minor version of this binary.
 pub const BINARY: u32 = 36;
-/// The oldest one that it can behave like, or stay compatible with.
+/// The oldest minor version that this server can emulate or stay compatible with.
 pub const OLDEST: u32 = BINARY - 3;
 
-/// A minor version of Kubernetes 1, as it is written: `1.36`.
+/// A Kubernetes minor version, displayed as `1.36`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Minor(pub u32);
 
@@ -17,7 +17,7 @@ impl fmt::Display for Minor {
     }
 }
 
-/// The versions that a server is to behave by.
+/// The emulated version and the minimum compatibility version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     /// Whose APIs and features are there: `--emulated-version`.

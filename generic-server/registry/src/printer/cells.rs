@@ -1,56 +1,56 @@
-//! What many kinds' cells are made of.
+//! Helpers for building table cells, shared by many kinds.
 
 use apimachinery::{
     Map, Value,
     meta::{TimeForm, Timestamp},
 };
 
-/// The cell of a member that is not set.
+/// The placeholder for an unset field.
 pub const NONE: &str = "<none>";
-/// The cell of an optional member that is not set, where upstream says it this way.
+/// The placeholder that upstream uses for some unset optional fields.
 pub const UNSET: &str = "<unset>";
 
-/// The object's name.
+/// Returns the object's name.
 pub fn name(object: &Value) -> Value {
     text_at(object, &["metadata", "name"])
 }
 
-/// The text at a path, or the empty one.
+/// Returns the string at a path, or an empty string.
 pub fn text_at(object: &Value, path: &[&str]) -> Value {
     Value::from(object.str_at(path).unwrap_or_default())
 }
 
-/// The text at a path, or another where it is absent or empty.
+/// Returns the string at a path, or `other` if it is absent or empty.
 pub fn text_or(object: &Value, path: &[&str], other: &str) -> Value {
     Value::from(object.str_at(path).filter(|t| !t.is_empty()).unwrap_or(other))
 }
 
-/// The integer at a path, or zero.
+/// Returns the integer at a path, or zero.
 pub fn int(object: &Value, path: &[&str]) -> i64 {
     object.at(path).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// The boolean at a path, or false.
+/// Returns the boolean at a path, or false.
 pub fn flag(object: &Value, path: &[&str]) -> bool {
     object.at(path).and_then(Value::as_bool).unwrap_or(false)
 }
 
-/// The items of the list at a path.
+/// Returns the items of the list at a path.
 pub fn items<'a>(object: &'a Value, path: &[&str]) -> &'a [Value] {
     object.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
-/// The number of members of the object at a path.
+/// Returns the number of fields in the object at a path.
 pub fn count(object: &Value, path: &[&str]) -> i64 {
     object.at(path).and_then(Value::as_object).map_or(0, |m| m.len() as i64)
 }
 
-/// A quantity's or a number's text at a path; that of zero where there is none.
+/// Formats the quantity or number at a path, or `0` if it is absent.
 pub fn amount(object: &Value, path: &[&str]) -> String {
     scalar(object.at(path)).unwrap_or_else(|| "0".to_owned())
 }
 
-/// The text of a string or number.
+/// Formats a string or integer.
 pub fn scalar(value: Option<&Value>) -> Option<String> {
     match value? {
         Value::String(text) => Some(text.to_string()),
@@ -59,42 +59,42 @@ pub fn scalar(value: Option<&Value>) -> Option<String> {
     }
 }
 
-/// The condition of a type.
+/// Returns the condition of the given type.
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     items(object, &["status", "conditions"]).iter().find(|c| c.str_at(&["type"]) == Some(kind))
 }
 
-/// Whether a condition holds.
+/// Returns whether a condition's status is `True`.
 pub fn holds(object: &Value, kind: &str) -> bool {
     condition(object, kind).and_then(|c| c.str_at(&["status"])) == Some("True")
 }
 
-/// Whether there is a condition, whatever its status.
+/// Returns whether a condition is present, regardless of its status.
 pub fn holds_any(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some()
 }
 
-/// Whether the object is being deleted.
+/// Returns whether the object is being deleted.
 pub fn is_deleting(object: &Value) -> bool {
     object.str_at(&["metadata", "deletionTimestamp"]).is_some()
 }
 
-/// The seconds since the epoch of a time's text.
+/// Parses a timestamp into seconds since the epoch.
 pub fn seconds(time: &str) -> Option<i64> {
     Timestamp::parse(time, TimeForm::Seconds).ok().map(Timestamp::seconds)
 }
 
-/// How long ago the object was made.
+/// Formats the object's age.
 pub fn age(object: &Value, now: i64) -> Value {
     since(object.str_at(&["metadata", "creationTimestamp"]), now).into()
 }
 
-/// How long ago a time was.
+/// Formats the time elapsed since a timestamp.
 pub fn since(time: Option<&str>, now: i64) -> String {
     time.and_then(seconds).map_or_else(|| "<unknown>".to_owned(), |then| human(now - then))
 }
 
-/// A duration in the one or two units that matter.
+/// Formats a duration in its one or two most significant units.
 pub fn human(seconds: i64) -> String {
     let pair = |big: i64, unit: &str, small: i64, sub: &str| {
         if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{sub}") }
@@ -115,7 +115,7 @@ pub fn human(seconds: i64) -> String {
     }
 }
 
-/// `a=b,c=d`
+/// Formats labels as `a=b,c=d`.
 pub fn labels(labels: Option<&Value>) -> Value {
     let map = labels.and_then(Value::as_object).filter(|m| !m.is_empty());
     map.map_or_else(|| NONE.to_owned(), equalities).into()
@@ -126,7 +126,7 @@ fn equalities(map: &Map) -> String {
     pairs.collect::<Vec<_>>().join(",")
 }
 
-/// A label selector in the words of requests: `a=b,c in (x,y),!d`.
+/// Formats a label selector in query syntax: `a=b,c in (x,y),!d`.
 pub fn selector(selector: Option<&Value>) -> Value {
     let Some(selector) = selector.filter(|s| !s.is_null()) else { return NONE.into() };
     let mut parts: Vec<(String, String)> = Vec::new();
@@ -154,7 +154,7 @@ pub fn selector(selector: Option<&Value>) -> Value {
     parts.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(",").into()
 }
 
-/// The names and the images of containers.
+/// Returns the cells for container names and images.
 pub fn containers(pod_spec: Option<&Value>) -> [Value; 2] {
     let list = pod_spec.map(|spec| items(spec, &["containers"])).unwrap_or_default();
     ["name", "image"].map(|part| {
@@ -163,7 +163,7 @@ pub fn containers(pod_spec: Option<&Value>) -> [Value; 2] {
     })
 }
 
-/// The first few of a list, and how many more there are.
+/// Joins the first `most` items of a list and appends the number omitted.
 pub fn some_of(list: &[String], most: usize, separator: &str) -> String {
     let shown = list[..list.len().min(most)].join(separator);
     if list.len() > most { format!("{shown} + {} more...", list.len() - most) } else { shown }

@@ -1,4 +1,4 @@
-//! Table columns: a kind's columns as a table, and a function that makes an object's cells.
+//! Table printers: a kind's column definitions and a function that builds an object's cells.
 
 mod cells;
 
@@ -12,7 +12,7 @@ use crate::{
     resource::{Column, Printer},
 };
 
-/// Where a column's description comes from.
+/// The source of a column's description.
 #[derive(Clone, Copy)]
 pub enum Doc {
     /// A member of a type, by the type's name below `io.k8s.api.` or `io.k8s.`.
@@ -33,24 +33,24 @@ pub struct Heading {
 
 const META: &str = "apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
-/// The column of the object's name.
+/// The Name column.
 pub const NAME: Heading =
     Heading { name: "Name", kind: "string", format: "name", priority: 0, doc: Doc::Of(META, "name") };
 
-/// The column of the object's age.
+/// The Age column.
 pub const AGE: Heading = text("Age", Doc::Of(META, "creationTimestamp"));
 
-/// A column of texts.
+/// Declares a string column.
 pub const fn text(name: &'static str, doc: Doc) -> Heading {
     Heading { name, kind: "string", format: "", priority: 0, doc }
 }
 
-/// A column of integers.
+/// Declares an integer column.
 pub const fn integer(name: &'static str, doc: Doc) -> Heading {
     Heading { name, kind: "integer", format: "", priority: 0, doc }
 }
 
-/// A column of booleans.
+/// Declares a boolean column.
 pub const fn boolean(name: &'static str, doc: Doc) -> Heading {
     Heading { name, kind: "boolean", format: "", priority: 0, doc }
 }
@@ -87,7 +87,7 @@ impl Heading {
     }
 }
 
-/// A kind's table, as data.
+/// The declarative definition of a kind's table.
 #[derive(Clone, Copy)]
 pub struct Table {
     headings: &'static [Heading],
@@ -150,7 +150,7 @@ impl Printer for Printed {
     }
 }
 
-/// What kinds without columns of their own show: the name, and when the object was made.
+/// Returns the default table for kinds without their own columns: name and creation time.
 pub const fn metadata() -> Table {
     const CREATED: Heading =
         Heading { name: "Created At", kind: "date", format: "", priority: 0, doc: Doc::Of(META, "creationTimestamp") };
@@ -158,7 +158,7 @@ pub const fn metadata() -> Table {
     Table { nothing: true, ..Table::new(&[NAME, CREATED], cells) }
 }
 
-/// A scale, whatever it is the scale of.
+/// Returns the table for a Scale, regardless of the scaled kind.
 pub fn scale() -> Table {
     const HEADINGS: &[Heading] = &[
         text("Name", Doc::Of(META, "name")),
@@ -172,7 +172,7 @@ pub fn scale() -> Table {
     })
 }
 
-/// The scale of a custom resource.
+/// Returns the table for a custom resource's Scale.
 pub fn custom_scale() -> Table {
     const HEADINGS: &[Heading] = &[
         NAME,
@@ -188,7 +188,7 @@ pub fn custom_scale() -> Table {
     })
 }
 
-/// An APIService, which the aggregator serves.
+/// Returns the table for APIServices, which the aggregator serves.
 pub fn api_service() -> Table {
     const HEADINGS: &[Heading] = &[
         NAME,

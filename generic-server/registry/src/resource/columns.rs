@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, Value};
 
-/// One column's definition, as a Table names it.
+/// A column definition in a Table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Column {
     /// The heading.
@@ -17,7 +17,7 @@ pub struct Column {
     pub priority: i64,
 }
 
-/// Prints objects of one resource as rows.
+/// A printer that renders the objects of one resource as table rows.
 pub trait Printer: Send + Sync {
     /// The columns.
     fn columns(&self) -> &[Column];

@@ -1,11 +1,12 @@
-//! From one version of a resource to another.
+//! Conversion between versions of a resource.
 
 use std::sync::Arc;
 
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 
-/// Converts objects between a served version and the stored one. Pure; loses nothing that the stored version can hold.
+/// A pure converter between a served version and the storage version. It preserves everything that the storage version
+/// can represent.
 pub trait Conversion: Send + Sync {
     /// From the stored version to the served one, apiVersion included.
     #[allow(
@@ -34,7 +35,7 @@ pub trait Conversion: Send + Sync {
     }
 }
 
-/// Asks somebody else to convert objects: it takes a while, and may fail.
+/// A converter that calls a remote server, and so may be slow or fail.
 #[async_trait]
 pub trait RemoteConversion: Send + Sync {
     /// The objects in the version `api_version` (`example.com/v1`), in their order. None of them is in it yet; their
@@ -43,7 +44,7 @@ pub trait RemoteConversion: Send + Sync {
     async fn convert(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status>;
 }
 
-/// Who converts a row's objects.
+/// The converter for a row's objects.
 #[derive(Clone)]
 pub enum Converter {
     /// A rule of this server: at once, and it cannot fail.

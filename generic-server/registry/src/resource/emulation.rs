@@ -1,4 +1,4 @@
-//! What a server serves that behaves like an older version of Kubernetes: what that version had.
+//! Limits the served APIs to those of the emulated Kubernetes version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use apimachinery::meta::{GroupVersionResource, GvrRef};
 
 use super::{Enablement, REGISTERED, Resource, compare_versions};
 
-/// Which version a server behaves like, and what else it serves.
+/// The emulated version and its forward compatibility options.
 #[derive(Clone, Copy, Debug)]
 pub struct Emulation {
     /// The minor version of Kubernetes 1.
@@ -28,7 +28,7 @@ impl Emulated {
     }
 }
 
-/// What is switched on by its name, and is newer than the version that is emulated. Shown, it is what upstream says.
+/// The error for an explicitly enabled API that is newer than the emulated version. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EmulationError {
     /// A version, none of whose resources is there.

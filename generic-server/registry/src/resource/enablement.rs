@@ -1,4 +1,4 @@
-//! Which of the built-in API versions and resources are served: `--runtime-config`.
+//! Enables and disables built-in API versions and resources (`--runtime-config`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ const CLASSES: [Class; 4] = [
 const OTHERS: [(&str, &[&str]); 2] =
     [("apiextensions.k8s.io", &["v1", "v1beta1"]), ("apiregistration.k8s.io", &["v1", "v1beta1"])];
 
-/// Why pairs of `--runtime-config` say nothing. Shown, it is what upstream says.
+/// An invalid `--runtime-config` setting. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnablementError {
     /// Nothing would be served.
@@ -63,7 +63,7 @@ pub enum EnablementError {
     },
 }
 
-/// What is switched on or off. All that is not is served as it is by default: alpha and beta versions are not.
+/// The explicitly enabled and disabled APIs. All others keep their default, which is off for alpha and beta versions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Enablement {
     classes: Vec<(&'static str, bool)>,

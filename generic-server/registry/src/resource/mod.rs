@@ -1,5 +1,5 @@
-//! The resource table: one row a resource. The route, the verbs in discovery, the OpenAPI paths, the Table columns, the
-//! metrics' labels and the authorizer's attributes are all read from it.
+//! The resource table, with one row per resource. Routes, discovery verbs, OpenAPI paths, Table columns, metric labels
+//! and authorization attributes are all derived from it.
 
 mod columns;
 mod conversion;

@@ -1,6 +1,6 @@
-//! The group versions that Kubernetes knows.
+//! The group versions registered in Kubernetes.
 
-/// Every group version that Kubernetes has registered in the server of its own groups, served or not.
+/// Every group version registered in upstream's core API server, served or not.
 pub const REGISTERED: &[(&str, &[&str])] = &[
     ("", &["v1"]),
     ("admissionregistration.k8s.io", &["v1", "v1alpha1", "v1beta1"]),

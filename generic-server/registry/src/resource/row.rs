@@ -12,7 +12,7 @@ use apimachinery::{
 use super::{Converter, Printer, Strategy};
 use crate::features::Features;
 
-/// One resource in one version, and all that is to be known of it.
+/// The complete description of one resource in one version.
 #[derive(Clone)]
 pub struct Resource {
     /// The API group; empty for the core group.
@@ -64,7 +64,7 @@ pub struct Resource {
     pub availability: Availability,
 }
 
-/// That a version is deprecated.
+/// The deprecation notice of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deprecation {
     /// A Warning header for every request.
@@ -73,7 +73,7 @@ pub struct Deprecation {
     pub removed_in: Str,
 }
 
-/// What must be so for a resource to be served, besides that it is asked for.
+/// The conditions for serving a resource, in addition to being enabled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Availability {
     /// The feature gate that must be on, if there is one.
@@ -91,7 +91,7 @@ impl Availability {
     }
 }
 
-/// A field that field selectors may name.
+/// A field that field selectors can use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SelectableField {
     /// As in the selector: `spec.nodeName`.
@@ -104,7 +104,7 @@ pub struct SelectableField {
     pub hidden: bool,
 }
 
-/// The texts with which kinds refuse a field selector.
+/// The error message with which a kind rejects a field selector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UnknownField {
     /// Kinds without fields of their own: `"x" is not a known field selector: only "metadata.name", "metadata.namespace"`.
@@ -172,7 +172,7 @@ pub struct Subresource {
     pub gate: Option<&'static str>,
 }
 
-/// Who serves a subresource.
+/// The type of a subresource, which determines its handler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubresourceKind {
     /// The object itself, where only the status may change.

@@ -1,4 +1,4 @@
-//! What one kind does with a write: small, pure, synchronous rules.
+//! Per-kind write strategies: small, pure, synchronous rules.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use auth::User;
 use super::KindTraits;
 use crate::features::Features;
 
-/// What a rule may know about the write it judges.
+/// The context of a write that is available to a strategy.
 #[derive(Clone, Copy, Debug)]
 pub struct WriteContext<'a> {
     /// The group of the request.
@@ -25,7 +25,7 @@ pub struct WriteContext<'a> {
     pub features: &'a Features,
 }
 
-/// One kind's rules. All have defaults; a kind writes down only what is particular to it.
+/// The write rules of one kind. Every method has a default, so a kind overrides only what is specific to it.
 ///
 /// Objects come and go in the row's storage version, defaulted. `prepare_*` may change the new object and nothing else;
 /// `validate*` change nothing.

@@ -1,9 +1,9 @@
-//! What a kind is like, as data: what the handlers and the registry ask of it without an object at hand.
+//! Static properties of a kind, which handlers and the registry query without an object.
 
 use apimachinery::{Value, meta::names};
 
-/// What a kind's own rules of updates look at in the metadata, after the look that every update gets. Findings of each look
-/// reach the client.
+/// The metadata checks that a kind's update validation runs after the common ones. Errors from every pass reach the
+/// client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MetadataRevalidation {
     /// Nothing.
@@ -21,7 +21,7 @@ pub enum MetadataRevalidation {
     WholeTwice,
 }
 
-/// What a change of an object must be about to count in `metadata.generation`.
+/// The changes that increment `metadata.generation`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Generation {
     /// The kind has no generation.
@@ -32,7 +32,7 @@ pub enum Generation {
     Content,
 }
 
-/// What a kind is like.
+/// The static properties of a kind.
 #[derive(Clone, Copy, Debug)]
 pub struct KindTraits {
     /// It has a status that only the status subresource writes.

@@ -1,4 +1,4 @@
-//! The names of versions, and the order in which they stand.
+//! Parses and orders API version names.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! What resources are kept on.
+//! The storage backend and settings for stored resources.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     resource::{Enablement, Resource},
 };
 
-/// Where the objects of all servers are kept.
+/// The storage backend shared by all servers.
 #[derive(Clone)]
 pub struct Backing {
     /// The store.
@@ -58,7 +58,7 @@ const ALWAYS_JSON: [&str; 2] = ["apiextensions.k8s.io", "apiregistration.k8s.io"
 /// Resources that are stored as one of another group: where that one is kept, they are.
 const STORED_TOGETHER: [[GrRef<'static>; 2]; 1] = [[GrRef::new("events.k8s.io", "events"), GrRef::new("", "events")]];
 
-/// Where the objects of some resources are kept, if not with all others, and how built-in ones are written.
+/// Per-resource store overrides, and the storage encoding of built-in resources.
 #[derive(Clone, Default)]
 pub struct Placement {
     /// `--storage-media-type`: as protobuf, where a type has such a form. What is read may have either.
@@ -81,7 +81,7 @@ impl std::fmt::Debug for Placement {
     }
 }
 
-/// What flags say of all stored resources. The defaults are the flags'.
+/// Flag settings that apply to all stored resources. The defaults match the flag defaults.
 #[derive(Clone, Debug)]
 pub struct RegistrySettings {
     /// `--event-ttl`: how long objects of kinds that expire are kept after their last write.

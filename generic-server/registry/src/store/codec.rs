@@ -1,4 +1,4 @@
-//! How objects stand in the store, and how stored bytes become what is sent.
+//! Encodes objects for storage and converts stored bytes to response bytes.
 //!
 //! An object is stored as JSON that starts with its kind and apiVersion (so that a list can send the rest alone) and
 //! carries no resourceVersion. That is spliced in once, at the end of the metadata, when the revision is known. Custom
@@ -25,7 +25,7 @@ use crate::resource::{Conversion, Converter, Resource, SelectableField, Strategy
 /// What upstream's protobuf begins with.
 const PROTOBUF: &[u8] = b"k8s\0";
 
-/// The stored form of one resource.
+/// The storage format of one resource.
 pub struct StoredForm {
     /// `{"kind":"K","apiVersion":"V",` which every object starts with.
     head: Bytes,

@@ -1,5 +1,4 @@
-//! What is wrong with a write by the state of other objects or by what its author may do: rules that a kind's strategy, which
-//! is pure, cannot know.
+//! Validation that depends on other objects or on the user's permissions, which a kind's pure strategy cannot access.
 
 use apimachinery::{Value, meta::field_error::FieldError, request::Verb};
 use async_trait::async_trait;
@@ -7,7 +6,7 @@ use auth::User;
 
 use super::{Registry, Write};
 
-/// A write that is about to be judged.
+/// A write to be validated.
 #[derive(Clone, Copy, Debug)]
 pub struct ValidationRequest<'a> {
     /// What is done: [`Verb::Create`], [`Verb::Update`] or [`Verb::Patch`].
@@ -20,7 +19,7 @@ pub struct ValidationRequest<'a> {
     pub user: &'a User,
 }
 
-/// Rules that look beyond the object.
+/// Validation that needs more than the object itself.
 #[async_trait]
 pub trait Consult: Send + Sync {
     /// What is wrong. It is told before what the strategy finds. Objects are in the storage version, prepared.

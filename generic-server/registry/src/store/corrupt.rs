@@ -1,4 +1,4 @@
-//! Stored objects that cannot be decrypted or decoded: what is said of them, and how they are deleted all the same.
+//! Error reporting and forced deletion for stored objects that cannot be decrypted or decoded.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Making an object.
+//! Creates objects.
 
 use std::pin::pin;
 

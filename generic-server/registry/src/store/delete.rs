@@ -1,4 +1,4 @@
-//! Deleting an object: at once, after a grace period, or when the last finalizer is gone.
+//! Deletes objects: immediately, after a grace period, or when the last finalizer is removed.
 
 use std::pin::pin;
 
@@ -20,7 +20,7 @@ use crate::{
     options::{DeleteOptions, Propagation},
 };
 
-/// What a delete did.
+/// The outcome of a delete.
 #[derive(Clone, Debug)]
 pub enum Deleted {
     /// The object is gone; its last state, in the storage version.

@@ -1,5 +1,5 @@
-//! A store that objects are written to in protobuf or CBOR, as upstream's server writes them. Whatever is read is read as it
-//! is: registries read all forms.
+//! A store layer that writes objects as protobuf or CBOR, as upstream does. Reads pass through unchanged, because
+//! registries decode every encoding.
 
 use std::{sync::Arc, time::Duration};
 

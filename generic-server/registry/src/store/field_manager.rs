@@ -1,4 +1,4 @@
-//! managedFields: who set which field. The bridge between writes and the apply engine.
+//! Tracks field ownership in `managedFields`, connecting writes to the apply engine.
 
 use std::cell::RefCell;
 
@@ -155,14 +155,14 @@ pub(crate) async fn track(write: &Write<'_>, registry: &Registry, old: Option<&V
     }
 }
 
-/// Notes which fields a virtual object (a review) came with: it is answered, not stored.
+/// Records the managed fields of a virtual object (a review), which is returned but not stored.
 pub fn track_virtual(row: &Resource, options: &WriteOptions, new: &mut Value) {
     let alone = Siblings { rows: &[], answers: &[], asked: RefCell::default() };
     with_write(row, &alone, &options.field_manager, "", |w| apply::track_update(None, new, &row.schema, w));
 }
 
-/// Notes which fields a document came with that is posted to a subresource and is of another kind than the resource:
-/// (group, version, kind) of a built-in type.
+/// Records the managed fields of an object that is posted to a subresource and differs in kind from the resource.
+/// `kind` is the (group, version, kind) of a built-in type.
 pub fn track_posted(kind: GvkRef<'_>, subresource: &str, options: &WriteOptions, document: &mut Value) {
     let Some(schema) = builtin::schema_of(kind) else { return };
     let now = Timestamp::now().text(TimeForm::Seconds);
@@ -177,7 +177,7 @@ pub fn track_posted(kind: GvkRef<'_>, subresource: &str, options: &WriteOptions,
     apply::track_update(None, document, schema, &write);
 }
 
-/// Reads an applied configuration: an object (nothing is an empty one), and keys that the document repeats.
+/// Parses an apply configuration. Returns the object (empty for a null body) and a report of any duplicate keys.
 pub fn read_applied(
     bytes: &Bytes,
     media: Media,

@@ -1,6 +1,6 @@
-//! Guaranteed update: a write is computed on a state of its object and done by compare-and-swap. If that state turns out to
-//! be old, it is computed anew on the newest one, until it is done, is refused for what the store really holds, or its
-//! request's deadline ends it.
+//! Guaranteed update: computes a write from the object's state and commits it by compare-and-swap. If that state is
+//! stale, retries with the latest one until the write succeeds, is rejected against the actual stored state, or the
+//! request times out.
 //!
 //! The first state is the cache's, which costs nothing. A cache of a remote store may be behind, so a refusal that was found
 //! on its state counts only if the store has the same one.

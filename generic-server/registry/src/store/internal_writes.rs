@@ -1,4 +1,4 @@
-//! What the server writes itself: its own objects, and conditions. Clients see it as writes of a manager's.
+//! Writes by the server itself, of its own objects and of conditions. Clients see them attributed to a field manager.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::{
 /// The manager of fields that the server sets where nothing else is said.
 const MANAGER: &str = "kube-apiserver";
 
-/// An object's namespace (empty for those of the cluster), name, and subresource (empty for the object itself).
+/// An object's namespace (empty if cluster-scoped), name, and subresource (empty for the object itself).
 pub type Place<'a> = (&'a str, &'a str, &'a str);
 
 fn options_of(manager: &'static str) -> WriteOptions {

@@ -1,5 +1,5 @@
-//! One stored resource, to read: its watch cache, its keys, and its objects in all versions. Whoever only reads needs no more
-//! than this, and has it before anything can be written.
+//! Read access to one stored resource: its watch cache, its keys, and its objects in all versions. Read-only components
+//! need nothing else, and it is available before writes are possible.
 
 use std::sync::{Arc, OnceLock};
 
@@ -19,7 +19,7 @@ use storage::{
 use super::{Backing, RegistrySettings, StoredForm, versions::ConversionLocks};
 use crate::resource::Resource;
 
-/// One stored resource, to read. All versions of a resource share one lister; it speaks the storage version.
+/// Read access to one stored resource. All versions of a resource share one lister, which uses the storage version.
 pub struct Lister {
     /// The row of the storage version.
     pub row: Arc<Resource>,
@@ -215,7 +215,7 @@ impl Lister {
     }
 }
 
-/// What a failed read of the cache means for the client.
+/// Converts a cache read error to a Status for the client.
 pub fn read_error(error: &CacheError) -> Status {
     match error {
         CacheError::TooLarge { asked, current } => Status::too_large_resource_version(*asked, *current, 1),

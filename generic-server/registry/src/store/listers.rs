@@ -11,14 +11,14 @@ use crate::{
     resource::{Enablement, Resource},
 };
 
-/// Something of each stored resource, by its group and plural name.
+/// A map with one value per stored resource, keyed by group and plural name.
 #[derive(Clone)]
 pub struct ByResource<T>(HashMap<GroupResource, T>);
 
-/// What reads each stored resource.
+/// The lister of each stored resource.
 pub type Listers = ByResource<Arc<Lister>>;
 
-/// What writes each stored resource.
+/// The registry of each stored resource.
 pub type Registries = ByResource<Arc<Registry>>;
 
 impl<T> Default for ByResource<T> {

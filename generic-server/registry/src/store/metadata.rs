@@ -1,4 +1,4 @@
-//! What the server itself does to `metadata` when objects are made and changed.
+//! Maintains server-managed `metadata` fields on create and update.
 
 use apimachinery::{
     Map, Value,
@@ -26,7 +26,7 @@ pub(super) fn text<'a>(object: &'a Value, key: &str) -> &'a str {
     object.str_at(&["metadata", key]).unwrap_or("")
 }
 
-/// Drops what only the server sets on a new object.
+/// Clears the fields of a new object that only the server may set.
 pub fn wipe_system_fields(object: &mut Value) {
     let metadata = metadata_mut(object);
     for key in ["creationTimestamp", "uid", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
@@ -126,7 +126,7 @@ pub(super) fn asked_version(object: &Value) -> Result<u64, String> {
     }
 }
 
-/// A resourceVersion as a number, or the error that Go's strconv gives.
+/// Parses a resourceVersion as a number. Errors match those of Go's strconv.
 pub fn parse_version(text: &str) -> Result<u64, String> {
     let digits = if text.starts_with('+') { "" } else { text };
     digits.parse().map_err(|e: std::num::ParseIntError| {

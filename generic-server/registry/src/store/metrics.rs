@@ -1,4 +1,4 @@
-//! A store whose operations on one resource are counted and timed.
+//! A store layer that counts and times the operations on one resource.
 
 use std::{
     array::from_fn,
@@ -34,7 +34,7 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
     }
 });
 
-/// Has the operations of the storage shown among these metrics.
+/// Registers the storage operation metrics.
 pub fn register_storage_operations(registry: &Prometheus) {
     register(registry, Ok(FAMILIES.requests.clone()));
     register(registry, Ok(FAMILIES.durations.clone()));

@@ -54,8 +54,8 @@ use crate::{
     resource::{Resource, WriteContext},
 };
 
-/// One stored resource, to write: what its [lister](Lister) reads, who admits writes, and what they are judged by beyond the
-/// object itself. It is a small value: several may write for one lister.
+/// Write access to one stored resource: its [lister](Lister), admission, and validation that needs more than the object
+/// itself. It is lightweight, and several registries may share one lister.
 #[derive(Clone)]
 pub struct Registry {
     lister: Arc<Lister>,
@@ -75,7 +75,7 @@ impl Deref for Registry {
     }
 }
 
-/// Who writes, how, and where: what every write carries through the registry.
+/// The context of a write in the registry: its user, options, and target.
 pub struct Write<'a> {
     /// The row that the request came through (perhaps another version than the stored one).
     pub row: &'a Resource,

@@ -1,4 +1,4 @@
-//! What a write takes from finite pools (addresses, ports): reserved before it, given back if it fails.
+//! Allocation from finite pools (addresses, ports): reserved before a write and released if it fails.
 //!
 //! Rather leaked than given out twice: once a write may have reached the store, a reservation is only taken back when the
 //! store has said that it did not happen. What leaks, the kind's repair task finds.
@@ -9,7 +9,7 @@ use storage::Revision;
 
 use super::{Registry, Write};
 
-/// The pools that a kind's objects take from.
+/// The pools that a kind's objects allocate from.
 #[async_trait]
 pub trait Reserve: Send + Sync {
     /// Reserves what `new` asks for beyond `old`, and writes into it what was chosen. Objects are in the storage version,
@@ -28,7 +28,7 @@ pub trait Reserve: Send + Sync {
     async fn release(&self, object: &Value);
 }
 
-/// What one write has reserved.
+/// The allocations reserved by one write.
 #[async_trait]
 pub trait Reservation: Send {
     /// The states that a new object goes through at once after `object`, the one that a create writes: each of them is a

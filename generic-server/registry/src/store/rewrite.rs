@@ -1,5 +1,5 @@
-//! Writes for subresources that judge a change themselves (binding, eviction): the object's own strategy has no say, and
-//! admission sees the document that was posted, not the object.
+//! Writes for subresources that do their own validation (binding, eviction). The object's strategy is bypassed, and
+//! admission sees the posted body instead of the object.
 
 use std::pin::pin;
 
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::admission::{Attributes, Operation};
 
-/// What must hold of the object that is written. Empty texts ask for nothing.
+/// Preconditions on the object being written. Empty strings are not checked.
 #[derive(Clone, Debug, Default)]
 pub struct Preconditions {
     /// Its uid.

@@ -1,5 +1,5 @@
-//! The spans of what is done in the store, with upstream's names: they are etcd's whatever the store, for that is what people
-//! look for.
+//! Trace spans for store operations. They use upstream's etcd span names for every backend, because users search for
+//! those.
 
 use apimachinery::Str;
 use traces::Span;

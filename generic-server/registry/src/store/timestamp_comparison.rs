@@ -1,4 +1,4 @@
-//! How long it took to tell whether a write changes nothing but when it was made.
+//! Measures the time spent checking whether a write changes only timestamps.
 
 use std::{
     sync::LazyLock,

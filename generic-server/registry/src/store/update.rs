@@ -1,4 +1,4 @@
-//! Changing an object: read, change, check, compare-and-swap, and again if somebody else was faster.
+//! Updates objects: read, modify, validate, compare-and-swap, and retry on conflict.
 
 use std::pin::pin;
 
@@ -27,7 +27,7 @@ use crate::{
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
 
-/// Makes the new state of an object from its current one. Called again for each newer state.
+/// Computes an object's new state from its current one. Called again for each newer state.
 #[async_trait]
 pub trait Change: Send + Sync {
     /// The new state, decoded and defaulted, in the version of the request. `current` is `None` if there is no such
@@ -417,7 +417,7 @@ impl Change for Replace {
     }
 }
 
-/// Replaces the object, or makes it if it is not there (PUT on kinds that allow it).
+/// Replaces the object, or creates it if it does not exist (PUT on kinds that allow it).
 pub struct ReplaceOrCreate(pub Value);
 
 #[async_trait]

@@ -1,4 +1,5 @@
-//! What the rules of a kind find about objects by themselves, whoever brings them: a client, or a file of the server's.
+//! Validates objects in isolation against their kind's rules, whether they come from a client or from a file on the
+//! server.
 
 use apimachinery::{
     Value,
@@ -8,7 +9,8 @@ use apimachinery::{
 
 use crate::resource::{Resource, WriteContext};
 
-/// What is wrong with a new object: with its metadata, and by the rules of its kind. It is in the row's version, defaulted.
+/// Validates a new object's metadata and applies its kind's rules. The object must be defaulted and in the row's
+/// version.
 pub fn findings_of_new(row: &Resource, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
     let strategy = &row.strategy;
     if strategy.traits().judges_metadata_last {

@@ -1,4 +1,4 @@
-//! Objects in versions other than the one that they are stored in.
+//! Converts objects to versions other than their storage version.
 //!
 //! What an object is converted to is kept beside it, so that it is converted once for all who read or watch it.
 
@@ -34,7 +34,7 @@ impl Default for ConversionLocks {
     }
 }
 
-/// What objects look like in the version of a row, where not all are stored in it.
+/// The representation of objects in a row's version, used when not all of them are stored in that version.
 #[derive(Clone)]
 pub struct VersionForm {
     api_version: Str,

@@ -1,5 +1,5 @@
-//! The body of a list: pieces made of one object after the other as the client takes them, so that a list of any size
-//! costs its index and one piece.
+//! Streams a list body. Objects are encoded into pieces as the client reads, so a list of any size needs memory only
+//! for its index and one piece.
 //!
 //! What can be wrong is found before the header is sent: the first pieces are made then, and objects whose text has not
 //! been parsed before are parsed once. Only a webhook that fails to convert what comes after the first megabytes cuts a

@@ -1,4 +1,4 @@
-//! The forms of what is stored nowhere: of documents that are posted, and of streams.
+//! Response formats for data that is not stored: posted objects and streams.
 
 use apimachinery::{Value, codec::json, meta::status::Status};
 use http::StatusCode;
@@ -11,7 +11,7 @@ use crate::{
     response::Response,
 };
 
-/// A document that was posted and is stored nowhere, in the form that was agreed on. A Status has no other form.
+/// Renders a posted, unstored object in the negotiated form. A Status is never transformed.
 ///
 /// # Errors
 /// It is no list.
@@ -33,7 +33,7 @@ pub fn posted(value: &Value, accepted: Accepted) -> Result<Response, Status> {
     Ok(response::document(StatusCode::CREATED, value, accepted.whole()))
 }
 
-/// Refuses a form that was agreed on for what is sent as it comes: it is no object that could have another.
+/// Rejects negotiated forms that cannot apply to a streamed response, which is not an API object.
 ///
 /// # Errors
 /// It was to be metadata.

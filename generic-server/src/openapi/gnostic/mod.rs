@@ -1,5 +1,5 @@
-//! Gnostic's protobuf form of OpenAPI documents, which clients from before OpenAPI v3 ask for. One encoder walks a document
-//! along a table of fields; [`v2`] and [`v3`] are the tables. What a table does not know is left out.
+//! Gnostic's protobuf encoding of OpenAPI documents, requested by clients that predate OpenAPI v3. A single encoder is
+//! driven by the field tables in [`v2`] and [`v3`]. Fields missing from a table are omitted.
 
 pub(super) mod v2;
 pub(super) mod v3;

@@ -1,4 +1,4 @@
-//! The fields of gnostic's `OpenAPIv2.proto`, as far as Kubernetes' documents have them.
+//! The fields of gnostic's `OpenAPIv2.proto` that Kubernetes documents use.
 
 use apimachinery::Value;
 

@@ -1,4 +1,4 @@
-//! The fields of gnostic's `OpenAPIv3.proto`, as far as Kubernetes' documents have them.
+//! The fields of gnostic's `OpenAPIv3.proto` that Kubernetes documents use.
 
 use apimachinery::Value;
 

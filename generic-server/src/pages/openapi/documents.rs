@@ -1,4 +1,4 @@
-//! The documents of one state of the rows, and how they become those of the next.
+//! The OpenAPI documents for one state of the rows, and their incremental update.
 
 use std::{
     collections::{BTreeSet, HashMap},

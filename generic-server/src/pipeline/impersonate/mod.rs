@@ -1,4 +1,4 @@
-//! Filter: may the user act as somebody else? Then the request goes on as that somebody.
+//! Impersonation filter. If authorized, the request continues as the impersonated user.
 //!
 //! Constrained impersonation (KEP-5284): several modes are tried in turn, the narrow ones first, the verb `impersonate`
 //! that allows everything last. A mode of the narrow kind asks twice: whether the user may be that somebody at all, and
@@ -25,7 +25,7 @@ use self::{
 };
 use crate::{metrics::PipelineStep, request::Request};
 
-/// How impersonation is judged.
+/// The settings and state for authorizing impersonation.
 pub struct Impersonation {
     /// Whether the narrow modes are tried (the gate ConstrainedImpersonation).
     constrained: bool,

@@ -1,4 +1,4 @@
-//! The modes of impersonation: whom each is for, and what a user must be allowed in it.
+//! Impersonation modes: the identities each covers and the permissions it requires.
 
 use std::{future::Future, pin::Pin, time::Instant};
 

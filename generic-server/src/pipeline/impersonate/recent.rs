@@ -1,4 +1,4 @@
-//! What is remembered of the users that were seen last.
+//! A cache keyed by recently seen users.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! One change as all watchers share it, and how a selector sees it.
+//! Changes shared by all watchers, and the events they produce under a selector.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -37,7 +37,7 @@ impl EventType {
     }
 }
 
-/// Selects objects: label and field selectors. Pure; called often.
+/// An object predicate for label and field selectors. Must be pure; called frequently.
 pub trait Filter: Send + Sync + 'static {
     /// Whether the object is selected.
     fn matches(&self, object: &Object) -> bool;
@@ -144,7 +144,7 @@ impl Change {
     }
 }
 
-/// What a watcher receives.
+/// An event delivered to a watcher.
 #[derive(Clone)]
 pub enum WatchEvent {
     /// Something about an object.

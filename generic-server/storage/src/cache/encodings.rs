@@ -1,4 +1,5 @@
-//! Other forms of an object (another version, protobuf, a Table row), kept beside it while there is room.
+//! Caches alternate encodings of an object (another version, protobuf, a Table row) alongside it, within a memory
+//! budget.
 
 use std::{
     collections::VecDeque,
@@ -9,7 +10,7 @@ use bytes::Bytes;
 
 use super::{object::Object, sync::Mutex};
 
-/// Names a form: the server gives each combination of version, media type and transformation a number.
+/// An encoding identifier. The server assigns one to each combination of version, media type, and transformation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FormId(pub u32);
 

@@ -1,4 +1,4 @@
-//! Following a resource within the process: a watch that starts over by itself.
+//! In-process subscriptions to a resource: watches that restart automatically.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use super::{
 
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// What a follower learns.
+/// An update delivered to a follower.
 #[derive(Clone, Debug)]
 pub enum Followed {
     /// Everything anew: at the beginning, and after events were missed. What is not in it is gone. The snapshot is of
@@ -21,7 +21,8 @@ pub enum Followed {
     Event(WatchEvent),
 }
 
-/// The state of a resource and its changes, for as long as the cache lives. For admission, authorization, controllers.
+/// A subscription to a resource's state and changes for the lifetime of the cache. Used by admission, authorization,
+/// and controllers.
 pub struct Follower {
     cache: Arc<Cache>,
     scope: Scope,

@@ -1,5 +1,5 @@
-//! Which objects have a value, of an indexed field or of a label: a persistent set of hashes and keys, so that every
-//! snapshot has its own.
+//! Indexes objects by field or label value. The index is a persistent set of hashes and keys, so every snapshot has its
+//! own.
 //!
 //! A row is the hash of what it is about and the object's key: 24 bytes, whatever the value's length, and in key order
 //! within a value. That two values may share a hash is for the reader to see to, who has the object at hand.
@@ -14,7 +14,7 @@ use imbl::OrdSet;
 
 use super::object::Object;
 
-/// What a selection pins, and an index may answer.
+/// A selector's equality constraint, which an index may be able to resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Term {
     /// Selectable field number so and so has this value.

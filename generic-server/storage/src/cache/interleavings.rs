@@ -1,4 +1,4 @@
-//! The concurrent core under shuttle: writer, watchers and readers in all kinds of interleavings.
+//! Shuttle tests of the concurrent core, exploring interleavings of the writer, watchers, and readers.
 //!
 //! `cargo test -p storage --features shuttle interleavings`
 

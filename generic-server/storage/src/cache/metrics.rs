@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-/// Counters and gauges of one cache, as they are now.
+/// The current counter and gauge values of one cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
     /// Objects held.
@@ -53,7 +53,7 @@ pub struct Metrics {
     pub waits: Waits,
 }
 
-/// How the objects of a list were found.
+/// The lookup method used to serve a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoundBy {
     /// All were looked at.
@@ -64,7 +64,7 @@ pub enum FoundBy {
     Label,
 }
 
-/// Times of waiting.
+/// A histogram of wait times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waits {
     /// How many there were up to each of [`Waits::BOUNDS`] (and above the one before), and above all.

@@ -48,7 +48,7 @@ pub use snapshot::Snapshot;
 pub use watcher::{Scope, Start, WatchEnd, WatchOptions, Watcher};
 pub use window::WindowLimits;
 
-/// How a cache behaves; the defaults are for production.
+/// Cache settings. The defaults are suitable for production.
 #[derive(Clone, Debug)]
 pub struct CacheOptions {
     /// Whether keys are `prefix`, namespace, `/`, name rather than `prefix`, name.

@@ -1,4 +1,4 @@
-//! What the cache holds for a key: the bytes that reads send, and the little of the object that selection needs.
+//! Cache entries: the bytes served to readers, and the few parts of the object that selectors need.
 
 use std::{
     fmt,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::Revision;
 
-/// Turns stored bytes into what is served. Implemented by the server, which knows schemas and encryption.
+/// A decoder from stored bytes to served bytes. Implemented by the server, which handles schemas and encryption.
 ///
 /// Called on the store's own path (before a write is acknowledged), so it should be quick: scan, do not parse.
 pub trait Decode: Send + Sync + 'static {
@@ -38,7 +38,7 @@ pub struct Decoded {
     pub fields: Fields,
 }
 
-/// Why a stored value cannot be served.
+/// An error decoding a stored value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(pub String);
@@ -184,7 +184,7 @@ impl fmt::Debug for Object {
     }
 }
 
-/// A stored value that could not be decoded. It stays visible: a get of it and a list over it can say so.
+/// A stored value that could not be decoded. It stays visible so that gets and lists can report the error.
 #[derive(Debug)]
 pub struct Broken {
     /// The store's key.
@@ -199,7 +199,7 @@ pub struct Broken {
     pub encrypted: bool,
 }
 
-/// What a snapshot holds for a key.
+/// A snapshot's entry for a key.
 #[derive(Clone, Debug)]
 pub enum CacheEntry {
     /// An object.

@@ -1,4 +1,4 @@
-//! Labels and selectable fields: short strings, kept in one allocation an object.
+//! Labels and selectable fields: short strings packed into one allocation per object.
 
 use std::fmt;
 
@@ -59,7 +59,7 @@ fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("it was a string when it was put in")
 }
 
-/// Labels: few, sorted, compact.
+/// A small, sorted, compact set of labels.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Labels(PackedStrings);
 

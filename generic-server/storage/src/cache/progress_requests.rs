@@ -1,4 +1,4 @@
-//! Questions to a store that cannot tell by itself what it has delivered, shared by the reads that wait.
+//! Progress requests, shared by waiting reads, for stores that do not report watch progress on their own.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

@@ -1,4 +1,4 @@
-//! The cache as readers see it.
+//! The cache's read API.
 
 use std::{
     collections::VecDeque,
@@ -37,7 +37,7 @@ const PAST_KEPT: Duration = Duration::from_secs(60);
 /// How often a waiting read asks the store for progress, as upstream.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Which state a read wants.
+/// The revision requirement of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadAt {
     /// Any (resourceVersion "0"): what there is, at once.
@@ -50,7 +50,7 @@ pub enum ReadAt {
     Latest,
 }
 
-/// Why a read or watch cannot be served.
+/// An error serving a read or watch from the cache.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CacheError {
     /// The revision is still to come: 504 Timeout, cause ResourceVersionTooLarge, retry after 1 s.
@@ -91,7 +91,8 @@ impl CacheError {
     }
 }
 
-/// The watch cache of one resource. [`Cache::stop`] ends its feed and its watchers; so does dropping it, but watchers hold it.
+/// The watch cache of one resource. [`Cache::stop`] ends its feed and its watchers. Dropping it does too, but watchers
+/// keep it alive.
 pub struct Cache {
     pub(super) shared: Arc<Shared>,
     store: Arc<dyn Store>,

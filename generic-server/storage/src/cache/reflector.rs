@@ -1,4 +1,4 @@
-//! Keeps a cache fed: lists, watches, and starts over when the watch ends.
+//! Keeps a cache in sync: lists, watches, and restarts when the watch ends.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Who waits for the next change: a slot for each watcher, so that one that leaves takes its waker along.
+//! Wakers waiting for the next change. Each watcher has its own slot, so dropping a watcher removes its waker.
 
 use std::task::Waker;
 

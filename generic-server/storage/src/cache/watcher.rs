@@ -1,4 +1,4 @@
-//! One watch: the initial state if wanted, then changes as the selection sees them, bookmarks in between.
+//! A single watch: the optional initial state, then filtered changes interleaved with bookmarks.
 
 use std::{
     collections::VecDeque,
@@ -33,7 +33,7 @@ const RETRIES: u32 = 3;
 /// The last bookmark goes out so long before the end, as upstream.
 const BEFORE_THE_END: Duration = Duration::from_secs(2);
 
-/// Which part of the resource a watch is about; narrower ones are not woken by what happens elsewhere.
+/// The part of a resource that a watch covers. Changes outside the scope do not wake the watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// All of it.
@@ -56,7 +56,7 @@ pub enum Scope {
     },
 }
 
-/// Where a watch starts.
+/// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     /// With the changes after this revision.
@@ -67,7 +67,7 @@ pub enum Start {
     Initial(ReadAt),
 }
 
-/// What a watch wants.
+/// Options for a watch.
 #[derive(Clone)]
 pub struct WatchOptions {
     /// Which part of the resource.
@@ -82,7 +82,7 @@ pub struct WatchOptions {
     pub timeout: Option<Duration>,
 }
 
-/// Why a watch ended.
+/// The reason a watch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchEnd {
     /// It was too slow and fell out of the window (upstream closes the connection; the next watch may be 410).

@@ -26,7 +26,7 @@ const HOT: usize = 256;
 /// … as long as the frames do not take more bytes than this (in one form).
 const HOT_BYTES: usize = 4 << 20;
 
-/// How much history the window keeps.
+/// Limits on the history that the window retains.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowLimits {
     /// Always so many changes, however old (but never more than `max_bytes` of them, save the last).

@@ -1,4 +1,4 @@
-//! The one writer of a cache: decodes what the store feeds and publishes it.
+//! The cache's single writer, which decodes and publishes events from the store.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

@@ -1,4 +1,4 @@
-//! One batch of writes: what each does, decided in order, and what watches are told of it.
+//! Plans a batch of writes in order, determining each write's outcome and watch events.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 

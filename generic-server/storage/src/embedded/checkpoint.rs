@@ -1,4 +1,4 @@
-//! Checkpoints: the database gets what the journal holds, many writes at once, on a thread of its own.
+//! Checkpoints: applies journaled writes to the database in bulk, on a dedicated thread.
 //!
 //! One durable commit takes in the entries that are pending, and drops what compaction has forgotten. Writes go on
 //! meanwhile; they wait only when both of the journal's segments are full of what the database does not yet have.

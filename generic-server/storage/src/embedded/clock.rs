@@ -1,4 +1,4 @@
-//! The clock that keys expire by.
+//! The clock used for key expiration.
 
 use std::time::{Duration, SystemTime};
 

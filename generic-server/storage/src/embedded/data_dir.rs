@@ -1,4 +1,4 @@
-//! The data folder: its lock, its format, and what is read from it at start.
+//! The data directory: its lock, its format, and the state loaded at startup.
 
 use std::{
     fs::{File, OpenOptions, TryLockError},

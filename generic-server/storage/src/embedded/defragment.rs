@@ -1,4 +1,4 @@
-//! Copies of the database while it serves, which give unused room back.
+//! Online defragmentation: copies the database to reclaim unused space.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

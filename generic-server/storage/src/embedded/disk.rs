@@ -1,4 +1,4 @@
-//! The database file under redb, and how its failures are told.
+//! The database file underlying redb, and its error reporting.
 
 use std::{
     any::Any,

@@ -1,4 +1,4 @@
-//! Room on the disk: told before a write fails for want of it, so that the engine rarely sees a full disk.
+//! Checks free disk space before writes, so the engine rarely encounters a full disk.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! The file system under a store: every system call that changes its folder is one method here, so that tests can let each
-//! of them fail.
+//! The store's file system abstraction. Every system call that modifies the data directory has a method here, so tests
+//! can inject failures.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
@@ -13,7 +13,7 @@ use redb::StorageBackend;
 use super::disk::io_failed;
 use crate::Error;
 
-/// What a store does to its files.
+/// The file operations that a store performs.
 ///
 /// A name that [`Self::create`], [`Self::rename`], [`Self::remove`] or [`Self::make_dir`] has changed survives a power loss
 /// once [`Self::sync_dir`] has succeeded on its folder, and not before.
@@ -50,7 +50,7 @@ pub trait FileSystem: Send + Sync + 'static {
     fn free(&self, dir: &Path) -> io::Result<u64>;
 }
 
-/// The operating system's files.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalFiles;
 
@@ -143,8 +143,8 @@ impl StorageBackend for LocalFile {
     }
 }
 
-/// The operating system's files, of which nothing is ever brought to the disk by us: a process that is killed loses nothing, and a
-/// machine that loses power may lose everything. For stores that live as long as a test.
+/// The operating system's file system, without syncing. Killing the process loses nothing, but a power failure may lose
+/// everything. Intended for test stores.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct UnsyncedFiles;
 

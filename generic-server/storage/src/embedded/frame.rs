@@ -1,4 +1,4 @@
-//! Frames: a batch of writes as the journal holds it.
+//! Frames: the journal's encoding of a batch of writes.
 //!
 //! A frame begins on a block's edge and fills its last block with zeros, so that no write touches a block that holds what
 //! was answered. It carries the store's own random number (no value that a client stores can pass for a frame, nor one of

@@ -1,4 +1,4 @@
-//! The database file as it was at one moment, while it is written to: what is about to be overwritten is kept first.
+//! A point-in-time view of the database file during writes. Data is saved before it is overwritten.
 //!
 //! Nothing is copied but blocks that are overwritten before they were read. They go into a file that has no name any more,
 //! so a reader that takes its time costs room on the disk and no memory. What a reader does can never fail a write: if a

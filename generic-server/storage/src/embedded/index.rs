@@ -1,4 +1,4 @@
-//! The index in memory: which revisions each key has, what compaction may drop, and what expires when.
+//! The in-memory index: each key's revisions, compaction candidates, and expiration times.
 
 use std::{
     cmp::Reverse,

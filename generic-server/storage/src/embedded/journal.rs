@@ -1,4 +1,4 @@
-//! The journal: two files of fixed size that take a batch with one write and one sync.
+//! The journal: two fixed-size files. Appending a batch takes one write and one sync.
 //!
 //! A write is answered once its frame is on the disk here; the database gets it later, with many others. The files are
 //! segments that take turns: when one is full, and the database has all that the other holds, writing goes on at the

@@ -1,4 +1,4 @@
-//! What the journal holds and the database does not yet have, in memory.
+//! The memtable: an in-memory copy of journaled writes that are not yet in the database.
 
 use std::sync::Arc;
 

@@ -68,7 +68,7 @@ pub use self::{
 };
 use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
 
-/// How an embedded store works.
+/// Settings of an embedded store.
 #[derive(Clone)]
 pub struct EmbeddedOptions {
     /// Answers writes before they are on the disk: a crash loses up to a tenth of a second of them. Off: an answered

@@ -1,4 +1,4 @@
-//! What layers with a data model of their own build on: several keys written as one, and reads of the log by revision.
+//! Primitives for layers with their own data model: atomic multi-key writes and log reads by revision.
 //!
 //! Such a layer has the store for itself and decides alone, so its writes expect nothing. Each write has a revision of its
 //! own; that they belong together shows in a crash, after which all of them are there or none.

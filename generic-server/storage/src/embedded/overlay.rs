@@ -1,4 +1,4 @@
-//! A database file that is not written to, under an engine that writes: what it writes stays in memory.
+//! An overlay that keeps the engine's writes in memory and leaves the database file unmodified.
 //!
 //! So a snapshot, which is the file of a database that was open, can be opened as it is. The engine writes little: that the
 //! file is in use, and when it is closed that it is not.

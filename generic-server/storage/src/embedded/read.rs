@@ -1,4 +1,4 @@
-//! Reads: the index says which revisions, the journal's entries in memory and the database have their values.
+//! Reads: looks up revisions in the index, and their values in the memtable and the database.
 
 use std::sync::Arc;
 

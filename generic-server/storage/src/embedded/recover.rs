@@ -1,4 +1,4 @@
-//! What the journal holds beyond the database, at start.
+//! Recovers journaled writes that are missing from the database at startup.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Watches from the past: what they missed is read from the log beside the writer, which takes over once little is left.
+//! Catch-up for watches that start at a past revision. Missed events are read from the log concurrently with the
+//! writer, which takes over once few remain.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A snapshot's content brought back into a store that serves.
+//! Restores a snapshot into a running store.
 
 use std::{iter::Peekable, path::PathBuf};
 
@@ -26,7 +26,7 @@ use crate::{Error, KeyValue, Revision};
 /// Keys looked at at once.
 const CHUNK: usize = 500;
 
-/// How many keys a restore changed.
+/// The number of keys that a restore changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
     /// Keys that were written, since they differed or were not there.
@@ -35,7 +35,7 @@ pub struct Restored {
     pub deleted: usize,
 }
 
-/// Brings a store to a snapshot's content while it serves.
+/// Restores a snapshot's content into a running store.
 ///
 /// What differs is written, each key at a revision of its own, in one commit: after a crash all of it is there or nothing
 /// is. Other writes come before or after it, and every watch sees what happens. Keys with a TTL come back with what is

@@ -1,4 +1,4 @@
-//! Snapshots: the database file as it is at one moment, and what says that it is whole.
+//! Snapshots: a point-in-time copy of the database file, with a trailer for integrity checks.
 //!
 //! A snapshot is the pages of the database, then a block that tells what they are, then the SHA-256 of all that. It is made
 //! as it is read, from the file that the store goes on with ([`super::frozen`]): there is no second copy, and whoever reads
@@ -111,7 +111,7 @@ impl End {
     }
 }
 
-/// A snapshot, as it is being read.
+/// A snapshot being read.
 pub struct Snapshot {
     frozen: Arc<Frozen>,
     end: End,
@@ -293,7 +293,7 @@ fn partial(file: &Path) -> PathBuf {
     partial.into()
 }
 
-/// Makes a snapshot the content of a data folder, unless that holds a store already; whether it did. See
+/// Initializes a data directory from a snapshot unless it already contains a store, and returns whether it did. See
 /// [`EmbeddedOptions::from_snapshot`].
 pub fn start_from(snapshot: &Path, dir: &Path) -> Result<bool, Error> {
     let folder = Folder::take(dir, EmbeddedOptions::default().files)?;
@@ -304,12 +304,12 @@ pub fn start_from(snapshot: &Path, dir: &Path) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// Whether a folder holds a store.
+/// Returns whether a directory contains a store.
 pub fn holds_store(dir: &Path) -> bool {
     dir.join(DATABASE).exists()
 }
 
-/// Whether a file is a whole snapshot: reads all of it, if its checksum is known.
+/// Verifies that a file is an intact snapshot. Reads the whole file if it has a checksum.
 ///
 /// Fails with [`Error::Corrupt`] or [`Error::NewerSnapshot`].
 pub fn verify(snapshot: &Path) -> Result<(), Error> {

@@ -1,4 +1,4 @@
-//! Moments and revisions: which state the store had at a time, and what differs between two states.
+//! Maps times to revisions and computes the differences between two revisions.
 //!
 //! Each record says when it was written. Clocks only rise ([`super::clock`]), so times rise with revisions, and since every
 //! record from the oldest readable revision on is there, the state at a time is found by halving the log. Nothing of this
@@ -33,7 +33,7 @@ pub struct Difference {
     pub after: Option<Revision>,
 }
 
-/// A part of what differs.
+/// One page of differences.
 #[derive(Debug, Default)]
 pub struct Differences {
     /// In the order of their last writes.

@@ -1,4 +1,4 @@
-//! What is wrong with a store at present, part by part: a part that is well again takes back only its own complaint.
+//! Tracks a store's current faults by component. A component that recovers clears only its own fault.
 
 use std::{
     collections::BTreeMap,

@@ -1,5 +1,5 @@
-//! The one writer: a thread that drains the queue, puts all it found into the journal with one sync, feeds the sinks, and
-//! then answers.
+//! The single writer: a thread that drains the queue, journals the batch with one sync, notifies the sinks, and then
+//! replies.
 
 mod commit;
 

@@ -1,4 +1,4 @@
-//! Data keys: what a KMS plugin decrypts, and what values are encrypted with.
+//! Data keys, which encrypt values and are themselves decrypted by a KMS plugin.
 
 use std::{
     sync::{

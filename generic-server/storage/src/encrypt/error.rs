@@ -1,10 +1,10 @@
-//! Why encryption at rest fails: configurations that cannot be used, plugins that are not well, values that stay closed.
+//! Errors of encryption at rest: invalid configurations, unhealthy plugins, and undecryptable values.
 
 use std::{io, path::PathBuf, time::Duration};
 
 use apimachinery::config::ConfigError;
 
-/// Why an encryption configuration is not used.
+/// An error loading an encryption configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionError {
     /// The file is wrong.
@@ -20,7 +20,7 @@ pub enum EncryptionError {
     Plugin(#[from] UnwellPlugin),
 }
 
-/// What is wrong with the file of an encryption configuration.
+/// A problem with an encryption configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionFault {
     /// It cannot be read.
@@ -54,7 +54,7 @@ pub enum EncryptionFault {
     },
 }
 
-/// A KMS plugin that is not well.
+/// An unhealthy KMS plugin.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("KMS provider {name}: {error}")]
 pub struct UnwellPlugin {
@@ -64,7 +64,7 @@ pub struct UnwellPlugin {
     pub error: KmsError,
 }
 
-/// Why a KMS plugin is not well, or a value cannot be encrypted or decrypted with its help.
+/// A KMS plugin failure in a health check, encryption, or decryption.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum KmsError {
     /// It was not asked yet.
@@ -127,7 +127,7 @@ pub enum KmsError {
     Cipher(#[from] CipherError),
 }
 
-/// What is wrong with what is stored beside a value that a plugin's key encrypts.
+/// An error in the metadata stored with a KMS-encrypted value.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ObjectError {
     /// It cannot be decoded.
@@ -159,7 +159,7 @@ pub enum ObjectError {
     Seed(usize),
 }
 
-/// Why a key does not encrypt or decrypt, without details that could help an attacker.
+/// An encryption or decryption error, without details that could help an attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CipherError {
     /// The key is of no length that its cipher has.

@@ -1,5 +1,5 @@
-//! Encryption at rest: stores that encrypt a resource's values as `--encryption-provider-config` says, in upstream's
-//! stored forms (`k8s:enc:…`), so that either server reads what the other wrote.
+//! Encryption at rest, configured per resource by `--encryption-provider-config`. Values use upstream's storage formats
+//! (`k8s:enc:…`), so each server can read the other's data.
 
 mod config;
 mod data_key;
@@ -27,7 +27,7 @@ const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// What stands in the place of a value that cannot be decrypted, before the reason.
 const BROKEN: &[u8] = b"k8s:enc:broken:";
 
-/// Why a value that a store gave could not be decrypted; `None` if it is a value.
+/// Returns the reason a value from the store could not be decrypted, or `None` for a normal value.
 ///
 /// A store gives such a stand-in for the value alone, so that the other objects of a list or watch are not harmed, and
 /// the object can still be deleted.
@@ -53,7 +53,7 @@ struct Loaded {
     kms: Vec<Arc<Kms>>,
 }
 
-/// What a file may say beside what every file may.
+/// Settings that determine what an encryption configuration file may contain.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EncryptionRules {
     /// Plugins may speak the first protocol (the gate KMSv1).

@@ -1,4 +1,4 @@
-//! One resource's rule: how its values are encrypted, read, and told to be stale.
+//! One resource's encryption rule: encrypts and decrypts its values and detects stale ones.
 
 use std::sync::{Arc, Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! How requests reach etcd's servers: they say of which trace they are part, and somebody else may open the connections.
+//! Channels to etcd servers, with trace propagation and an optional custom dialer.
 
 use std::{
     future::Future,

@@ -1,5 +1,5 @@
-//! Compaction of etcd's history by one of several API servers, as upstream's: all count the same key's versions, and
-//! only the one that moves the count compacts.
+//! Compacts etcd's history, coordinating with other API servers as upstream does: all track the version of one key, and
+//! only the server that increments it compacts.
 
 use std::{sync::Weak, time::Duration};
 

@@ -1,4 +1,4 @@
-//! etcd's messages and errors as the store's.
+//! Converts etcd messages and errors to the store's types.
 
 use std::{error::Error as _, sync::Arc};
 

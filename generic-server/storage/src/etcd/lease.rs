@@ -1,4 +1,5 @@
-//! Leases for keys that expire: shared by keys of nearly the same end, since each costs etcd as much as a key.
+//! Leases for expiring keys. Keys with similar expiration times share a lease, since a lease costs etcd as much as a
+//! key.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,4 +1,4 @@
-//! etcd as the store: one client for all resources, one connection a server.
+//! The etcd backend: one client for all resources and one connection per server.
 //!
 //! Keys are what callers give, so that this server and the Go one can share an etcd.
 
@@ -37,7 +37,7 @@ const BACKOFF: Duration = Duration::from_millis(50);
 /// Responses may be this large: a page of the largest values.
 const MAX_BYTES: usize = 1 << 31;
 
-/// How to reach etcd.
+/// Connection settings for etcd.
 #[derive(Clone)]
 pub struct EtcdOptions {
     /// The servers' URLs (`--etcd-servers`).
@@ -80,7 +80,7 @@ impl Default for EtcdOptions {
     }
 }
 
-/// The store in etcd.
+/// A store backed by etcd.
 pub struct Etcd {
     shared: Arc<Shared>,
 }

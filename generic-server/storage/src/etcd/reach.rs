@@ -1,4 +1,4 @@
-//! Whether etcd can be reached, said once when it changes: every request would say the same.
+//! Reports etcd reachability once per change instead of on every request.
 
 use std::{
     sync::{

@@ -1,4 +1,5 @@
-//! Watches on etcd: a task each, which feeds its sink and resumes where it was when a connection or a server is lost.
+//! Watches on etcd. Each runs as a task that feeds its sink and resumes from its last position after losing a
+//! connection or server.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! What a client's messages mean: bytes of channels, and channels that are closed.
+//! Decodes client messages into channel data and channel close signals.
 
 use apimachinery::{Value, json};
 use bytes::{Bytes, BytesMut};

@@ -1,4 +1,4 @@
-//! The kubelet's end of a command: its streams, and what goes over them.
+//! The kubelet side of a remote command: its streams and their data.
 
 use std::convert::Infallible;
 

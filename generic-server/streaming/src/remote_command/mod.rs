@@ -1,4 +1,4 @@
-//! Commands in containers: the channels of a client's WebSocket, translated into the streams of a kubelet.
+//! Remote commands in containers: translates a client's WebSocket channels to kubelet streams.
 //!
 //! The client speaks `v5.channel.k8s.io`, the kubelet SPDY with whatever of the older protocols it has chosen. What goes
 //! wrong after the client has its WebSocket is told on the channel for errors.
@@ -21,7 +21,7 @@ pub const PROTOCOL: &str = "v5.channel.k8s.io";
 pub const KUBELET_PROTOCOLS: [&str; 5] =
     [PROTOCOL, "v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
 
-/// Which streams a command has, and how fast each may be.
+/// The streams of a command and their per-stream rate limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CommandOptions {
     /// It reads.

@@ -1,4 +1,4 @@
-//! A client's WebSocket from its first message to its last.
+//! Runs a client's WebSocket session.
 
 use std::{convert::Infallible, error::Error};
 
@@ -21,7 +21,7 @@ use crate::{
     websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, sink},
 };
 
-/// A connection to a kubelet that speaks SPDY by now.
+/// A kubelet connection that has been upgraded to SPDY.
 pub struct Kubelet<T> {
     /// The connection.
     pub io: T,
@@ -29,9 +29,8 @@ pub struct Kubelet<T> {
     pub protocol: String,
 }
 
-/// Translates what comes over `client`, a WebSocket whose handshake is done, until the command has ended; `kubelet` is
-/// the connection on which it runs, or why there is none, which the client is told. Answers the HTTP code that is to be
-/// counted.
+/// Translates traffic on `client`, an established WebSocket, until the command ends. `kubelet` yields the connection
+/// that runs the command, or an error that is reported to the client. Returns the HTTP status code for metrics.
 pub async fn translate<C, K, F, E>(client: C, options: CommandOptions, kubelet: F) -> u16
 where
     C: AsyncRead + AsyncWrite + Send + 'static,

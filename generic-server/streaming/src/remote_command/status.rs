@@ -1,4 +1,4 @@
-//! How a command has ended, as kubelets say it and as clients are told.
+//! A command's exit status, as received from kubelets and as reported to clients.
 
 use apimachinery::{Value, json};
 

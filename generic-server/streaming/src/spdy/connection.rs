@@ -37,7 +37,7 @@ pub struct Connection {
     shared: Arc<Shared>,
 }
 
-/// The streams that the other end opens.
+/// The streams opened by the peer.
 pub struct Incoming {
     streams: mpsc::Receiver<Stream>,
 }

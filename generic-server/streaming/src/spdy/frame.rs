@@ -1,4 +1,4 @@
-//! Frames: their types and flags, and their form as bytes.
+//! SPDY frame types, flags, and wire format.
 
 use bytes::{BufMut as _, BytesMut};
 

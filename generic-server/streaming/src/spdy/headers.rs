@@ -1,10 +1,10 @@
-//! Blocks of headers: names and values, compressed with a dictionary that both ends know.
+//! Header blocks: names and values compressed with a shared dictionary.
 
 use std::sync::LazyLock;
 
 use super::SpdyError;
 
-/// Headers as they are sent: names in lower case, several values of one name with a NUL between them.
+/// Headers in wire form: lowercase names, with multiple values separated by NUL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers(Vec<(String, String)>);
 

@@ -1,4 +1,4 @@
-//! The other end's headers, inflated: one stream of zlib for all blocks of a connection, with the dictionary before it.
+//! Decompresses the peer's headers. All blocks on a connection share one zlib stream, primed with the dictionary.
 
 use miniz_oxide::inflate::{
     TINFLStatus,

@@ -1,4 +1,4 @@
-//! SPDY/3.1, the protocol of kubelets' streams, as far as they use it.
+//! The subset of SPDY/3.1 that kubelet streams use.
 //!
 //! Its own flow control is not used: as the library of kubelets has it, WINDOW_UPDATE and SETTINGS are read and passed
 //! over, and whoever reads too slowly holds up the connection.
@@ -18,7 +18,7 @@ pub use stream::{Stream, StreamReader, StreamWriter};
 /// The name of the protocol in Upgrade headers.
 pub const PROTOCOL: &str = "SPDY/3.1";
 
-/// Why a connection ends, or a stream does not come about.
+/// An error that ends a connection or prevents a stream from opening.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpdyError {
     /// The other end speaks something else.

@@ -1,4 +1,4 @@
-//! Reads frames: whole ones where they are about control, data in pieces.
+//! Reads control frames whole and data frames in pieces.
 
 use std::io;
 

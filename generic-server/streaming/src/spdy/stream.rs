@@ -1,4 +1,4 @@
-//! One stream: what comes, and what is sent.
+//! A SPDY stream and its read and write halves.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::PIECE;
 
-/// A stream in both directions.
+/// A bidirectional stream.
 pub struct Stream {
     /// What it was opened with.
     pub headers: Headers,
@@ -43,7 +43,7 @@ impl Stream {
     }
 }
 
-/// What comes on a stream. Where it is dropped, what comes is passed over.
+/// The read half of a stream. Once it is dropped, incoming data is discarded.
 pub struct StreamReader {
     pieces: mpsc::Receiver<Bytes>,
 }
@@ -55,7 +55,7 @@ impl StreamReader {
     }
 }
 
-/// What is sent on a stream.
+/// The write half of a stream.
 pub struct StreamWriter {
     id: u32,
     shared: Arc<Shared>,

@@ -1,4 +1,4 @@
-//! Writes frames, one after the other: what is about control first.
+//! Writes frames sequentially, giving priority to control frames.
 
 use std::{io, sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! How a request becomes a WebSocket.
+//! The WebSocket opening handshake.
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -12,7 +12,7 @@ use http::{
 /// What keys are hashed with (RFC 6455, 1.3).
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
-/// Why a request becomes no WebSocket.
+/// The reason a WebSocket handshake was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The answer's status.
@@ -21,13 +21,13 @@ pub struct Refusal {
     pub text: &'static str,
 }
 
-/// A request that may become a WebSocket.
+/// A valid WebSocket upgrade request.
 #[derive(Debug)]
 pub struct Handshake {
     accept: HeaderValue,
 }
 
-/// Whether a request asks for a WebSocket.
+/// Returns whether a request asks for a WebSocket upgrade.
 pub fn is_websocket(headers: &HeaderMap) -> bool {
     let upgrades = headers.get_all(CONNECTION).iter().any(|value| contains_upgrade(value.as_bytes()));
     upgrades && headers.get(UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"websocket"))
@@ -37,7 +37,7 @@ fn contains_upgrade(value: &[u8]) -> bool {
     value.to_ascii_lowercase().windows(7).any(|part| part == b"upgrade")
 }
 
-/// The subprotocols that a client asks for, as upstream reads them: in the first header alone.
+/// Returns the subprotocols that a client requests. Like upstream, reads only the first header.
 pub fn asked_protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let text = headers.get(SEC_WEBSOCKET_PROTOCOL).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
     text.unwrap_or_default().split(',').map(str::trim).filter(|protocol| !protocol.is_empty())

@@ -1,4 +1,4 @@
-//! When something has last been read or written.
+//! Tracks the time of the last read or write.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// The last time that something has come or gone. Clones are the same.
+/// The time of the last read or write. Clones share state.
 #[derive(Clone)]
 pub struct Idle(Arc<Mutex<Instant>>);
 

@@ -1,4 +1,4 @@
-//! The server's end of WebSockets (RFC 6455), without extensions.
+//! Server-side WebSockets (RFC 6455), without extensions.
 
 mod handshake;
 mod idle;
@@ -18,7 +18,7 @@ const CLOSE: u8 = 8;
 const PING: u8 = 9;
 const PONG: u8 = 10;
 
-/// Why a WebSocket is closed: all is done.
+/// The close code for normal completion.
 pub const NORMAL: u16 = 1000;
-/// Why a WebSocket is closed: the client does not keep to the protocol.
+/// The close code for a protocol violation by the client.
 pub const PROTOCOL_ERROR: u16 = 1002;

@@ -1,4 +1,4 @@
-//! Reads what a client sends: messages in pieces, however long they are.
+//! Reads client messages of any length in pieces.
 
 use std::io;
 
@@ -30,7 +30,7 @@ struct Payload {
     begins: bool,
 }
 
-/// Reads a client's messages. Pings are answered, and what is against the protocol ends the connection.
+/// A reader for client messages. It replies to pings and closes the connection on protocol violations.
 pub struct WebSocketReader<R> {
     io: BufReader<R>,
     sink: WebSocketSink,

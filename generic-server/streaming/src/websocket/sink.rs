@@ -1,4 +1,4 @@
-//! What is sent to a client, one frame after the other.
+//! Writes frames to a client sequentially.
 
 use std::{
     io,
@@ -18,7 +18,7 @@ use crate::PIECE;
 /// What waits to be sent.
 const QUEUE: usize = 2;
 
-/// A message, or the end.
+/// An outgoing message or close frame.
 #[derive(Debug)]
 pub enum Frame {
     /// Bytes, behind a byte that says of which channel they are.
@@ -31,12 +31,12 @@ pub enum Frame {
     Close(u16),
 }
 
-/// The client takes nothing any more.
+/// An error indicating that the client is no longer receiving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the client is gone")]
 pub struct Gone;
 
-/// Where frames for a client go. Clones go to the same one.
+/// A sender of frames to a client. Clones share the connection.
 #[derive(Clone)]
 pub struct WebSocketSink {
     frames: mpsc::Sender<Frame>,
@@ -51,8 +51,9 @@ struct Pong {
     notify: Notify,
 }
 
-/// A sink, and what writes what goes there until all clones are dropped, a frame says that this is the end, or the client is
-/// gone; then `gone` is cancelled, as whoever knows of it first does. A client that does not read holds it up.
+/// Returns a sink and a future that writes its frames until all clones are dropped, a close frame is sent, or the
+/// client disconnects. Whichever side detects the end first cancels `gone`. A client that does not read blocks the
+/// writer.
 pub fn sink<W: AsyncWrite + Unpin>(
     io: W,
     idle: Idle,

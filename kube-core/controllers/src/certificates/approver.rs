@@ -1,4 +1,4 @@
-//! Approves requests of kubelets for client certificates whose authors may make them (nodeclient, selfnodeclient).
+//! Approves kubelet client certificate requests from authorized requesters (nodeclient, selfnodeclient).
 
 use std::sync::Arc;
 

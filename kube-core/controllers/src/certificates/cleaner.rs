@@ -1,4 +1,4 @@
-//! Deletes certificate requests whose time is over: issued or refused ones after an hour, others after a day, and those whose
+//! Deletes old CertificateSigningRequests: issued or rejected ones after an hour, others after a day, and any whose
 //! certificate has expired.
 
 use std::{sync::Arc, time::Duration};

@@ -1,4 +1,4 @@
-//! What kubelets may ask for.
+//! Validates kubelet certificate requests.
 
 use x509::CertificateRequest;
 

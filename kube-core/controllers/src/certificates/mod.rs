@@ -1,5 +1,5 @@
-//! Requests for certificates: approved where a kubelet asks for what it may have, signed, and deleted in time; and the bundle that
-//! tells whom to trust.
+//! Certificate controllers: approve permitted kubelet requests, sign requests, delete old ones, and publish the trust
+//! bundle.
 
 mod approver;
 mod cleaner;

@@ -1,4 +1,4 @@
-//! Deletes PodCertificateRequests a quarter of an hour after they were made: whoever asked has its answer by then.
+//! Deletes PodCertificateRequests 15 minutes after creation, by which time the requester has its result.
 
 use std::{sync::Arc, time::Duration};
 

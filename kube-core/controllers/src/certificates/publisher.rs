@@ -1,4 +1,5 @@
-//! Publishes the authority of this server as a ClusterTrustBundle (of kubernetes.io/kube-apiserver-serving), where there are such.
+//! Publishes this server's CA as a ClusterTrustBundle for `kubernetes.io/kube-apiserver-serving`, if that resource is
+//! served.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Signs what is approved, for the signers of Kubernetes itself.
+//! Signs approved requests for the built-in Kubernetes signers.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A watch as its events come: a line each.
+//! Reads a watch stream, one event per line.
 
 use apimachinery::{Value, codec::json, meta::status::Status};
 use bytes::{Buf, BytesMut};

@@ -1,4 +1,4 @@
-//! The status of disruption budgets, by which evictions are allowed or refused.
+//! Maintains PodDisruptionBudget status, which determines whether evictions are allowed.
 
 mod scale;
 mod stale;

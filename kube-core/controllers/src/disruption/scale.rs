@@ -1,4 +1,4 @@
-//! How many pods the controllers of some pods want.
+//! Computes the desired replica count of the controllers that own a set of pods.
 
 use std::collections::HashMap;
 

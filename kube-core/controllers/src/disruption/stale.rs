@@ -1,4 +1,4 @@
-//! Pods that were to be disrupted and were not: their condition DisruptionTarget is taken back after a while.
+//! Resets the DisruptionTarget condition, after a delay, on pods whose disruption never happened.
 
 use std::time::Duration;
 

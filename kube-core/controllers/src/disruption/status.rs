@@ -1,4 +1,4 @@
-//! A budget's status, computed: pure.
+//! Pure functions that compute a PodDisruptionBudget's status.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The order in which upstream writes ports and subsets: that of the FNV-1a hashes (128 bits) of what Go's spew prints of them.
-//! Lists in the same order make both controllers leave what the other has written.
+//! Reproduces upstream's order of ports and subsets: by the 128-bit FNV-1a hash of their Go spew output. Using the same
+//! order keeps the two controllers from rewriting each other's objects.
 
 use std::fmt::Write as _;
 

@@ -1,5 +1,5 @@
-//! Where services are served: Endpoints and EndpointSlices of services that select pods, and EndpointSlices that mirror
-//! Endpoints made by hand.
+//! Endpoint controllers: maintain Endpoints and EndpointSlices for services that select pods, and mirror manually
+//! created Endpoints into EndpointSlices.
 //!
 //! Each sync reads the latest state of what it needs, computes what should be there away from the reactor, and writes what
 //! differs. Differs: no resource versions are tracked against stale caches, since nothing is computed from one.

@@ -1,4 +1,4 @@
-//! A pod, as far as endpoints depend on it: read once, and kept as long as the pod stays as it is.
+//! The pod fields that endpoints depend on, parsed once and cached until the pod changes.
 
 use std::{
     collections::HashMap,

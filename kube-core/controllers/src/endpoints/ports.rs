@@ -1,4 +1,4 @@
-//! The ports of endpoints: pods in which a service's ports are the same make a group, and so do slices.
+//! Endpoint ports: groups pods and slices by the ports that a service resolves to.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Which services select a pod, without asking each of them.
+//! Finds the services that select a pod without testing every service.
 
 use std::{
     collections::{HashMap, HashSet},

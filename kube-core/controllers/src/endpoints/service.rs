@@ -1,4 +1,4 @@
-//! A service, as far as endpoints depend on it.
+//! The service fields that endpoints depend on.
 
 use apimachinery::{
     Map, Value,

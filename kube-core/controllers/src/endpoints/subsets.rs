@@ -1,4 +1,4 @@
-//! Subsets of Endpoints: addresses that have the same ports, in the one form that all of them have.
+//! Endpoints subsets: groups addresses that have the same ports, in canonical form.
 
 use std::collections::HashMap;
 

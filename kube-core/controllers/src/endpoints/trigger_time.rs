@@ -1,4 +1,4 @@
-//! When what endpoints tell has changed: the earliest change of the service or of a pod since the last sync.
+//! Computes the trigger time of an endpoints update: the earliest service or pod change since the last sync.
 
 use std::{
     collections::HashMap,

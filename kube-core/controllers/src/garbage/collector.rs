@@ -1,4 +1,4 @@
-//! Decides about one object by its live state and that of its owners, and acts.
+//! Processes one object for garbage collection, based on its live state and that of its owners.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 

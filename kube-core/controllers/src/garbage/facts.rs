@@ -1,4 +1,4 @@
-//! What the garbage collector reads of an object.
+//! The object fields that the garbage collector uses.
 
 use apimachinery::{
     Str, Value,

@@ -1,5 +1,5 @@
-//! Who depends on whom: a pure state machine. It is told of objects and says which are to be looked at. It holds those
-//! objects alone that have owners or wait for dependents, so most objects cost it nothing.
+//! The ownership graph: a pure state machine that receives object updates and returns the objects to check. It stores
+//! only objects that have owners or wait for dependents, so most objects cost nothing.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 

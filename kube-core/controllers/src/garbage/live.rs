@@ -1,4 +1,4 @@
-//! The state of an object as it is now, of which only the metadata counts.
+//! Reads an object's live state, of which only the metadata is used.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Deletes what nobody owns any more.
+//! The garbage collector: deletes objects whose owners no longer exist.
 //!
 //! ```text
 //! watch caches ──▶ monitors ──▶ graph (who depends on whom) ──▶ queues ──▶ collector ──▶ deletes, patches

@@ -1,4 +1,4 @@
-//! One monitor a kind: it tells the graph of every object, and of all that happens to it.
+//! One monitor per kind, which feeds all objects and their changes to the graph.
 
 use std::{
     collections::HashMap,

@@ -1,5 +1,5 @@
-//! Whether the owners that an object names exist: by their live state. Nothing of that is remembered, not even that one does
-//! not exist: a store that is restored may have it again.
+//! Checks an object's owners for existence against live state. Not even absence is cached, because restoring the store
+//! may bring an owner back.
 
 use std::{
     collections::HashMap,

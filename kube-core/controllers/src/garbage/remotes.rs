@@ -1,4 +1,4 @@
-//! Objects of other servers behind the aggregator: one follower a resource, that lists and watches as any client does.
+//! Tracks objects of aggregated API servers, with one follower per resource that lists and watches like any client.
 //!
 //! Without an APIService of another server nothing runs and nobody is asked. What a server has told stays in the graph while it
 //! is down: nothing is concluded from what cannot be seen. Objects are orphaned only when all servers were asked.

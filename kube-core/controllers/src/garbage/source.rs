@@ -1,4 +1,4 @@
-//! Where the objects of a kind are: in this server's store, or in another server behind the aggregator.
+//! The source of a kind's objects: this server's store or an aggregated API server.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What users are told: events about the objects that stay, each once as long as there are not very many.
+//! Emits warning events about objects that remain uncollected, once each, up to a limit.
 
 use std::{
     collections::HashSet,

@@ -1,4 +1,4 @@
-//! A lease as it is seen: held as long as it changes often enough, by this server's own clock.
+//! An observed lease, considered held while it changes often enough by this server's own clock.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a migration tells the definition of the resource: that it runs, and, in the end, that one version alone is stored.
+//! Updates a CRD's status during a migration: marks the migration as running, and finally records that only one version
+//! is stored.
 
 use apimachinery::{
     Value,

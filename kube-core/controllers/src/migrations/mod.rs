@@ -1,5 +1,5 @@
-//! The storage-version-migrator-controller: objects are written anew, each as it is, so that they are stored in the version that is
-//! stored today. Of the migrations of one resource one runs at a time, the oldest first.
+//! The storage-version-migrator-controller: rewrites objects unchanged so that they are stored in the current storage
+//! version. Migrations of the same resource run one at a time, oldest first.
 //!
 //! Differs: objects are those of the watch cache, at the revision that the status names. Resources of aggregated servers
 //! are not migrated: their migrations fail.

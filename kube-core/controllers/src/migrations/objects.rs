@@ -1,4 +1,4 @@
-//! The objects that a migration writes.
+//! Finds and rewrites the objects of a migration.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The state of a StorageVersionMigration, by its conditions.
+//! Derives a StorageVersionMigration's state from its conditions.
 
 use apimachinery::{
     Value,

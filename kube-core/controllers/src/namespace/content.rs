@@ -1,4 +1,4 @@
-//! Deleting the objects of one resource in a namespace, and counting what is left.
+//! Deletes one resource's objects in a namespace and counts those that remain.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Deleting namespaces: first their pods (with the gate OrderedNamespaceDeletion), then all else, told by conditions; then the
-//! namespace is finalized.
+//! Deletes namespaces: removes pods first (with the OrderedNamespaceDeletion feature gate), then all other content,
+//! reporting progress in conditions, and then finalizes the namespace.
 //!
 //! A namespace whose objects wait for finalizers is looked at again when the last object of a kind is gone, and from time to
 //! time. One that is gone is looked at once more: a write that was admitted before the deletion may have come late.

@@ -1,4 +1,4 @@
-//! Waking up when what was left of a namespace is gone.
+//! Wakes the controller when a namespace's remaining objects are gone.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,5 @@
-//! Keyed work: each key waits at most once and is worked on by one worker at a time; what fails comes back later and later.
+//! A keyed work queue. Each key is queued at most once and processed by one worker at a time; failures are retried with
+//! increasing backoff.
 
 mod metrics;
 mod state;

@@ -1,5 +1,4 @@
-//! The states of keys in a work queue, without clocks of its own and without waiting: waiting to be worked on, being worked
-//! on, or to be added later.
+//! The state of each key in a work queue: queued, in progress, or delayed. This module never reads a clock or blocks.
 
 use std::{
     cmp::Reverse,

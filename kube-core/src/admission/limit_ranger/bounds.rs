@@ -1,4 +1,4 @@
-//! The bounds that a limit range sets, in upstream's words.
+//! Enforces the bounds of a LimitRange, with upstream's error messages.
 
 use apimachinery::{Str, Value, meta::Quantity};
 

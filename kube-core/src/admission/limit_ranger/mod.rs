@@ -1,4 +1,4 @@
-//! LimitRanger: what a namespace's limit ranges give to containers that ask for nothing, and the bounds they set.
+//! LimitRanger: applies the container defaults of a namespace's LimitRanges and enforces their bounds.
 
 mod bounds;
 

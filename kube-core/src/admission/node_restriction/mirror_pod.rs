@@ -1,4 +1,4 @@
-//! Mirror pods: what a kubelet runs from a file opens no other object of the API to it.
+//! Restricts mirror pods so that a kubelet cannot use a static pod to gain access to other API objects.
 
 use apimachinery::Value;
 

@@ -1,4 +1,4 @@
-//! NodeRestriction: kubelets write only what is about their own node.
+//! NodeRestriction: limits kubelet writes to objects related to their own node.
 
 mod mirror_pod;
 mod own_node;

@@ -1,4 +1,5 @@
-//! A kubelet's own node: labels and taints that steer pods, owners and the source of its configuration are not its to change.
+//! Restricts a kubelet's writes to its own Node: it may not change labels and taints that affect scheduling, owner
+//! references, or the config source.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Requests for pods' certificates: a kubelet makes them, for pods that run on its node.
+//! Restricts a kubelet's PodCertificateRequests to pods running on its node.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,5 @@
-//! Tokens that kubelets ask for: bound to a pod on the node, and for audiences that the pod's volumes name.
+//! Restricts kubelet token requests: tokens must be bound to a pod on the node and use audiences referenced by the
+//! pod's volumes.
 
 use std::sync::Arc;
 

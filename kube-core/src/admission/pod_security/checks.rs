@@ -1,4 +1,4 @@
-//! The table of checks, and what becomes of their findings.
+//! The table of Pod Security checks, and the reporting of violations.
 
 use apimachinery::{Map, Value, meta::Meta};
 

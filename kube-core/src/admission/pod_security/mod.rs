@@ -1,4 +1,4 @@
-//! PodSecurity: pods keep to the security standard that their namespace asks for.
+//! PodSecurity: enforces each namespace's Pod Security Standard.
 
 mod baseline;
 mod checks;

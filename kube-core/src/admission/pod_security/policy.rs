@@ -149,7 +149,7 @@ fn invalid(label: &str, value: &str, why: &str) -> FieldError {
     FieldError::invalid(Path::ROOT.field("metadata").field("labels").key(&key), value, why)
 }
 
-/// What is said of all namespaces, and of those that are left alone.
+/// The cluster-wide Pod Security defaults and exemptions.
 #[derive(Clone, Debug, Default)]
 pub struct PodSecuritySettings {
     pub(super) defaults: Policy,

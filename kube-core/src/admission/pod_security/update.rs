@@ -1,4 +1,4 @@
-//! Which updates of a pod can change whether it keeps to a policy.
+//! Determines which pod updates can affect policy compliance.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! One write against the quotas of its namespace.
+//! Charges one write against the quotas of its namespace.
 
 use std::collections::BTreeSet;
 

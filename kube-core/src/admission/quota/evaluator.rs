@@ -1,4 +1,4 @@
-//! Evaluators of quota usage: each kind of object by its rules, the others as so many objects.
+//! Quota usage evaluators: kind-specific rules where they exist, object counts otherwise.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! ResourceQuota: what is written in a namespace is charged to its quotas first, and refused where they do not suffice.
+//! ResourceQuota: charges writes to the namespace's quotas in advance and rejects those that would exceed them.
 //!
 //! Usage is written to the quotas' status by compare-and-swap before the object itself is written, so that servers that
 //! write at the same time never promise more than there is. What a write that failed afterwards has taken, and what is freed
@@ -59,7 +59,7 @@ impl Quota {
     }
 }
 
-/// Something that may be used only where a quota covers it.
+/// A resource that may be consumed only if a quota covers it.
 #[derive(Clone, Debug, Default)]
 pub struct LimitedResource {
     /// The API group of what uses it.

@@ -1,4 +1,5 @@
-//! Writes that wait for their share: those of a namespace are decided together, and its quotas written once for all of them.
+//! Queues writes awaiting quota. Writes in a namespace are evaluated as a batch, and its quotas are updated once per
+//! batch.
 
 use std::{
     collections::HashMap,

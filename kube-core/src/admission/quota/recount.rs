@@ -1,4 +1,4 @@
-//! Counting anew what objects use of a quota: what the quota controller writes into its status.
+//! Recalculates quota usage, which the quota controller writes to the quota's status.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use registry::features::Features;
 use super::{evaluator::Evaluator, scopes::Scope};
 use crate::groups::core::pods::{Amounts, add};
 
-/// What is counted of one quota.
+/// The recalculated usage of one quota.
 #[derive(Clone, Debug)]
 pub struct Recount {
     features: Features,

@@ -1,4 +1,4 @@
-//! Scopes: which objects a quota is about.
+//! Quota scopes, which select the objects that a quota applies to.
 
 use apimachinery::{Str, Value, meta::Meta};
 

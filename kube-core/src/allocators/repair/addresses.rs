@@ -1,5 +1,5 @@
-//! The addresses: each that a service holds has an object that names the service, and each such object a service. What
-//! changes is looked at a moment later, everything from time to time.
+//! Repairs IP allocations so that every service IP has an `IPAddress` referencing the service, and every such object
+//! has a service. Changes are checked after a short delay, and everything is rechecked periodically.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 

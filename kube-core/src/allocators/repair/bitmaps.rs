@@ -1,4 +1,4 @@
-//! The maps of cluster IPs, made anew from the services at the start and from time to time.
+//! Rebuilds the cluster IP bitmaps from the services, at startup and periodically.
 
 use std::{collections::HashMap, sync::Arc};
 

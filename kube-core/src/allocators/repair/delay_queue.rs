@@ -1,4 +1,4 @@
-//! What is to be looked at, and when. A thing is in it once, at the earliest time that was asked for.
+//! A delay queue. Each item appears once, at its earliest requested time.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -1,4 +1,4 @@
-//! Events about services whose addresses or ports are not as they should be.
+//! Events for services with inconsistent IP or port allocations.
 
 use std::{collections::HashSet, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Numbers that are taken though nothing is found that holds them.
+//! Tracks allocations that have no known owner.
 
 use std::collections::HashMap;
 

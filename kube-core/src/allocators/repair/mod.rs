@@ -1,4 +1,4 @@
-//! Brings the pools into line with the services there are: what was leaked comes back, what is missing is noted.
+//! Reconciles the allocators with existing services: releases leaked allocations and records missing ones.
 
 mod addresses;
 mod bitmaps;

@@ -1,4 +1,4 @@
-//! The map of node ports, made anew from the services at the start and from time to time.
+//! Rebuilds the node port bitmap from the services, at startup and periodically.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Whoever makes a policy or binding must be able to read the parameters that it takes.
+//! Requires the author of a policy or binding to have read access to its parameters.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! `admissionregistration.k8s.io/v1alpha1` to and from v1beta1: the same shape; only that a parameter which is not found denies
-//! where v1alpha1 says nothing, and later versions want it said.
+//! Converts `admissionregistration.k8s.io/v1alpha1` to and from v1beta1. The only difference is
+//! `parameterNotFoundAction`, which defaults to `Deny` in v1alpha1 and is required in later versions.
 
 use apimachinery::{Str, Value};
 use registry::resource::Conversion;

@@ -1,4 +1,4 @@
-//! Validates rules and match conditions, which say which requests an admission hook or policy is about.
+//! Validates the rules and match conditions that select requests for an admission webhook or policy.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The group admissionregistration.k8s.io: webhooks and policies that judge or change writes.
+//! The admissionregistration.k8s.io group: validating and mutating webhooks and policies.
 
 mod authorization;
 mod conversion;

@@ -1,4 +1,4 @@
-//! Rules of webhooks and admission policies.
+//! Strategies for webhook configurations and admission policies.
 
 use apimachinery::{Value, object};
 

@@ -1,4 +1,4 @@
-//! Names that are kept for policies and webhooks of the server's own files.
+//! Names reserved for policies and webhooks loaded from static manifests.
 
 use admission::STATIC_SUFFIX;
 use apimachinery::{Value, meta::Meta};

@@ -1,4 +1,4 @@
-//! The group internal.apiserver.k8s.io: in which version each API server of a cluster stores and serves what.
+//! The internal.apiserver.k8s.io group: the versions in which each API server stores and serves each resource.
 
 mod publish;
 mod rules;

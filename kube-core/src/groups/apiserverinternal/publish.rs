@@ -1,4 +1,4 @@
-//! Says for each built-in resource in which version this server stores it, which it can read, and which it serves.
+//! Publishes the versions that this server stores, decodes, and serves for each built-in resource.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -112,7 +112,7 @@ fn with(version: Value, said: &Value) -> Value {
     of_servers(version, servers)
 }
 
-/// The object when these servers are all that say something, and whether they say the same.
+/// Replaces a StorageVersion's server entries and updates whether they agree on an encoding version.
 pub fn of_servers(mut version: Value, servers: Vec<Value>) -> Value {
     let common = common_version(&servers).map(Str::from);
     let before = version.str_at(&["status", "commonEncodingVersion"]).map(Str::from);

@@ -1,4 +1,4 @@
-//! The rules of StorageVersions.
+//! The strategy for StorageVersions.
 
 use std::collections::{HashMap, HashSet};
 

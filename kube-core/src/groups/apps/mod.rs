@@ -1,4 +1,4 @@
-//! The group apps: workloads that keep pods running.
+//! The apps group: workloads that keep pods running.
 
 pub(crate) mod printers;
 mod validation;

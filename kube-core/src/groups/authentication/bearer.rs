@@ -1,5 +1,4 @@
-//! All who know bearer tokens, in the order in which they are asked: those who know them by heart first, those who have to ask
-//! others last.
+//! The chain of bearer token authenticators. Local ones run first, and those that call remote services run last.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +12,7 @@ use registry::{Lister, Listers};
 /// How long the owner of a token is known without asking again (upstream's cache).
 const SUCCESS_TTL: Duration = Duration::from_secs(10);
 
-/// Who knows bearer tokens, besides those of service accounts.
+/// The bearer token authenticators other than the one for service accounts.
 pub struct BearerTokens {
     /// Asked before service accounts.
     pub local: Vec<Arc<dyn TokenAuthenticator>>,

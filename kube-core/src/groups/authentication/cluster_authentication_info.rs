@@ -1,7 +1,6 @@
-//! What aggregated servers need to authenticate clients as this server does: the authorities of client certificates and
-//! of front proxies, and the headers that name users. It stands in the config map
-//! `kube-system/extension-apiserver-authentication`, which all API servers of the cluster add to: each keeps what others
-//! wrote, except certificates that have expired.
+//! Publishes the data that aggregated servers need to authenticate clients as this server does: the client and front
+//! proxy CAs, and the user identity headers. All API servers merge it into the ConfigMap
+//! `kube-system/extension-apiserver-authentication`, preserving each other's entries except for expired certificates.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -24,7 +23,7 @@ const SLACK: i64 = 300;
 const CLIENT_CA: &str = "client-ca-file";
 const PROXY_CA: &str = "requestheader-client-ca-file";
 
-/// Whom this server believes.
+/// The CAs and front proxy settings that this server trusts.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterAuthenticationInfo {
     /// Authorities of client certificates, as PEM.

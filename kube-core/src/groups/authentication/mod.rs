@@ -1,4 +1,4 @@
-//! The group authentication.k8s.io: who a request is from.
+//! The authentication.k8s.io group: user identity reviews.
 
 mod bearer;
 mod cluster_authentication_info;

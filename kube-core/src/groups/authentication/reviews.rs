@@ -1,4 +1,4 @@
-//! Answers SelfSubjectReviews and TokenReviews.
+//! Serves SelfSubjectReviews and TokenReviews.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! `tokenreviews`: whose a token is, asked by somebody who was given it.
+//! `tokenreviews`: lets the recipient of a token find out which user it belongs to.
 
 use std::sync::Arc;
 

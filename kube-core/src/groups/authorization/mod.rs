@@ -1,4 +1,4 @@
-//! The group authorization.k8s.io: what somebody may do.
+//! The authorization.k8s.io group: permission reviews.
 
 mod reviews;
 mod rules_review;

@@ -1,4 +1,4 @@
-//! Access reviews: the authorizer's answer about somebody, as a document.
+//! Access reviews, which return the authorizer's decision for a subject as an API object.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! `selfsubjectrulesreviews`: what one may do in a namespace, as far as the authorizers can tell without being asked.
+//! `selfsubjectrulesreviews`: lists the caller's permissions in a namespace, to the extent that the authorizers can
+//! enumerate them.
 
 use std::sync::Arc;
 

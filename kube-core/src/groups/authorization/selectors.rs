@@ -1,4 +1,4 @@
-//! The selectors of an access review, as authorizers see them.
+//! Converts the selectors of an access review for the authorizers.
 
 use std::fmt;
 

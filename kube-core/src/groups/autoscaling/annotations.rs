@@ -1,4 +1,5 @@
-//! What `autoscaling/v1` keeps in annotations: JSON texts in the member order of Go's structs, which clients compare.
+//! The JSON that `autoscaling/v1` keeps in annotations. It follows Go's struct field order because clients compare the
+//! strings.
 
 use apimachinery::{Value, codec::json};
 

@@ -1,4 +1,4 @@
-//! `autoscaling/v1` to and from v2: the CPU target has a field, all else travels in annotations.
+//! Converts `autoscaling/v1` to and from v2. The CPU target has a field; everything else is preserved in annotations.
 
 use apimachinery::{Map, Str, Value, object};
 use registry::resource::Conversion;

@@ -1,4 +1,4 @@
-//! Defaults of autoscalers, in the stored version.
+//! Defaults for HorizontalPodAutoscalers, in the storage version.
 
 use apimachinery::{Value, array, object};
 

@@ -1,4 +1,4 @@
-//! One metric of an autoscaler in the nested shape of `autoscaling/v2` and in the flat one of v1's annotations.
+//! Converts an autoscaler metric between the nested `autoscaling/v2` form and the flat form in v1 annotations.
 
 use apimachinery::{Map, Str, Value, object};
 

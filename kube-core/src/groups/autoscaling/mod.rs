@@ -1,4 +1,4 @@
-//! The group autoscaling: v2, which is stored, and v1, which keeps in annotations what it has no fields for.
+//! The autoscaling group: v2, the storage version, and v1, which uses annotations for the fields it lacks.
 
 mod annotations;
 mod conversion;

@@ -1,4 +1,4 @@
-//! Sets of the indexes of a job's pods, as text: `1,3-5,7`.
+//! Parses sets of Job completion indexes, such as `1,3-5,7`.
 
 use apimachinery::meta::go_text::quote;
 

@@ -1,4 +1,4 @@
-//! The group batch: pods that run to completion.
+//! The batch group: pods that run to completion.
 
 mod failure_policy;
 mod indexes;

@@ -1,5 +1,5 @@
-//! Schedules of cron jobs: the standard five fields, descriptors (`@daily`) and intervals (`@every 1h30m`), with the words of
-//! the parser that upstream uses.
+//! Validates CronJob schedules: the standard five fields, descriptors (`@daily`), and intervals (`@every 1h30m`). Error
+//! messages match the parser that upstream uses.
 
 use apimachinery::meta::{GoDuration, go_text};
 

@@ -1,5 +1,5 @@
-//! Validates status updates of batch/v1 Jobs. Most rules look only at what the update changes, so that a status that
-//! was wrong before can be mended bit by bit.
+//! Validates status updates of batch/v1 Jobs. Most rules check only changed fields, so an already invalid status can be
+//! fixed incrementally.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! The conditions of a CertificateSigningRequest: approved or denied, and once for all.
+//! Validates CertificateSigningRequest conditions. Approval and denial are mutually exclusive and final.
 
 use apimachinery::Value;
 

@@ -1,4 +1,4 @@
-//! The group certificates.k8s.io: requests to sign certificates, and whom to trust.
+//! The certificates.k8s.io group: certificate requests and trust bundles.
 
 mod conditions;
 mod permission;

@@ -1,4 +1,4 @@
-//! What users may do with the signers of certificates.
+//! Checks user permissions on certificate signers.
 
 use apimachinery::{
     meta::GvrRef,

@@ -1,4 +1,4 @@
-//! PodCertificateRequests: a node asks for a certificate for a pod that runs there.
+//! PodCertificateRequests, with which a node requests a certificate for one of its pods.
 
 use std::sync::Arc;
 

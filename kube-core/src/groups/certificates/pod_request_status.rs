@@ -1,4 +1,4 @@
-//! The status of a PodCertificateRequest: it is issued, denied or failed, once and for all.
+//! Validates PodCertificateRequest status. The issued, denied, and failed states are final.
 
 use apimachinery::{
     Value,

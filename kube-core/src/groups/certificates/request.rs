@@ -1,4 +1,4 @@
-//! The PEM in requests and in what is issued.
+//! Parses and validates the PEM in signing requests and issued certificates.
 
 use apimachinery::{
     codec::{pem, pem::Block},

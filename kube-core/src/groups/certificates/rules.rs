@@ -1,5 +1,5 @@
-//! The rules of CertificateSigningRequests: what is asked for never changes; the approval and the certificate come through
-//! subresources of their own.
+//! The strategy for CertificateSigningRequests. The spec is immutable; approval and the certificate are each set
+//! through a subresource.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! ClusterTrustBundles: certificates of authorities, for whoever trusts a signer.
+//! ClusterTrustBundles: CA certificates for clients that trust a signer.
 
 use std::collections::HashMap;
 

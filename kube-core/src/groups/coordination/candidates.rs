@@ -1,4 +1,4 @@
-//! Candidates for a lease: who would hold it, and which version of what it is.
+//! LeaseCandidates: the contenders for a lease and their versions.
 
 use apimachinery::meta::{names, semver::Version};
 use registry::{

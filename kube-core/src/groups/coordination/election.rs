@@ -1,5 +1,5 @@
-//! Who is to hold a lease, by what its candidates say of themselves: a pure function of the lease, the candidates and the
-//! time. Nothing is remembered between steps.
+//! Elects a lease holder from the candidates' declared properties. A pure function of the lease, the candidates, and
+//! the time, with no state between steps.
 
 use std::cmp::Ordering;
 

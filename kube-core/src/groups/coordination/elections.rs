@@ -1,5 +1,5 @@
-//! Coordinated leader election: components say that they would hold a lease, and this server says which of them does. Of
-//! several API servers one looks after it.
+//! Coordinated leader election: components register as candidates for a lease, and the API server picks the holder.
+//! Only one API server runs elections at a time.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Which API servers the cluster has: each renews a lease in kube-system as long as it runs. Leases of servers that are
-//! long gone are removed by those that run.
+//! API server identity leases. Each server renews a lease in kube-system while it runs and deletes the leases of
+//! servers that stopped long ago.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -73,8 +73,8 @@ pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAd
     [renew.after("start-system-namespaces-controller"), collect]
 }
 
-/// What the server on a host is called, in metrics and in its lease: `apiserver-` and 26 letters and digits that depend on
-/// the host's name and on what the server is.
+/// Returns the server's name for metrics and its lease: `apiserver-` followed by 26 alphanumeric characters derived
+/// from the host name and the component identity.
 pub fn server_name(host: &str) -> String {
     let mut text = Vec::new();
     for part in [host, IDENTITY] {

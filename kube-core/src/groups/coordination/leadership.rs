@@ -1,4 +1,4 @@
-//! One API server at a time does what is to be done once in a cluster: whoever holds a lease, and renews it.
+//! Lease-based leader election for work that only one API server in the cluster may do at a time.
 
 use std::{
     sync::Arc,
@@ -14,7 +14,7 @@ const NAMESPACE: &str = "kube-system";
 /// No server asks more often than this, whatever it was told.
 const MIN_RETRY: Duration = Duration::from_millis(100);
 
-/// How leadership goes on and ends.
+/// Timing parameters for leader election.
 #[derive(Clone, Copy, Debug)]
 pub struct Timers {
     /// How long a lease is good for that is not renewed.

@@ -1,4 +1,4 @@
-//! The group coordination.k8s.io: leases, which leaders and nodes renew, and candidates for them.
+//! The coordination.k8s.io group: Leases, which leaders and nodes renew, and LeaseCandidates.
 
 mod candidates;
 mod election;

@@ -1,4 +1,4 @@
-//! Persistent volumes and claims to them.
+//! PersistentVolumes and PersistentVolumeClaims.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Component statuses: whether the control plane's other parts answer. Nothing is stored, they are asked when a client asks.
+//! ComponentStatuses: the health of the other control plane components, probed on request and never stored.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Endpoints of the core group for what is not stored: bindings, and subresources with rules of their own.
+//! Core group handlers for resources that are not stored: bindings and subresources with custom logic.
 
 use std::sync::Arc;
 

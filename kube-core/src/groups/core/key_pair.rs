@@ -1,4 +1,4 @@
-//! Whether a certificate and a private key in PEM go together, in Go's words where they do not.
+//! Checks that a PEM certificate and private key match, with Go's error messages.
 
 use aws_lc_rs::{
     rsa,

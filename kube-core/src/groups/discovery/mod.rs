@@ -1,4 +1,4 @@
-//! The group discovery.k8s.io: where the endpoints of services are.
+//! The discovery.k8s.io group: EndpointSlices.
 
 mod rules;
 mod validation;

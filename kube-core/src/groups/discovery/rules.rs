@@ -1,4 +1,4 @@
-//! Rules of endpoint slices.
+//! The strategy for EndpointSlices.
 
 use apimachinery::Value;
 use registry::resource::WriteContext;

@@ -1,4 +1,4 @@
-//! `events.k8s.io/v1` to and from the core group's events: the same facts under other names.
+//! Converts `events.k8s.io/v1` Events to and from core Events, which hold the same data under different field names.
 
 use apimachinery::{Map, Str, Value, object};
 use registry::resource::Conversion;

@@ -1,4 +1,4 @@
-//! The group events.k8s.io: the newer shape of events, stored as the core group has them.
+//! The events.k8s.io group: the newer Event API, stored as core Events.
 
 mod conversion;
 mod printer;

@@ -1,4 +1,4 @@
-//! Validates events.k8s.io/v1 and v1 Events. The core group has always taken almost anything; through events.k8s.io they are strict.
+//! Validates events.k8s.io/v1 and v1 Events. The core API has always been lenient; events.k8s.io is strict.
 
 use apimachinery::{
     Value,

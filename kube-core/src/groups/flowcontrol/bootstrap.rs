@@ -1,4 +1,4 @@
-//! The flow schemas and priority levels that are there from the start, as upstream has them.
+//! The bootstrap flow schemas and priority levels, matching upstream's.
 
 use apimachinery::{Value, array, object};
 

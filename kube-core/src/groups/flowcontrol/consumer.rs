@@ -1,5 +1,5 @@
-//! Reads flow schemas and priority levels whenever one of them changes, tells flow control of them, and says of each schema
-//! whether its level exists. Lets levels lend each other seats from time to time.
+//! Reloads flow schemas and priority levels into flow control on every change, and records on each schema whether its
+//! level exists. Periodically adjusts seat borrowing between levels.
 
 use std::{collections::HashMap, sync::Arc};
 

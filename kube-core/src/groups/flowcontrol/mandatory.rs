@@ -1,4 +1,4 @@
-//! The flow schemas and priority levels that every server has, as they must be.
+//! The required definitions of the mandatory flow schemas and priority levels.
 
 use apimachinery::{Value, object};
 

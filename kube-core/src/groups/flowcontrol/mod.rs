@@ -1,4 +1,4 @@
-//! The group flowcontrol.apiserver.k8s.io: how many requests of whom at once.
+//! The flowcontrol.apiserver.k8s.io group: API Priority and Fairness configuration.
 
 mod bootstrap;
 mod consumer;

@@ -1,4 +1,5 @@
-//! Keeps the flow schemas and priority levels of the start: makes what is missing, and mends what nobody has made their own.
+//! Maintains the bootstrap flow schemas and priority levels: creates missing ones and resets those that no user has
+//! taken over.
 
 use std::{sync::Arc, time::Duration};
 

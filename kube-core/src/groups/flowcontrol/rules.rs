@@ -1,4 +1,4 @@
-//! Rules of flow schemas and priority levels.
+//! Strategies for flow schemas and priority levels.
 
 use apimachinery::Value;
 

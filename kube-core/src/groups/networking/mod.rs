@@ -1,4 +1,4 @@
-//! The group networking.k8s.io: ingresses, policies and the address ranges of services.
+//! The networking.k8s.io group: ingresses, network policies, and service IP ranges.
 
 mod ingress_validation;
 mod printers;

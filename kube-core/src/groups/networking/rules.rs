@@ -1,4 +1,4 @@
-//! Rules of the group's kinds.
+//! Strategies for the networking.k8s.io kinds.
 
 use apimachinery::{Value, array};
 use registry::resource::KindTraits;

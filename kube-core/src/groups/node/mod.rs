@@ -1,4 +1,4 @@
-//! The group node.k8s.io: how nodes run containers.
+//! The node.k8s.io group: RuntimeClasses.
 
 mod validation;
 

@@ -1,4 +1,4 @@
-//! The group policy: how many pods may be disrupted at once.
+//! The policy group: PodDisruptionBudgets.
 
 mod validation;
 

@@ -1,4 +1,4 @@
-//! The group rbac.authorization.k8s.io: roles and who has them.
+//! The rbac.authorization.k8s.io group: roles and role bindings.
 
 mod authorizer;
 mod bootstrap;
@@ -48,7 +48,7 @@ pub(crate) fn bootstrap(registries: &Registries) -> Task {
     bootstrap::bootstrap_roles(sources(registries))
 }
 
-/// The check that nobody grants more than they hold. It is no plugin: it is always on.
+/// Returns the privilege escalation check. It is not a plugin and is always enabled.
 pub fn no_escalation(rbac: Arc<Rbac>, authorizer: Arc<dyn Authorizer>) -> Arc<dyn Admission> {
     Arc::new(authorizer::NoEscalation { rbac, authorizer })
 }

@@ -1,4 +1,4 @@
-//! Rules of roles and bindings.
+//! Strategies for roles and bindings.
 
 use apimachinery::{Value, meta::names};
 

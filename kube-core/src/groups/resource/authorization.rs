@@ -1,5 +1,5 @@
-//! What writing a claim takes beyond the right to write: admin access wants a namespace that is labelled for it; who allocates
-//! and who reports on devices each have a permission of their own.
+//! Additional authorization for ResourceClaim writes. Admin access requires a namespace labeled for it; allocating
+//! devices and reporting their status each require a separate permission.
 
 use std::{
     collections::{BTreeSet, HashMap},

@@ -1,5 +1,5 @@
-//! `resource.k8s.io/v1beta1` to and from v1: there a request for a device is the request itself, and what a device has is in a
-//! part of its own.
+//! Converts `resource.k8s.io/v1beta1` to and from v1. In v1beta1, a device request's fields are inline, and a device's
+//! properties are nested in a separate field.
 
 use apimachinery::{Map, Str, Value};
 use registry::resource::Conversion;

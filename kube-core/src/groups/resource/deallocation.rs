@@ -1,4 +1,4 @@
-//! What is left of devices that are given back.
+//! Removes the status entries of deallocated devices.
 
 use std::collections::HashSet;
 

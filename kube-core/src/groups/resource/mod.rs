@@ -1,4 +1,4 @@
-//! The group resource.k8s.io: devices, and claims to them.
+//! The resource.k8s.io group: devices and resource claims.
 
 mod authorization;
 mod conversion;

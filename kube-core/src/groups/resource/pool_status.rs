@@ -1,4 +1,4 @@
-//! ResourcePoolStatusRequests: a question about a driver's pools, which a controller answers once.
+//! ResourcePoolStatusRequests: one-time queries about a driver's pools, fulfilled by a controller.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Rules of devices and claims to them.
+//! Strategies for the resource.k8s.io kinds.
 
 use apimachinery::{
     Value,

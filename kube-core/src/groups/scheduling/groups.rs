@@ -1,4 +1,4 @@
-//! Workloads and groups of pods: which pods are scheduled together, and under which rules.
+//! Workloads and PodGroups, which define the pods that are scheduled together and their scheduling policy.
 
 use apimachinery::{
     Value,

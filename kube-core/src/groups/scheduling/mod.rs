@@ -1,4 +1,4 @@
-//! The group scheduling.k8s.io: how important pods are, and which are scheduled together.
+//! The scheduling.k8s.io group: pod priorities and group scheduling.
 
 mod groups;
 mod validation;

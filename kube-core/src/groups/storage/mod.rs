@@ -1,4 +1,4 @@
-//! The group storage.k8s.io: classes of volumes, drivers and attachments.
+//! The storage.k8s.io group: volume classes, drivers, and attachments.
 
 mod printers;
 mod rules;

@@ -1,4 +1,4 @@
-//! Rules of storage classes and drivers.
+//! Strategies for the storage.k8s.io kinds.
 
 use apimachinery::{Value, array};
 use registry::{features::Features, resource::WriteContext};

@@ -1,4 +1,4 @@
-//! The group storagemigration.k8s.io: what is to be written anew in the version that is stored today.
+//! The storagemigration.k8s.io group: requests to rewrite objects in the current storage version.
 
 mod rules;
 

@@ -1,4 +1,4 @@
-//! The rules of StorageVersionMigrations: what is to be migrated never changes, and what has been done is not undone.
+//! The strategy for StorageVersionMigrations. The target resource is immutable, and progress cannot be reverted.
 
 use apimachinery::{
     Value,

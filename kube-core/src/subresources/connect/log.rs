@@ -1,4 +1,4 @@
-//! `pods/log`: what a container has written.
+//! `pods/log`: serves container logs.
 
 use std::sync::Arc;
 

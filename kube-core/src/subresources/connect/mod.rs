@@ -1,4 +1,4 @@
-//! Requests that are handed on: to kubelets (logs, exec, attach, port-forward), and to what nodes, pods and services serve.
+//! Requests proxied to kubelets (logs, exec, attach, port-forward) and to nodes, pods, and services.
 
 mod container;
 mod kubelet;
@@ -25,7 +25,7 @@ use registry::{Lister, Registries, Registry, Write, options::WriteOptions};
 use stream::{Stream, Streamed};
 use streaming::throttle::Rate;
 
-/// How kubelets are reached.
+/// Settings for connecting to kubelets.
 #[derive(Clone, Default)]
 pub struct KubeletSettings {
     /// What this server shows them.
@@ -48,7 +48,7 @@ pub struct KubeletSettings {
     pub metrics: StreamMetrics,
 }
 
-/// Who speaks WebSocket with clients: the gates about it.
+/// The feature gates that determine which component terminates client WebSockets.
 #[derive(Clone, Copy, Default)]
 pub struct Websockets {
     /// This server translates commands (TranslateStreamCloseWebsocketRequests).

@@ -1,4 +1,4 @@
-//! What admission sees of a request that is handed on: the options in its query and path, as a document.
+//! Builds the options object that admission sees for a proxied request from its query and path.
 
 use apimachinery::{Value, object, request::Query};
 use generic_server::request::Request;

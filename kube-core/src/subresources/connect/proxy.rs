@@ -1,4 +1,4 @@
-//! `pods/proxy`, `services/proxy` and `nodes/proxy`: HTTP to what they serve.
+//! `pods/proxy`, `services/proxy`, and `nodes/proxy`: HTTP proxy subresources.
 
 use std::{net::IpAddr, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! `pods/exec`, `pods/attach` and `pods/portforward`: connections to a kubelet that the client speaks through.
+//! `pods/exec`, `pods/attach`, and `pods/portforward`: streaming connections between a client and a kubelet.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Names and addresses of what is proxied to.
+//! Names and addresses of proxy targets.
 
 use std::net::{IpAddr, Ipv4Addr};
 

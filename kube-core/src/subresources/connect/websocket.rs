@@ -1,5 +1,5 @@
-//! WebSockets of clients, for kubelets that speak SPDY: commands are translated, forwarded ports go through a tunnel, logs
-//! are sent as messages.
+//! Bridges WebSocket clients to SPDY kubelets: translates commands, tunnels port forwarding, and sends logs as
+//! messages.
 
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
-//! Items as values of no type.
+//! Decodes CBOR items into untyped values.
 
 use std::{borrow::Cow, collections::HashSet};
 
 use super::{error::CborError, head::*, scalar, time, wellformed};
 use crate::{Map, Str, Value, go_text::quote, json::MAX_DEPTH};
 
-/// Reads one document, an object or `null`. Maps with a key that comes twice, keys that are no texts, numbers that no
-/// 64 bits hold, and simple values but `true`, `false` and `null` are errors: the first one in the bytes is told.
+/// Decodes one document, an object or `null`. Duplicate map keys, non-string keys, numbers that do not fit in 64 bits,
+/// and simple values other than `true`, `false` and `null` are errors; the first in the input is returned.
 pub fn decode(bytes: &[u8]) -> Result<Value, CborError> {
     wellformed::check(bytes)?;
     let mut reader = Reader::new(bytes);

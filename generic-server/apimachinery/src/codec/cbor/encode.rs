@@ -1,4 +1,4 @@
-//! Values as deterministic CBOR.
+//! Encodes values as deterministic CBOR.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
@@ -8,21 +8,21 @@ use crate::{
     schema::{Schema, Shape, StringFormat},
 };
 
-/// A document. What a built-in type has as bytes or as numbers with a fraction is written so.
+/// Encodes a document. Byte and floating-point fields of built-in types are encoded as such.
 pub fn encode(document: &Value) -> Vec<u8> {
     let mut out = SELF_DESCRIBED.to_vec();
     put(&mut out, document, schema_of(document));
     out
 }
 
-/// A document as it is, whatever it says that it is: a custom resource.
+/// Encodes a document without a schema, regardless of its declared kind. Used for custom resources.
 pub fn encode_plain(document: &Value) -> Vec<u8> {
     let mut out = SELF_DESCRIBED.to_vec();
     put(&mut out, document, None);
     out
 }
 
-/// Appends a value, as a type has it if there is one.
+/// Appends a value, following the schema if one is given.
 pub fn put(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>) {
     let shape = schema.map(|schema| &schema.resolve().shape);
     match value {
@@ -73,17 +73,17 @@ fn bytes_of(text: &str, shape: Option<&Shape>) -> Option<Vec<u8>> {
     matches!(shape, Some(Shape::String(StringFormat::Byte))).then(|| STANDARD.decode(text).ok()).flatten()
 }
 
-/// Begins an array of so many items.
+/// Appends the header of an array with the given length.
 pub fn begin_array(out: &mut Vec<u8>, items: usize) {
     put_head(out, ARRAY, items as u64);
 }
 
-/// Begins a map of so many members.
+/// Appends the header of a map with the given number of entries.
 pub fn begin_map(out: &mut Vec<u8>, members: usize) {
     put_head(out, MAP, members as u64);
 }
 
-/// Appends a text.
+/// Appends a string.
 pub fn put_text(out: &mut Vec<u8>, text: &str) {
     put_bytes(out, text.as_bytes());
 }

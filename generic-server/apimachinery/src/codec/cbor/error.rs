@@ -1,8 +1,8 @@
-//! CBOR errors, in the words of upstream's decoder.
+//! CBOR errors, with the messages of upstream's decoder.
 
 use std::fmt;
 
-/// Why bytes are not a document, or not one of its type, in upstream's words.
+/// A CBOR syntax or type error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CborError {
     /// An item that its place in a type cannot hold.
@@ -13,7 +13,7 @@ pub enum CborError {
     Other(String),
 }
 
-/// An item that its place in a type cannot hold.
+/// A mismatch between an item and its target type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mismatch {
     /// What the item is.

@@ -1,4 +1,4 @@
-//! The first bytes of items: their major type and their argument.
+//! Item heads: the major type and the argument.
 
 /// The major types.
 pub(super) const POSITIVE: u8 = 0;

@@ -32,10 +32,10 @@ use crate::{
     schema::{Schema, builtin},
 };
 
-/// What documents begin with: the tag of self-described CBOR.
+/// The self-described CBOR tag, which prefixes documents.
 pub const SELF_DESCRIBED: &[u8] = &[0xd9, 0xd9, 0xf7];
 
-/// One event of a watch around an encoded document.
+/// Wraps an encoded object in a watch event.
 pub fn watch_frame(kind: &str, object: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(object.len() + kind.len() + 24);
     frame.extend_from_slice(SELF_DESCRIBED);

@@ -1,11 +1,11 @@
-//! Diagnostic notation (RFC 8949, section 8), in which errors show documents.
+//! Diagnostic notation (RFC 8949, section 8), used to show documents in error messages.
 
 use std::fmt::Write as _;
 
 use super::{any::Reader, head::*, scalar};
 
-/// A well-formed document in diagnostic notation; byte strings that are UTF-8 are shown as text in single quotes. What
-/// nests deeper than `Value`s may is cut.
+/// Formats a well-formed document in diagnostic notation. UTF-8 byte strings appear as single-quoted text. Nesting
+/// beyond the depth limit of `Value` is truncated.
 pub fn notation(document: &[u8]) -> String {
     let mut out = String::with_capacity(document.len());
     item(&mut Reader::new(document), &mut out, crate::json::MAX_DEPTH);

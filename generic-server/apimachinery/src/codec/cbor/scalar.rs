@@ -1,4 +1,4 @@
-//! Numbers and texts of items.
+//! Decodes numbers and strings.
 
 use std::fmt::Write as _;
 

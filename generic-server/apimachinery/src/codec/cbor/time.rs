@@ -1,5 +1,5 @@
-//! Points in time that tags mark: texts of RFC 3339, and seconds since 1970. Without a type they become texts with the
-//! digits of a second's fraction that are there.
+//! Tagged timestamps: RFC 3339 strings and Unix seconds. Untyped decoding turns them into strings that keep any
+//! fractional seconds.
 
 use super::{error::CborError, head::*, scalar};
 use crate::meta::{TimeForm, Timestamp};

@@ -1,4 +1,4 @@
-//! Items as values of built-in types.
+//! Decodes CBOR items into built-in types.
 
 use std::{
     borrow::Cow,
@@ -15,8 +15,7 @@ use crate::{
     schema::{Field, IntFormat, Object, Schema, Shape, StringFormat, go_type, named_go_type, packed_base64},
 };
 
-/// What a document says that it is: apiVersion and kind. Whatever else it holds only has to be well-formed, with no member
-/// twice.
+/// Returns a document's apiVersion and kind. The rest only has to be well-formed and free of duplicate fields.
 pub fn type_meta(bytes: &[u8]) -> Result<(Str, Str), CborError> {
     static TYPE_META: LazyLock<Schema> = LazyLock::new(|| {
         let field = |name| Field {
@@ -34,8 +33,8 @@ pub fn type_meta(bytes: &[u8]) -> Result<(Str, Str), CborError> {
     Ok((text("apiVersion"), text("kind")))
 }
 
-/// Reads a document of a type. Members that the type does not have are left out; the first one of them is told, as strict
-/// readers hear of it. Members of the type that are `null` or not there are left for [`crate::schema::decode`].
+/// Decodes a document against a schema. Unknown fields are dropped, and the first is returned as a strict decoding
+/// error. Known fields that are `null` or absent are left to [`crate::schema::decode`].
 pub fn decode_as(schema: &Schema, bytes: &[u8]) -> Result<(Value, Option<CborError>), CborError> {
     wellformed::check(bytes)?;
     let read = |strict| Decoder { reader: Reader::new(bytes), strict }.root(schema);

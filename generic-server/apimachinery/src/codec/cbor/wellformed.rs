@@ -1,4 +1,5 @@
-//! Whether bytes are one well-formed item that upstream's reader accepts. No recursion: nesting costs heap, not stack.
+//! Checks that the input is one well-formed item that upstream's decoder accepts. Not recursive: nesting uses the heap,
+//! not the stack.
 
 use super::{error::CborError, head::*};
 

@@ -1,4 +1,4 @@
-//! Messages to [`Value`]: the JSON that the real server shows of them.
+//! Decodes messages into a [`Value`] that matches upstream's JSON for the same object.
 
 use std::sync::Arc;
 
@@ -24,18 +24,18 @@ const MAX_DEPTH: usize = 100;
 /// An empty message takes two bytes in a list but much more memory: so many are enough for the largest object.
 const MAX_MESSAGES: usize = 400_000;
 
-/// Opens an envelope and reads the object in it, with its apiVersion and kind.
+/// Decodes the object in an envelope, including its apiVersion and kind.
 pub fn decode(bytes: &[u8]) -> Result<Value, ProtoError> {
     Ok(Decoder::new().enveloped(bytes, 0)?)
 }
 
-/// Opens an envelope and reads the object in it as one of a definition, whatever version the envelope says: what another
-/// version has stored. The apiVersion and kind are the envelope's.
+/// Decodes the object in an envelope as the given type, regardless of the envelope's version. Used for objects stored
+/// in another version. The apiVersion and kind come from the envelope.
 pub fn decode_as(id: TypeId, bytes: &[u8]) -> Result<Value, ProtoError> {
     Ok(Decoder::new().object(plan_of(id)?, &envelope(bytes)?, 0)?)
 }
 
-/// Reads a message of a definition. apiVersion and kind are not in messages.
+/// Decodes a bare message of the given type. Messages carry no apiVersion or kind.
 pub fn decode_raw(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
     Ok(Decoder::new().message(plan_of(id)?, raw, 0)?)
 }

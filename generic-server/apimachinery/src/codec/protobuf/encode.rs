@@ -1,4 +1,4 @@
-//! [`Value`] to messages: the bytes that upstream's generated code makes of the same object.
+//! Encodes a [`Value`] into the same bytes as upstream's generated code.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
@@ -14,7 +14,7 @@ use crate::{
     schema::{ShortForm, TypeId},
 };
 
-/// An object in its envelope, by its own apiVersion and kind.
+/// Encodes an object in an envelope, using its own apiVersion and kind.
 pub fn encode(value: &Value) -> Result<Vec<u8>, ProtoError> {
     let (api_version, kind) = type_of(value);
     let plan = plan_for(value)?;
@@ -23,7 +23,7 @@ pub fn encode(value: &Value) -> Result<Vec<u8>, ProtoError> {
     Ok(out)
 }
 
-/// The message of an object without an envelope, by its own apiVersion and kind.
+/// Encodes an object without an envelope, using its own apiVersion and kind.
 pub fn message_of(value: &Value) -> Result<Vec<u8>, ProtoError> {
     let mut out = Vec::with_capacity(512);
     Encoder::new().message(plan_for(value)?, value, &mut out)?;
@@ -40,14 +40,14 @@ fn plan_for(value: &Value) -> Result<&'static Plan, ProtoError> {
     Target::of_api_version(api_version, kind).and_then(Target::plan).ok_or_else(no_message)
 }
 
-/// An object of a definition in an envelope that says this apiVersion and kind.
+/// Encodes an object as the given type, in an envelope with the given apiVersion and kind.
 pub fn encode_as(id: TypeId, api_version: &str, kind: &str, value: &Value) -> Result<Vec<u8>, ProtoError> {
     let mut out = Vec::with_capacity(512);
     wrap(&mut out, api_version, kind, |out| encode_raw(id, value, out))?;
     Ok(out)
 }
 
-/// Appends the message of a definition.
+/// Appends a bare message of the given type.
 pub fn encode_raw(id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ProtoError> {
     Encoder::new().message(plan_of(id)?, value, out)
 }

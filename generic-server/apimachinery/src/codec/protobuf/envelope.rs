@@ -1,14 +1,14 @@
-//! The envelope: `k8s\0` and runtime.Unknown, which says the type of the message that it holds.
+//! The envelope: `k8s\0` followed by a runtime.Unknown that identifies the type of the enclosed message.
 
 use super::{
     ProtoError,
     wire::{BYTES, Reader, key, put_bytes, put_message},
 };
 
-/// The four bytes in front of every envelope.
+/// The four-byte prefix of every envelope.
 pub const MAGIC: &[u8; 4] = b"k8s\0";
 
-/// What an envelope says.
+/// A parsed envelope.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Envelope<'a> {
     /// The group and version; empty if not said.
@@ -23,7 +23,7 @@ pub struct Envelope<'a> {
     pub content_type: &'a str,
 }
 
-/// Opens an envelope.
+/// Parses an envelope.
 pub fn envelope(bytes: &[u8]) -> Result<Envelope<'_>, ProtoError> {
     if bytes.is_empty() {
         return Err(ProtoError::Empty);

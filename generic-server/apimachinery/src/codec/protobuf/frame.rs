@@ -1,12 +1,12 @@
-//! Watch streams: each event is a length (four bytes, big-endian) and a WatchEvent message without an envelope, which
-//! holds the object with one.
+//! Watch stream framing. Each event is a four-byte big-endian length and a bare WatchEvent message, which contains the
+//! enveloped object.
 
 use super::{
     ProtoError,
     wire::{BYTES, Reader, key, put_bytes, put_message},
 };
 
-/// A frame with an event; `object` is in its envelope.
+/// Encodes a watch event as a frame. `object` must already be in its envelope.
 pub fn watch_frame(event_type: &str, object: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(object.len() + event_type.len() + 24);
     out.extend_from_slice(&[0; 4]);
@@ -21,15 +21,15 @@ pub fn watch_frame(event_type: &str, object: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The first frame's content and the bytes after it; `None` if it is not complete yet, or longer than `max` (then it will
-/// never be).
+/// Returns the first frame's content and the remaining bytes, or `None` if the frame is incomplete or longer than `max`
+/// (in which case more input will not help).
 pub fn read_frame(bytes: &[u8], max: usize) -> Option<(&[u8], &[u8])> {
     let (len, rest) = bytes.split_first_chunk::<4>()?;
     let len = usize::try_from(u32::from_be_bytes(*len)).ok().filter(|len| *len <= max)?;
     rest.split_at_checked(len)
 }
 
-/// The type and the object's envelope of the WatchEvent in a frame.
+/// Returns the event type and the enveloped object of the WatchEvent in a frame.
 pub fn watch_event(content: &[u8]) -> Result<(&str, &[u8]), ProtoError> {
     let (mut event_type, mut object): (&str, &[u8]) = ("", &[]);
     let mut reader = Reader::new(content, "WatchEvent");

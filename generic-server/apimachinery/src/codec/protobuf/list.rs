@@ -1,4 +1,4 @@
-//! Lists that are written item by item: what stands around the items is known once their sizes are.
+//! Encodes lists item by item. The surrounding bytes can be computed once the item sizes are known.
 
 use super::{
     ProtoError,
@@ -11,8 +11,8 @@ use crate::Value;
 /// The number of the field `items` in every list's message; no field comes after it.
 const ITEMS: u32 = 2;
 
-/// The bytes before and after the items of a list, in its envelope. `list` is the list without items, `items` how many
-/// bytes [`put_item`] makes of all of them together.
+/// Returns the bytes before and after the items of an enveloped list. `list` is the list without items; `items` is the
+/// total number of bytes that [`put_item`] appends for them.
 pub fn list_frame(list: &Value, items: usize) -> Result<(Vec<u8>, Vec<u8>), ProtoError> {
     let message = message_of(list)?;
     let mut head = MAGIC.to_vec();
@@ -35,7 +35,7 @@ pub fn put_item(out: &mut Vec<u8>, message: &[u8]) {
     put_bytes(out, key(ITEMS, BYTES), message);
 }
 
-/// How many bytes [`put_item`] appends for a message of so many.
+/// Returns the number of bytes that [`put_item`] appends for a message of the given length.
 pub fn item_len(message: usize) -> usize {
     let bits = usize::BITS - (message | 1).leading_zeros();
     1 + bits.div_ceil(7) as usize + message

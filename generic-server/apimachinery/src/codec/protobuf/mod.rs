@@ -23,7 +23,7 @@ pub use frame::{read_frame, watch_event, watch_frame};
 pub use list::{item_len, list_frame, put_item};
 pub use plan::has_message;
 
-/// Why bytes are not the message they should be, or a value has no message; in the words of upstream where it has some.
+/// A protobuf decoding or encoding error, with upstream's message where one exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtoError {
     /// No bytes at all.

@@ -1,4 +1,4 @@
-//! What Go calls fields: errors say it.
+//! Go field names for error messages.
 
 use super::{Fault, ProtoError};
 

@@ -1,4 +1,4 @@
-//! What to do with each field of a message, worked out once from its schema.
+//! Per-message codec plans, computed once from the schema.
 
 use std::{
     collections::BTreeMap,
@@ -221,7 +221,7 @@ pub(super) fn plan_of(id: TypeId) -> Result<&'static Plan, ProtoError> {
     })
 }
 
-/// Whether a definition can be written as protobuf.
+/// Returns whether a type can be encoded as protobuf.
 pub fn has_message(id: TypeId) -> bool {
     match &builtin::schema(id).shape {
         Shape::Object(object) => !object.embedded.is_empty() || object.fields.iter().any(|f| f.proto.is_some()),

@@ -1,4 +1,4 @@
-//! Messages that JSON shows as one value: texts, times, quantities and the like.
+//! Messages whose JSON form is a single value, such as strings, times and quantities.
 
 use std::sync::Arc;
 

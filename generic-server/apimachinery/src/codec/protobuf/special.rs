@@ -1,4 +1,4 @@
-//! Messages that JSON shows as something else than an object of their fields.
+//! Messages whose JSON form is not an object of their fields.
 //!
 //! Each is read into what an earlier occurrence of its field has left: a field of it that does not come keeps its value.
 

@@ -2,11 +2,11 @@
 
 use super::{Fault, ProtoError};
 
-/// A varint: booleans and integers.
+/// The varint wire type: booleans and integers.
 pub const VARINT: u8 = 0;
-/// Eight bytes.
+/// The fixed eight-byte wire type.
 pub const FIXED64: u8 = 1;
-/// A length and so many bytes: strings, bytes, messages.
+/// The length-delimited wire type: strings, bytes and messages.
 pub const BYTES: u8 = 2;
 const START_GROUP: u8 = 3;
 const END_GROUP: u8 = 4;
@@ -158,14 +158,14 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Appends a field of bytes.
+/// Appends a length-delimited field.
 pub fn put_bytes(out: &mut Vec<u8>, key: u32, value: &[u8]) {
     put_varint(out, key.into());
     put_varint(out, value.len() as u64);
     out.extend_from_slice(value);
 }
 
-/// Appends a field that holds what `write` appends. The length goes in front when it is known.
+/// Appends a field whose content `write` produces, then fills in the length prefix.
 pub fn put_message<E>(out: &mut Vec<u8>, key: u32, write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<(), E> {
     put_varint(out, key.into());
     out.push(0);
@@ -182,7 +182,7 @@ pub fn put_message<E>(out: &mut Vec<u8>, key: u32, write: impl FnOnce(&mut Vec<u
     Ok(())
 }
 
-/// The key of a field.
+/// Returns the key for a field number and wire type.
 pub const fn key(number: u32, wire: u8) -> u32 {
     number << 3 | wire as u32
 }

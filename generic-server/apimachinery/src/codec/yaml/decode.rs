@@ -1,4 +1,4 @@
-//! The first document of a YAML stream to [`Value`].
+//! Decodes the first document of a YAML stream into a [`Value`].
 
 use std::{
     borrow::Cow,
@@ -14,14 +14,14 @@ use super::{
 };
 use crate::{Map, Str, Value, json::MAX_DEPTH, value::write_float};
 
-/// Reads the first document; the rest of the stream is not looked at, nothing at all is `null`. Of equal keys the last
-/// wins; keys that are not strings become strings.
+/// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
+/// and non-string keys become strings.
 pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
     Decoder::new(source(bytes)?, false).document().map(|d| d.value)
 }
 
-/// Reads the first document, and tells what a strict reader refuses: keys that a mapping has twice, as the one text
-/// that go-yaml makes of them (`yaml: unmarshal errors:\n  line 6: key "a" already set in map`).
+/// Decodes the first document and reports duplicate mapping keys as a single strict decoding error in go-yaml's format
+/// (`yaml: unmarshal errors:\n  line 6: key "a" already set in map`).
 pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError> {
     let source = source(bytes)?;
     let decoder = Decoder::new(source, false).document()?;

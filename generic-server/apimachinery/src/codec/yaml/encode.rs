@@ -1,9 +1,9 @@
-//! [`Value`] to YAML text, as sigs.k8s.io/yaml lays it out: keys sorted, lists not indented, two spaces a level.
+//! Encodes a [`Value`] as YAML in the layout of sigs.k8s.io/yaml: sorted keys, unindented lists, two spaces per level.
 
 use super::{emit::Emitter, order};
 use crate::{Map, Str, Value, value::write_float};
 
-/// The document, with a line end.
+/// Encodes a document with a trailing newline.
 pub fn encode(value: &Value) -> Vec<u8> {
     let mut emitter = Emitter::new();
     write(&mut emitter, value, Place { indent: 0, scalar_indent: 2, in_mapping: false });

@@ -1,10 +1,10 @@
-//! YAML errors, in the words of go-yaml (libyaml's, without the context).
+//! YAML errors, with go-yaml's messages (libyaml's, without the context).
 
 use std::fmt;
 
 use granit_parser::{ErrorKind, ScanError};
 
-/// An error of a YAML document. Its text is what clients of the Go server see: `yaml: line 2: did not find expected key`.
+/// A YAML error. Its message matches upstream's: `yaml: line 2: did not find expected key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct YamlError {
     text: String,

@@ -1,4 +1,4 @@
-//! YAML as Kubernetes reads and writes it: what sigs.k8s.io/yaml (go-yaml v2, so YAML 1.1 scalars) makes of a document.
+//! YAML as Kubernetes reads and writes it, compatible with sigs.k8s.io/yaml (go-yaml v2, hence YAML 1.1 scalars).
 
 mod decode;
 mod emit;

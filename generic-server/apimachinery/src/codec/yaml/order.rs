@@ -1,4 +1,4 @@
-//! The order in which go-yaml writes a mapping's keys: as people sort, `a2` before `a10`.
+//! Sorts mapping keys in go-yaml's natural order: `a2` before `a10`.
 
 use std::cmp::Ordering;
 

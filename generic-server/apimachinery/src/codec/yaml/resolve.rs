@@ -1,4 +1,4 @@
-//! What a plain scalar means in YAML 1.1, as go-yaml v2 resolves it.
+//! Resolves plain YAML 1.1 scalars as go-yaml v2 does.
 
 use crate::{Str, Value};
 

@@ -1,4 +1,4 @@
-//! Which of YAML's styles can hold a string, as libyaml decides it.
+//! Determines which scalar styles can represent a string, as libyaml does.
 
 use super::resolve::{Scalar, resolve};
 

@@ -1,4 +1,4 @@
-//! The number in a quantity: decimal arithmetic in 38 digits.
+//! The numeric value of a quantity, with 38-digit decimal arithmetic.
 
 use std::cmp::Ordering;
 

@@ -1,4 +1,4 @@
-//! `Quantity`: a decimal number with a suffix (`100m`, `1.5Gi`, `2e3`), as resources are counted.
+//! `Quantity`: a resource amount, written as a decimal number with a suffix (`100m`, `1.5Gi`, `2e3`).
 //!
 //! A number is a mantissa and a power of ten. Differs: upstream keeps any number of digits; this one keeps 38 and rounds
 //! what is beyond away from zero, so that no text costs more than its length to read.
@@ -13,7 +13,7 @@ use parse::{Parts, Unit};
 
 use crate::{Str, Value};
 
-/// How a quantity is written; it is remembered from the text that was read.
+/// The notation of a quantity, preserved from parsing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Format {
     /// `2e3`
@@ -25,7 +25,7 @@ pub enum Format {
     DecimalSI,
 }
 
-/// A text that is no quantity; the messages are upstream's.
+/// A quantity parse error, with upstream's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
     /// Not of the form number, suffix.
@@ -39,10 +39,10 @@ pub enum QuantityError {
     Suffix,
 }
 
-/// The power of ten of thousandths, for [`Quantity::round_up`] and [`Quantity::scaled`].
+/// The decimal exponent of milli-units, for [`Quantity::round_up`] and [`Quantity::scaled`].
 pub const MILLI: i32 = -3;
 
-/// A quantity. Equality and order are those of the numbers, whatever the suffix.
+/// A quantity. Equality and ordering are numeric, regardless of the suffix.
 #[derive(Clone, Debug, Default)]
 pub struct Quantity {
     amount: Amount,

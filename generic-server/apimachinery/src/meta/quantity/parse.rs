@@ -1,4 +1,4 @@
-//! The text of a quantity, taken apart and read.
+//! Parses quantities.
 
 use std::cmp::Ordering;
 

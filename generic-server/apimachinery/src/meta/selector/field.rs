@@ -16,7 +16,7 @@ pub struct Term {
     pub equal: bool,
 }
 
-/// Comparisons that must all hold. The default one, without terms, matches everything.
+/// A conjunction of field comparisons. The default has no terms and matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSelector {
     terms: Vec<Term>,

@@ -53,7 +53,7 @@ fn values(expression: &Value) -> &[Value] {
     expression.get("values").and_then(Value::as_array).unwrap_or_default()
 }
 
-/// What a field that holds a label selector asks of it beyond the grammar.
+/// A field's validation options for a label selector, beyond syntax.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelectorRules {
     /// Values of expressions are not checked: upstream's AllowInvalidLabelValueInSelector, for fields that were not
@@ -61,7 +61,7 @@ pub struct LabelSelectorRules {
     pub any_values: bool,
 }
 
-/// The errors of a LabelSelector object; none for `null`.
+/// Validates a LabelSelector object. `null` is valid.
 pub fn validate_label_selector(selector: &Value, rules: LabelSelectorRules, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = match selector.get("matchLabels").and_then(Value::as_object) {
         Some(labels) => validate_labels(labels, &path.field("matchLabels")),
@@ -101,7 +101,7 @@ fn validate_expression(expression: &Value, rules: LabelSelectorRules, path: &Pat
     }
 }
 
-/// The errors of a map of labels. All of them are on the map itself, as upstream reports them.
+/// Validates a label map. All errors are reported on the map itself, as upstream does.
 pub fn validate_labels(labels: &Map, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in labels {

@@ -12,7 +12,7 @@ use crate::{
     value::Path,
 };
 
-/// How a requirement compares.
+/// The operator of a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operator {
     /// `key in (a,b)`
@@ -136,7 +136,7 @@ pub(super) fn check_key(key: &str, path: impl fmt::Display) -> Option<FieldError
     (!messages.is_empty()).then(|| FieldError::invalid(path, key, messages.join("; ")))
 }
 
-/// Requirements that must all hold. The default one, without requirements, matches everything.
+/// A conjunction of label requirements. The default has none and matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
     requirements: Vec<Requirement>, // by key

@@ -1,4 +1,4 @@
-//! The grammar of `labelSelector`: requirements with commas between them.
+//! Parses `labelSelector`, a comma-separated list of requirements.
 //!
 //! `in` and `notin` are words of the grammar only where an operator is due, so that labels and values may be called so.
 

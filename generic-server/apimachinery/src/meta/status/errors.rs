@@ -1,4 +1,4 @@
-//! One constructor for every error, with its code, reason, text and details.
+//! A constructor for each API error, with its code, reason, message and details.
 
 use std::fmt;
 

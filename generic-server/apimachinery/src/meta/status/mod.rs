@@ -1,4 +1,4 @@
-//! `Status`: the one error that handlers return, metav1.Status on the wire.
+//! `Status`: the error type of all handlers, serialized as metav1.Status.
 //!
 //! The constructors (in `errors`) carry upstream's texts; their names are those of its api/errors package.
 
@@ -33,7 +33,7 @@ pub mod reason {
     pub const SERVICE_UNAVAILABLE: &str = "ServiceUnavailable";
 }
 
-/// A failure (or, for deletions and the like, a success) that is told to the client.
+/// A failure reported to the client, or a success for operations such as delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The HTTP status code. 0, which is not sent, is a success: see [`Status::http_code`].
@@ -48,7 +48,7 @@ pub struct Status {
     pub continue_token: Str,
 }
 
-/// The details of a [`Status`]; empty members are not sent.
+/// The details of a [`Status`]. Empty fields are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Details {
     /// The object's name.
@@ -65,7 +65,7 @@ pub struct Details {
     pub retry_after_seconds: i32,
 }
 
-/// One cause of a failure; empty members are not sent.
+/// One cause of a failure. Empty fields are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cause {
     /// The machine-readable type, `FieldValueInvalid` and the like.

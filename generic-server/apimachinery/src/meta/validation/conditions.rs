@@ -1,4 +1,4 @@
-//! The rules for lists of metav1.Condition.
+//! Validates lists of metav1.Condition.
 
 use crate::{
     Value,
@@ -9,7 +9,7 @@ use crate::{
     value::{Path, Seen},
 };
 
-/// A list of metav1.Condition.
+/// Validates a list of metav1.Condition.
 pub fn validate_conditions(conditions: &[Value], path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut seen = Seen::default();

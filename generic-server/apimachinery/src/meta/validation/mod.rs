@@ -1,4 +1,4 @@
-//! The rules for metadata that all kinds share, and those for the options of requests.
+//! Validates the metadata common to all kinds, and request options.
 //!
 //! Errors come in upstream's order with upstream's paths and texts. Maps are walked by key, where upstream's order is
 //! random.
@@ -26,13 +26,13 @@ use crate::{Map, Str, Value, value::Path};
 pub const FINALIZER_ORPHAN: &str = "orphan";
 /// The finalizer of a Foreground deletion.
 pub const FINALIZER_FOREGROUND: &str = "foregroundDeletion";
-/// What an update says of a field that it may not change.
+/// The error message for an update that changes an immutable field.
 pub const IMMUTABLE: &str = "field is immutable";
 
 const MAX_ANNOTATIONS: usize = 256 * 1024; // bytes, keys and values together
 const MAX_SUBRESOURCE: usize = 256;
 
-/// The metadata of a new object, its name generated already.
+/// Validates the metadata of a new object, after name generation.
 pub fn validate_object_meta(
     meta: Meta<'_>,
     namespaced: bool,
@@ -59,7 +59,7 @@ pub fn validate_object_meta(
     errors
 }
 
-/// The names of a new object, as parts of paths.
+/// Validates the name and generateName of a new object as path segments.
 pub fn validate_path_names(meta: Meta<'_>) -> Vec<FieldError> {
     let (metadata, prefix, name) = (Path::ROOT.field("metadata"), meta.generate_name(), meta.name());
     let mut errors = Vec::new();
@@ -91,7 +91,7 @@ fn validate_maps_and_owners(meta: Meta<'_>, path: &Path<'_>, errors: &mut Vec<Fi
     validate_owner_references(meta, &path.field("ownerReferences"), errors);
 }
 
-/// The metadata of a changed object. (That of an update begins with [`validate_common_update`], which has all of this.)
+/// Validates a metadata change. Every update starts with [`validate_common_update`], which includes these checks.
 pub fn validate_object_meta_update(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if old.is_terminating() {
@@ -128,8 +128,8 @@ pub fn validate_object_meta_update(new: Meta<'_>, old: Meta<'_>, path: &Path<'_>
     errors
 }
 
-/// What every update of every kind is checked for before its own rules: the metadata as if it were new, with names that
-/// fit a path, and against the old.
+/// Runs the checks that precede kind-specific validation on every update: validates the metadata as on create, with
+/// path segment name rules, and against the old metadata.
 pub fn validate_common_update(new: Meta<'_>, old: Meta<'_>, namespaced: bool) -> Vec<FieldError> {
     let path = Path::ROOT.field("metadata");
     let mut errors = validate_object_meta(new, namespaced, names::name_is_path_segment, &path);
@@ -137,12 +137,12 @@ pub fn validate_common_update(new: Meta<'_>, old: Meta<'_>, namespaced: bool) ->
     errors
 }
 
-/// A field that an update may not change; absent and empty are the same.
+/// Validates that an immutable field is unchanged. Absent and empty are equal.
 pub fn validate_immutable(new: Value, old: Value, path: impl std::fmt::Display) -> Option<FieldError> {
     (!new.semantic_eq(&old)).then(|| FieldError::invalid(path, new, IMMUTABLE))
 }
 
-/// A map of annotations: keys as those of labels but in any case, and a limit for all together.
+/// Validates annotations: keys follow the label key syntax, ignoring case, and the total size is limited.
 pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut size = 0;
@@ -172,8 +172,8 @@ fn validate_finalizers(meta: Meta<'_>, path: &Path<'_>, errors: &mut Vec<FieldEr
     }
 }
 
-/// What built-in kinds ask of finalizers beyond [`validate_object_meta`], on creation and on update: a domain, unless it is
-/// one of Kubernetes' own.
+/// Requires a domain prefix on all finalizers except Kubernetes' own. Built-in kinds check this on create and update,
+/// in addition to [`validate_object_meta`].
 pub fn validate_kube_finalizers(meta: Meta<'_>, path: &Path<'_>) -> Vec<FieldError> {
     let list = path.field("finalizers");
     let odd = |(i, finalizer): (usize, &str)| {
@@ -184,7 +184,7 @@ pub fn validate_kube_finalizers(meta: Meta<'_>, path: &Path<'_>) -> Vec<FieldErr
     meta.finalizers().enumerate().filter_map(odd).collect()
 }
 
-/// The entries of managedFields.
+/// Validates managedFields entries.
 pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (i, entry) in entries.iter().enumerate() {
@@ -206,7 +206,7 @@ pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldE
     errors
 }
 
-/// The keys of a map, each of which must keep a rule of [`names`]: errors at `path[key]`.
+/// Validates each key of a map with a rule from [`names`], reporting errors at `path[key]`.
 pub fn validate_keys(map: &Map, path: &Path<'_>, rule: fn(&str) -> Vec<String>) -> Vec<FieldError> {
     map.keys().flat_map(|key: &Str| invalid_each(path.key(key), key, rule(key))).collect()
 }

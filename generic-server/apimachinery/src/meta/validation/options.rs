@@ -1,4 +1,4 @@
-//! The rules for the options of requests.
+//! Validates request options.
 
 use crate::{
     Value,
@@ -7,7 +7,7 @@ use crate::{
 
 const MAX_FIELD_MANAGER: usize = 128; // bytes
 
-/// The name of a field manager: at most 128 bytes, all printable.
+/// Validates a field manager name: at most 128 bytes, all printable.
 pub fn validate_field_manager(manager: &str, path: impl std::fmt::Display + Copy) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if manager.len() > MAX_FIELD_MANAGER {
@@ -21,20 +21,20 @@ pub fn validate_field_manager(manager: &str, path: impl std::fmt::Display + Copy
     errors
 }
 
-/// The `dryRun` option: any number of `All`.
+/// Validates the `dryRun` option: every value must be `All`.
 pub fn validate_dry_run<S: AsRef<str>>(values: &[S]) -> Option<FieldError> {
     let shown = || values.iter().map(|v| Value::from(v.as_ref())).collect::<Value>();
     let odd = values.iter().any(|v| v.as_ref() != "All");
     odd.then(|| FieldError::not_supported("dryRun", shown(), ["All"]))
 }
 
-/// The `fieldValidation` option.
+/// Validates the `fieldValidation` option.
 pub fn validate_field_validation(value: &str) -> Option<FieldError> {
     let known = ["", "Ignore", "Strict", "Warn"];
     (!known.contains(&value)).then(|| FieldError::not_supported("fieldValidation", value, known))
 }
 
-/// The options of a deletion, `propagationPolicy` and the older `orphanDependents`.
+/// Validates the delete options `propagationPolicy` and the older `orphanDependents`.
 pub fn validate_propagation(policy: Option<&str>, orphan_dependents: Option<bool>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let Some(policy) = policy else { return errors };

@@ -1,4 +1,4 @@
-//! The rules for `ownerReferences`.
+//! Validates `ownerReferences`.
 
 use std::cell::LazyCell;
 

@@ -1,4 +1,4 @@
-//! Objects that `kubectl apply` kept before, on the client's side: the annotation with the configuration last applied.
+//! Handles the last-applied-configuration annotation of objects previously managed by client-side `kubectl apply`.
 
 use super::{compare::compare, field_set::FieldSet, of_value::field_set, types::Type, validate::validate};
 use crate::{Value, json, schema::Schema};

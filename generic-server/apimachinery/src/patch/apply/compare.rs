@@ -1,4 +1,4 @@
-//! What differs between two objects of one type.
+//! Computes the differences between two objects of the same type.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Path elements: one step of a field path, as it stands in `fieldsV1` (`f:name`, `k:{"port":80}`, `v:"x"`, `i:0`) and as
-//! clients read it (`.name`, `[port=80]`, `[="x"]`, `[0]`).
+//! Field path elements, as serialized in `fieldsV1` (`f:name`, `k:{"port":80}`, `v:"x"`, `i:0`) and as shown to clients
+//! (`.name`, `[port=80]`, `[="x"]`, `[0]`).
 
 use std::{cmp::Ordering, fmt};
 

@@ -1,5 +1,5 @@
-//! Sets of fields, in the form in which `managedFields` stores them: an object whose members are path elements. `{}` is
-//! a field of the set; `{".":{},…}` one that has others below it; without `.` only those below are in the set.
+//! Field sets in their `managedFields` form: an object keyed by path elements. `{}` is a field in the set; `{".":{},…}`
+//! is one that also has descendants in the set; without `.`, only the descendants are in the set.
 //!
 //! All operations keep that form and share what they do not change, so a manager that an update does not touch costs
 //! nothing.
@@ -9,7 +9,7 @@ use crate::{Map, Str, Value, json::JsonError};
 
 const SELF: &str = ".";
 
-/// Why a `fieldsV1` is no set of fields.
+/// An error parsing `fieldsV1`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldSetError {
     /// It is no object.

@@ -1,4 +1,4 @@
-//! The items of a list, by what identifies them.
+//! Computes the keys that identify list items.
 
 use super::{
     element::{key_of, value_key},

@@ -1,4 +1,4 @@
-//! `metadata.managedFields`: who owns what, as entries.
+//! The field ownership entries in `metadata.managedFields`.
 
 use std::collections::HashMap;
 
@@ -27,7 +27,7 @@ impl Operation {
     }
 }
 
-/// Why a `managedFields` cannot be read. Shown, it is what upstream says.
+/// An error decoding `managedFields`. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManagedFieldsError {
     /// An entry's operation is neither that of appliers nor that of others.

@@ -1,4 +1,4 @@
-//! An applied configuration merged into the live object: what it does not mention stays, and is shared.
+//! Merges an applied configuration into the live object. Unmentioned fields are kept and shared, not copied.
 
 use std::collections::{HashMap, HashSet};
 

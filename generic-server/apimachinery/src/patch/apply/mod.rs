@@ -1,4 +1,4 @@
-//! Server-side apply and field management (KEP-555): who owns which field of an object.
+//! Server-side apply and field ownership tracking (KEP-555).
 //!
 //! [`apply`] merges an applied configuration; [`track_update`] follows every other write. Both keep
 //! `metadata.managedFields`. The types decide what a field is: atomic parts are owned as one, lists of objects item by
@@ -32,10 +32,10 @@ use updater::{Conflict, Failure, Updater};
 
 use crate::{Str, Value, meta::GroupVersionKind, schema::Schema};
 
-/// The longest name of a manager, in bytes.
+/// The maximum length of a manager name, in bytes.
 pub const MAX_MANAGER: usize = 128;
 
-/// The other versions of a kind.
+/// Schemas and conversions for the other versions of a kind.
 pub trait Versions {
     /// The schema of a version (`apps/v1`); none if it is not served any more: its entries are dropped.
     fn schema(&self, version: &str) -> Option<&Schema>;
@@ -46,13 +46,12 @@ pub trait Versions {
     fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError>;
 }
 
-/// Why an object cannot be had in another version: what the converter says. What is wrong makes no difference to who
-/// asked, so there are no cases.
+/// A version conversion error, with the converter's message. It has no variants because callers treat all causes alike.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ConvertError(pub Str);
 
-/// For kinds that have one version.
+/// The `Versions` implementation for single-version kinds.
 pub struct OneVersion;
 
 impl Versions for OneVersion {
@@ -65,7 +64,7 @@ impl Versions for OneVersion {
     }
 }
 
-/// The fields that an endpoint does not let a client set: nobody comes to own them through it.
+/// The fields that clients cannot set, and therefore cannot come to own, through an endpoint.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum ResetFields {
     /// Every field can be set.
@@ -92,7 +91,7 @@ impl ResetFields {
     }
 }
 
-/// Who writes, and how.
+/// The manager and context of a write.
 #[derive(Clone, Copy)]
 pub struct Write<'a> {
     /// The field manager's name: see [`manager_name`].
@@ -109,7 +108,7 @@ pub struct Write<'a> {
     pub versions: &'a dyn Versions,
 }
 
-/// Why an applied configuration was refused.
+/// The reason an applied configuration was rejected.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ApplyError {
     /// 400 `BadRequest`.
@@ -139,7 +138,7 @@ impl ApplyError {
     }
 }
 
-/// The manager of a request: the `fieldManager` parameter, or what the User-Agent says before its first slash.
+/// Returns the manager of a request: the `fieldManager` parameter, or else the User-Agent up to its first slash.
 pub fn manager_name(field_manager: &str, user_agent: &str) -> String {
     if !field_manager.is_empty() {
         return field_manager.to_owned();
@@ -157,8 +156,8 @@ pub fn manager_name(field_manager: &str, user_agent: &str) -> String {
     name
 }
 
-/// Applies a configuration to the live object, or to nothing. Gives the merged object with its managers; it is not
-/// defaulted, pruned or validated. Without `force`, a change to a field that another manager owns is a conflict.
+/// Applies a configuration to the live object, if any. Returns the merged object with its managers, not yet defaulted,
+/// pruned or validated. Without `force`, changing a field that another manager owns is a conflict.
 pub fn apply(
     live: Option<&Value>,
     config: &Value,
@@ -270,8 +269,8 @@ impl Apply<'_> {
     }
 }
 
-/// Sets `new`'s managers after any write but apply: whoever writes owns what changed. `old` is the object before, in the
-/// same version; none for a creation.
+/// Updates the managers of `new` after a non-apply write: the writer takes ownership of the changed fields. `old` is
+/// the previous object in the same version, or `None` on create.
 ///
 /// `managedFields` that come with `new` count (a client may give up fields, or reset all with `[{}]` or `[]`), except
 /// through a subresource. Objects without managers stay without until they are applied to.
@@ -425,7 +424,7 @@ fn set_managers(object: &mut Value, managers: Managers) {
     }
 }
 
-/// Whether `managedFields` would be accepted: what admission made of them is dropped otherwise.
+/// Returns whether `managedFields` is valid. If not, admission's changes to it are discarded.
 pub fn is_valid(managed_fields: Option<&Value>) -> bool {
     Managers::decode(managed_fields).is_ok()
 }

@@ -1,4 +1,4 @@
-//! The set of all fields that a value mentions.
+//! Computes the set of all fields present in a value.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Applying a configuration without keeping track of who owns what: what mutating admission policies do.
+//! Applies a configuration without tracking ownership, for mutating admission policies.
 
 use super::{
     element::{display, field_key},
@@ -11,7 +11,7 @@ use crate::{
     schema::{ListType, Schema},
 };
 
-/// Why a configuration was not applied.
+/// The reason a configuration could not be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlainError {
     /// It does not fit the type.
@@ -28,7 +28,7 @@ pub enum PlainError {
     Merge(String),
 }
 
-/// Merges a configuration into an object: what it does not mention stays. Nothing is defaulted, pruned or tracked.
+/// Merges a configuration into an object, keeping unmentioned fields. Nothing is defaulted, pruned or tracked.
 ///
 /// # Errors
 /// In upstream's words. Lists, maps and structs that are replaced as a whole are refused: what the configuration does not

@@ -1,5 +1,5 @@
-//! A manager's set brought in line with the type as it is today: a part that has become one value is owned as one. Also
-//! the set that names what it owns by the way.
+//! Reconciles a manager's field set with the current schema: a subtree that has become atomic is owned as a whole. Also
+//! extends a set with the named parent fields that it owns implicitly.
 
 use super::{
     element::{Element, field_key},

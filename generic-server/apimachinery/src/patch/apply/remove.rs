@@ -1,4 +1,4 @@
-//! Fields taken out of an object.
+//! Removes fields from an object.
 
 use super::{
     element::field_key,

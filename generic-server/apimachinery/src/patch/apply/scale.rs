@@ -1,5 +1,5 @@
-//! Managers of a scaled object, as its scale subresource shows and changes them: only those of the replicas count, under
-//! the scale's own path.
+//! Maps managed fields between an object and its scale subresource. Only ownership of the replicas field is mapped,
+//! under its path in the Scale.
 
 use std::collections::HashMap;
 
@@ -12,7 +12,7 @@ use crate::{Str, Value};
 
 const SCALE_VERSION: &str = "autoscaling/v1";
 
-/// Where the replicas of a kind are, in each of its versions.
+/// The path of the replicas field in each version of a kind.
 pub struct Scale<'a> {
     /// Version and path of member names: `("apps/v1", &["spec", "replicas"])`. A version without a scale has no path.
     pub paths: &'a [(&'a str, Option<&'a [&'a str]>)],

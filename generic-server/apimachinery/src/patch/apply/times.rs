@@ -1,9 +1,9 @@
-//! Writes that change nothing but when somebody last wrote.
+//! Detects writes that change only `managedFields` timestamps.
 
 use super::managers::without_managers;
 use crate::Value;
 
-/// How an object and what it was before compare, and how that was found out.
+/// The result of comparing an object with its old state, and whether the fast or slow path decided it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compared {
     /// They differ, as their `managedFields` tell; or not in times, which is all that matters here.
@@ -14,7 +14,7 @@ pub enum Compared {
     EqualSlow,
 }
 
-/// Keeps the old times if a write changed nothing else: the object is then as it was. Both are whole objects.
+/// Restores the old timestamps if a write changed nothing else, making it a no-op. Both arguments are whole objects.
 pub fn keep_times(old: &Value, new: &mut Value) -> Compared {
     let (Some(Value::Array(before)), Some(Value::Array(after))) =
         (old.at(&["metadata", "managedFields"]), new.at(&["metadata", "managedFields"]))

@@ -1,4 +1,4 @@
-//! Types as server-side apply sees them: a scalar, a list or a map, and of each whether it is one value or many.
+//! The type model of server-side apply: scalars, lists and maps, and whether each is atomic or granular.
 
 use crate::{
     Str, Value,

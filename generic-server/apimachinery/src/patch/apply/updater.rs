@@ -1,4 +1,4 @@
-//! What an update or an applied configuration does to the managers' sets, and which fields an applier gives up.
+//! Updates the managers' field sets on update and apply, and determines which fields an applier gives up.
 
 use std::collections::{HashMap, HashSet, hash_map};
 

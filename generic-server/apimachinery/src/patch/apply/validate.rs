@@ -1,4 +1,5 @@
-//! Whether a value fits a type, with upstream's texts: `.spec.replicas: expected numeric (int or float), got string`.
+//! Validates a value against a type, with upstream's messages: `.spec.replicas: expected numeric (int or float), got
+//! string`.
 
 use std::collections::HashSet;
 

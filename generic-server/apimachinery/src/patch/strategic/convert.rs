@@ -1,5 +1,5 @@
-//! A merged object in the form of its type. Upstream goes from a map to a Go struct here: numbers are converted, and
-//! what a member cannot hold is refused with the converter's words.
+//! Coerces a merged object to its type, like upstream's conversion from a map to a Go struct: numbers are converted,
+//! and values that do not fit a field are rejected with that converter's messages.
 
 use std::sync::Arc;
 

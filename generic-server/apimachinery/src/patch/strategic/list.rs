@@ -1,4 +1,4 @@
-//! Lists that merge.
+//! Merges lists that have the merge patch strategy.
 
 use super::{
     DIRECTIVE, SET_ELEMENT_ORDER, bad_argument,

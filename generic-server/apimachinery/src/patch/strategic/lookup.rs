@@ -1,4 +1,4 @@
-//! What a type says about a member: its schema and its patch strategy.
+//! Looks up the schema and patch strategy of a field.
 
 use crate::{
     patch::PatchError,

@@ -1,4 +1,4 @@
-//! Strategic Merge Patch, as `application/strategic-merge-patch+json` is applied to built-in types.
+//! Strategic Merge Patch (`application/strategic-merge-patch+json`) for built-in types.
 //!
 //! Objects merge member by member; lists are replaced unless the type says that they merge (`patchStrategy: merge`), by
 //! a key of their items or, if the items are scalars, as sets. Directives in the patch change that: `$patch` (replace,
@@ -22,8 +22,8 @@ const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList";
 const SET_ELEMENT_ORDER: &str = "$setElementOrder";
 
-/// Merges `patch` into `original`, an object of the type `schema`, and brings the values that the patch set into the
-/// type's form as upstream does (`2.0` becomes an integer).
+/// Merges `patch` into `original`, an object of type `schema`, and coerces the patched values to their field types as
+/// upstream does (`2.0` becomes an integer).
 ///
 /// Malformed directives are 400, 422 or 500 as upstream has them; a value that its member's type cannot hold is
 /// [`PatchError::Invalid`]. Unknown members are kept: the caller prunes and reports them.

@@ -1,5 +1,5 @@
-//! The order of a merged list: what the patch names comes in the patch's order, what only the server has keeps its
-//! own, and the two are interleaved by where they stood before.
+//! Orders a merged list. Items in the patch follow the patch's order, server-only items keep theirs, and the two are
+//! interleaved by original position.
 
 use std::collections::HashMap;
 

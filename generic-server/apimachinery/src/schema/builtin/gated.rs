@@ -1,5 +1,5 @@
-//! Members of built-in kinds that are behind feature gates. While a gate is off they are dropped from what is written, unless
-//! the object had any of them before.
+//! Feature-gated fields of built-in kinds. While a gate is disabled, its fields are dropped on write unless the old
+//! object already had one of them.
 //!
 //! `gated.tsv` is made by `tools/builtin-types/gated.py`.
 
@@ -8,7 +8,7 @@ use crate::Value;
 
 static TEXT: &str = include_str!("gated.tsv");
 
-/// The members of a kind that one gate is about, and that are dropped together.
+/// The fields of a kind that one gate controls and that are dropped together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gated {
     /// The gate.
@@ -40,7 +40,7 @@ enum Step {
     Values(&'static str),
 }
 
-/// What is behind gates in objects of a kind, which `id` is the definition of.
+/// Returns the gated fields of the kind whose definition is `id`.
 pub fn gated(id: TypeId) -> Vec<Gated> {
     let name = short_name(id);
     let lines = TEXT.lines().map(|line| line.split('\t'));
@@ -48,7 +48,7 @@ pub fn gated(id: TypeId) -> Vec<Gated> {
     of_kind.filter_map(|mut cells| Some(Gated::read(gate_of(cells.next()?), cells.next()?))).collect()
 }
 
-/// The gates that are about members of kinds.
+/// Returns the feature gates that control fields.
 pub fn gates() -> impl Iterator<Item = &'static str> {
     TEXT.lines().filter_map(|line| line.split('\t').nth(1)).map(gate_of)
 }

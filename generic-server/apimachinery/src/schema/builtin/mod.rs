@@ -1,5 +1,5 @@
-//! The facts table of every type that v1.36 serves by default, compiled in as text and read definition by definition, on
-//! first use. `types.tsv` is made by `tools/builtin-types/generate.py`.
+//! The facts table of every type that v1.36 serves by default. It is embedded as text, and each definition is parsed on
+//! first use. `tools/builtin-types/generate.py` generates `types.tsv`.
 
 mod gated;
 mod parse;
@@ -31,7 +31,7 @@ struct Table {
 
 static TABLE: LazyLock<Table> = LazyLock::new(Table::read);
 
-/// A kind of the table, and its definition.
+/// A built-in kind and its definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BuiltinKind {
     /// The API group; empty for the core group.
@@ -78,12 +78,12 @@ impl Table {
     }
 }
 
-/// The whole table, as text: what hashes of documents that are made of it begin with.
+/// Returns the whole table as text. It seeds the hashes of documents derived from the table.
 pub fn facts() -> &'static str {
     TEXT
 }
 
-/// The definition called `name`, as OpenAPI v2 and v3 call it: `io.k8s.api.core.v1.PodSpec`.
+/// Looks up a definition by its OpenAPI v2 and v3 name: `io.k8s.api.core.v1.PodSpec`.
 pub fn by_name(name: &str) -> Option<TypeId> {
     let name = name.strip_prefix("io.k8s.").unwrap_or(name);
     by_short_name(name.strip_prefix("api.").unwrap_or(name))
@@ -94,7 +94,7 @@ fn by_short_name(name: &str) -> Option<TypeId> {
     Some(TypeId(row as u16))
 }
 
-/// The definition of a kind. Kinds that stand in every group (`DeleteOptions`, `WatchEvent`) are found in each.
+/// Looks up the definition of a kind. Kinds common to all groups (`DeleteOptions`, `WatchEvent`) are found in each.
 pub fn by_gvk(kind: GvkRef<'_>) -> Option<TypeId> {
     let of_meta = || scheme::is_of_meta(kind).then(|| find(GvkRef::new("", "v1", kind.kind))).flatten();
     find(kind).or_else(of_meta)
@@ -112,7 +112,7 @@ fn find(GvkRef { group, version, kind }: GvkRef<'_>) -> Option<TypeId> {
     Some(kinds[i].id)
 }
 
-/// The definition that a protobuf message has (`k8s.io.api.core.v1.PodSpec`).
+/// Looks up a definition by its protobuf message name (`k8s.io.api.core.v1.PodSpec`).
 pub fn by_message(message: &str) -> Option<TypeId> {
     let name = message.strip_prefix("k8s.io.")?;
     match name.strip_prefix("api.") {
@@ -121,17 +121,17 @@ pub fn by_message(message: &str) -> Option<TypeId> {
     }
 }
 
-/// Every kind of the table, by group, version and kind.
+/// Returns all kinds in the table, sorted by group, version and kind.
 pub fn kinds() -> &'static [BuiltinKind] {
     &TABLE.kinds
 }
 
-/// Every definition.
+/// Returns all definitions.
 pub fn definitions() -> impl Iterator<Item = TypeId> {
     (0..TABLE.definitions.len()).map(|i| TypeId(i as u16))
 }
 
-/// The definition's full name: `io.k8s.api.core.v1.PodSpec`.
+/// Returns the definition's full name: `io.k8s.api.core.v1.PodSpec`.
 pub fn name(id: TypeId) -> String {
     let short = short_name(id);
     const STAGED: [&str; 3] = ["apimachinery.", "apiextensions-apiserver.", "kube-aggregator."];
@@ -139,12 +139,12 @@ pub fn name(id: TypeId) -> String {
     if staged { format!("io.k8s.{short}") } else { format!("io.k8s.api.{short}") }
 }
 
-/// The name of the Go type: `PodSpec`.
+/// Returns the name of the Go type: `PodSpec`.
 pub fn type_name(id: TypeId) -> &'static str {
     short_name(id).rsplit('.').next().expect("a split has a first part")
 }
 
-/// The last part of the Go package that has the type: `v1`, `resource`, `intstr`, `runtime`.
+/// Returns the last segment of the type's Go package: `v1`, `resource`, `intstr`, `runtime`.
 pub fn package(id: TypeId) -> &'static str {
     short_name(id).rsplit('.').nth(1).expect("names have packages")
 }
@@ -161,18 +161,18 @@ fn short_name(id: TypeId) -> &'static str {
     TABLE.definitions[id.0 as usize].name
 }
 
-/// A definition's schema; read from the text when it is first asked for.
+/// Returns a definition's schema, parsing it on first use.
 pub fn schema(id: TypeId) -> &'static Schema {
     TABLE.schemas[id.0 as usize]
         .get_or_init(|| parse::schema(id, short_name(id), TABLE.definitions[id.0 as usize].json))
 }
 
-/// The schema of a kind.
+/// Returns the schema of a kind.
 pub fn schema_of(kind: GvkRef<'_>) -> Option<&'static Schema> {
     by_gvk(kind).map(schema)
 }
 
-/// A protobuf message that has no definition, by its full name.
+/// Looks up a protobuf message that has no definition, by its full name.
 pub fn message(name: &str) -> Option<&'static Message> {
     let i = TABLE.messages.binary_search_by(|row| row.name.cmp(name)).ok()?;
     Some(TABLE.message_cells[i].get_or_init(|| parse::message(TABLE.messages[i].name, TABLE.messages[i].json)))

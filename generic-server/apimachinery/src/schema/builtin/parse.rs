@@ -1,4 +1,4 @@
-//! Reads one row of the facts table.
+//! Parses one row of the facts table.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Which kinds upstream's decoders know, served or not: a document of one that is known is refused as of another kind, and
-//! only if it can be read, any other as unknown.
+//! The kinds registered in upstream's schemes, served or not. An unexpected object of a registered kind is rejected as
+//! the wrong kind, provided it decodes; other kinds are rejected as unknown.
 
 use crate::meta::GvkRef;
 

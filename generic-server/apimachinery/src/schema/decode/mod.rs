@@ -1,5 +1,5 @@
-//! What decoding JSON into a Go type and encoding it again does to a document: unknown members go, wrong types are refused,
-//! nulls and empty members that Go omits go, members that Go always writes come, special values get their canonical form.
+//! Emulates a JSON round trip through a Go type: drops unknown fields, rejects wrong types, drops the null and empty
+//! fields that Go omits, adds the fields that Go always writes, and canonicalizes special values.
 
 mod place;
 mod settle;
@@ -23,21 +23,22 @@ const MAX_UNKNOWN: usize = 100;
 /// Schemas may nest in schemas without end; documents may not (the codecs' limit is the same).
 const MAX_DEPTH: usize = 512;
 
-/// Why a document is not of its type, in Go's words: `json: cannot unmarshal …`, `illegal base64 data …`, `parsing time …`.
+/// An error decoding a document as its type, with Go's message: `json: cannot unmarshal …`, `illegal base64 data …`,
+/// `parsing time …`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(pub String);
 
-/// The document as the type holds it, and the paths of members that the type does not know (`spec.containers[0].port`), in
-/// the order of the tree; at most 100, as upstream.
+/// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
+/// order, at most 100 like upstream.
 ///
 /// Lists and maps that are empty stay where Go would write them empty; [`settle`] makes them what storing makes of them.
 pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
     decode_text(schema, value, None)
 }
 
-/// [`decode`] of a document that was read from this JSON text: quantities that are numbers keep the form in which they were
-/// written (`1e3`), and errors show numbers as they were written.
+/// Like [`decode`], given the source JSON. Numeric quantities keep their original notation (`1e3`), and errors show
+/// numbers as written.
 pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result<(Value, Vec<String>), DecodeError> {
     let mut decoder = Decoder { unknown: Vec::new(), wrong: None, depth: 0, text };
     let value = decoder.value(schema, value, &Place::ROOT)?;
@@ -337,8 +338,8 @@ fn quantity(value: Value) -> Result<Value, DecodeError> {
     Ok(if value.as_str() == Some(&text) { value } else { text.into() })
 }
 
-/// Go reads base64 with line breaks and with bits left over at the end, and writes it without. The error is the byte at
-/// which the text goes wrong.
+/// Normalizes base64 like a Go round trip, which accepts and drops line breaks and spare trailing bits. On error,
+/// returns the offset of the invalid byte.
 pub fn packed_base64(text: &Str) -> Result<Str, usize> {
     let is_break = |c: char| matches!(c, '\r' | '\n');
     let packed: Str =

@@ -1,4 +1,4 @@
-//! Where the decoder stands, as a chain on the stack; it turns into text only for an error or an unknown member.
+//! The decoder's current path, a linked list on the stack. It is formatted only for errors and unknown fields.
 
 use std::fmt::Write as _;
 

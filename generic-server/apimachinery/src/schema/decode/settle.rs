@@ -1,17 +1,17 @@
-//! What storing makes of lists and maps that are there and empty: protobuf does not tell them from absent ones.
+//! Normalizes empty lists and maps as storage would: protobuf does not distinguish them from absent ones.
 
 use crate::{
     Value,
     schema::{Field, Schema, Shape, decode::json_schema},
 };
 
-/// Empty lists and maps that are members of a built-in type go, or become `null` where Go writes the member always. Nothing
-/// is copied when there are none.
+/// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.
+/// Copies nothing if there are none.
 pub fn settle(schema: &Schema, value: &mut Value) {
     SETTLE.walk(schema, value);
 }
 
-/// Empty lists and maps go that Go leaves out when it writes the type, whatever rules may ask of them.
+/// Removes the empty lists and maps that Go omits when encoding the type, even where validation rules inspect them.
 pub fn omit_empty(schema: &Schema, value: &mut Value) {
     OMIT.walk(schema, value);
 }

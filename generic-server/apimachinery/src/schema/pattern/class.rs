@@ -1,4 +1,4 @@
-//! Character classes of Go's expressions.
+//! Character classes of Go regular expressions.
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 

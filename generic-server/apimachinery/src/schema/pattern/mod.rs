@@ -1,4 +1,4 @@
-//! Regular expressions in Go's RE2 syntax, as the API's patterns are: `pattern` in schemas, `matches()` in CEL.
+//! Regular expressions in Go's RE2 syntax, used by `pattern` in schemas and `matches()` in CEL.
 
 pub(super) mod class;
 mod parse;
@@ -16,11 +16,12 @@ use crate::Str;
 const PROGRAM_BYTES: usize = 16 << 20;
 const CACHE_BYTES: usize = 256 << 10;
 
-/// A compiled expression.
+/// A compiled regular expression.
 #[derive(Clone, Debug)]
 pub struct Regex(meta::Regex);
 
-/// Why an expression is refused, in the words of Go's regexp package: ``error parsing regexp: missing closing ]: `[a` ``.
+/// A regular expression error, with the message of Go's regexp package: ``error parsing regexp: missing closing ]: `[a`
+/// ``.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error parsing regexp: {code}: `{expression}`")]
 pub struct RegexError {
@@ -60,7 +61,7 @@ impl Regex {
     }
 }
 
-/// An expression that is compiled when it is first used, once for all clones.
+/// A regular expression that is compiled on first use, once for all clones.
 #[derive(Clone)]
 pub struct Pattern {
     text: Str,

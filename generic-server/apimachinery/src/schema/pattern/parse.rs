@@ -1,4 +1,4 @@
-//! Parses Go's expressions (package regexp, flags of regexp.Compile) into regex-syntax's HIR.
+//! Parses Go regular expressions (package regexp, with the flags of regexp.Compile) into regex-syntax's HIR.
 
 use regex_syntax::hir::{Capture, Class, ClassUnicode, ClassUnicodeRange, Hir, Look, Repetition};
 

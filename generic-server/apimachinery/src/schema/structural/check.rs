@@ -8,7 +8,7 @@ use crate::{
     value::Path,
 };
 
-/// What a check takes into account.
+/// Options for validating a schema.
 #[derive(Clone, Copy, Default)]
 pub struct CheckOptions<'a> {
     /// The version has a status subresource, which leaves the root few members.
@@ -19,7 +19,7 @@ pub struct CheckOptions<'a> {
     pub tolerance: Tolerance,
 }
 
-/// What is wrong with a schema.
+/// The result of validating a schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checked {
     /// The errors, in upstream's order; those of CEL rules' expressions come after them.
@@ -30,8 +30,8 @@ pub struct Checked {
     pub sound: bool,
 }
 
-/// Checks an `openAPIV3Schema` (decoded as JSONSchemaProps) that stands at `at`: structure, defaults, what JSON Schema has and
-/// CRDs have not, list and map types, the outside of CEL rules.
+/// Validates the `openAPIV3Schema` (decoded as JSONSchemaProps) at path `at`: structure, defaults, JSON Schema features
+/// that CRDs do not support, list and map types, and CEL rules apart from their expressions.
 pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked {
     let mut errors = Vec::new();
     if options.status_subresource {
@@ -63,7 +63,7 @@ pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked
     Checked { errors, faulty, sound }
 }
 
-/// Nodes whose schema is wrong, by their places.
+/// The paths of invalid schema nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Faulty {
     /// Sorted.
@@ -168,7 +168,7 @@ pub(super) fn unsupported(props: &Value) -> Option<&'static str> {
     below.or_else(|| (!invariants::list(props, "items").is_empty()).then_some("items"))
 }
 
-/// Whether a node of an `openAPIV3Schema`, or any below it, has a default.
+/// Returns whether an `openAPIV3Schema` node or any descendant has a default.
 pub fn has_default(props: &Value) -> bool {
     let keys = Keys::of(props);
     keys.any(Keys::DEFAULT) || nodes_below(props, keys).any(has_default)

@@ -1,4 +1,4 @@
-//! Defaults must be what their schema allows.
+//! Validates defaults against their schema.
 
 use crate::{
     Value, array,
@@ -14,7 +14,7 @@ use crate::{
     value::{Path, Segment},
 };
 
-/// Checks the rules of a node (`x-kubernetes-validations`, there and below) on a value.
+/// A callback that evaluates the `x-kubernetes-validations` rules of a node and its descendants on a value.
 pub type RuleCheck<'a> = &'a dyn Fn(&Schema, &Value, &Path<'_>) -> Vec<FieldError>;
 
 /// What is wrong with the defaults of a structural schema. `pruned`: they must not have unknown fields.

@@ -1,11 +1,11 @@
-//! Paths like `.spec.map['key']` that name a place of a schema.
+//! Resolves paths like `.spec.map['key']` against a schema.
 
 use crate::{
     schema::{Schema, Shape},
     value::Segment,
 };
 
-/// Why a path names no place of a schema. Shown, it is what upstream says behind `is an invalid path: `.
+/// An error resolving a path. Displays the part of upstream's message after `is an invalid path: `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// It ends where more has to come.
@@ -31,7 +31,7 @@ pub enum PathError {
     NoField,
 }
 
-/// The place that a path names: its steps, and its schema. With `brackets` also `['name']` is a step.
+/// Resolves a path into its segments and the target schema. `brackets` also allows `['name']` segments.
 ///
 /// # Errors
 /// Why it names none.

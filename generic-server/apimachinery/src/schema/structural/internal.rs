@@ -1,4 +1,4 @@
-//! Schemas as upstream's internal type prints them in error messages: every member, in the order of the Go struct.
+//! Formats schemas as upstream's internal type appears in error messages: every field, in Go struct order.
 
 use crate::Value;
 
@@ -73,7 +73,7 @@ pub(super) fn members_of(props: &Value) -> impl Iterator<Item = &'static str> {
     MEMBERS.iter().chain([&RULES]).filter(|(_, json, _)| props.get(json).is_some()).map(|(go, ..)| *go)
 }
 
-/// A schema as upstream's messages show it.
+/// Formats a schema as in upstream's messages.
 pub fn internal_text(props: &Value) -> String {
     let mut out = String::new();
     schema(props, &mut out);
@@ -87,7 +87,7 @@ pub(super) fn items_text(props: &Value) -> String {
     out
 }
 
-/// A rule of `x-kubernetes-validations` as upstream's messages show it.
+/// Formats an `x-kubernetes-validations` rule as in upstream's messages.
 pub fn rule_text(rule: &Value) -> String {
     let text = |key: &str| crate::json::encode_text(&rule.str_at(&[key]).unwrap_or_default().into());
     let plain = |key: &str| rule.get(key).map_or_else(|| "null".to_owned(), crate::json::encode_text);

@@ -1,4 +1,5 @@
-//! What makes a schema structural: types everywhere outside of `allOf`, `anyOf`, `oneOf`, `not`, and only restrictions inside.
+//! Checks that a schema is structural: types everywhere outside `allOf`, `anyOf`, `oneOf` and `not`, and only value
+//! constraints inside them.
 
 use super::keys::Keys;
 use crate::{Value, meta::FieldError, schema::pattern::Regex, value::Path};

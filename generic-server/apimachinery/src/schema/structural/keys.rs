@@ -1,4 +1,5 @@
-//! Which members a node has, found by one look at all of them: most nodes have few, and there are many rules.
+//! The set of keywords present in a schema node, collected in one pass because most nodes have few keywords and there
+//! are many checks.
 
 use crate::Value;
 

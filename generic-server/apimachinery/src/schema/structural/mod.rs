@@ -21,8 +21,8 @@ pub use self::{
 use super::{Field, IntFormat, ListType, Object, Pattern, Schema, Shape, StringFormat, Validation};
 use crate::{Str, Value, value::Seen};
 
-/// Reads an `openAPIV3Schema` as the API holds it (decoded as JSONSchemaProps). What is not structural is read as far as it
-/// makes sense; titles, descriptions and the like stay in the document.
+/// Parses an `openAPIV3Schema` (decoded as JSONSchemaProps). Non-structural parts are parsed on a best-effort basis;
+/// titles, descriptions and the like stay in the source document.
 pub fn parse(props: &Value) -> Schema {
     node(props, false)
 }

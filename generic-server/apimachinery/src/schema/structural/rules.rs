@@ -1,4 +1,4 @@
-//! Validates which of JSON Schema a CRD uses, and that list and map types fit together.
+//! Validates the JSON Schema features that a CRD uses, and the consistency of its list and map types.
 
 use std::{cell::OnceCell, collections::HashSet};
 

@@ -1,4 +1,5 @@
-//! What an update of a CRD may keep of rules that did not hold before: it was stored when there were no such rules.
+//! Lets a CRD update keep violating rules that the old CRD already violated, because it was stored before those rules
+//! existed.
 
 use super::{
     check::any_node,
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::{Value, value::Path};
 
-/// The rules that a schema need not follow.
+/// The validation rules that a schema is exempt from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tolerance {
     /// Types have one of the known names.
@@ -55,7 +56,8 @@ impl Tolerance {
     }
 }
 
-/// Whether a schema needs to be structural whatever it was before: it has defaults or one of Kubernetes' extensions.
+/// Returns whether a schema must be structural regardless of its old version, because it has defaults or Kubernetes
+/// extensions.
 pub fn needs_structure(props: &Value) -> bool {
     any_node(props, &|p| {
         let flag = |key: &str| invariants::flag(p, key);

@@ -1,4 +1,4 @@
-//! `x-kubernetes-list-type` set and map: no item may be there twice.
+//! Validates that items are unique in lists whose `x-kubernetes-list-type` is set or map.
 
 use std::collections::HashSet;
 
@@ -9,7 +9,7 @@ use crate::{
     value::Path,
 };
 
-/// What is wrong with the lists of a custom resource that are sets or maps.
+/// Validates the set and map lists of a custom resource.
 pub fn validate_lists(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     walk(schema, value, at, &mut errors);
@@ -45,7 +45,7 @@ fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldErr
     }
 }
 
-/// What is wrong with one list.
+/// Validates one list against its list type.
 pub fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<FieldError> {
     match list_type {
         ListType::Atomic => Vec::new(),

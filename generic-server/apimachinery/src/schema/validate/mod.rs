@@ -1,4 +1,4 @@
-//! Validation of custom resources against their schema, with the errors that upstream's kube-openapi gives, in its order.
+//! Validates custom resources against their schema, with the errors and error order of upstream's kube-openapi.
 
 mod formats;
 mod lists;
@@ -27,9 +27,9 @@ use crate::{
     value::Path,
 };
 
-/// What is wrong with a value: types, enums, ranges, lengths, patterns, formats, counts, required members, and
-/// `allOf`, `anyOf`, `oneOf`, `not`. `at` is where the value stands (the root of a resource, `status`, a default in a CRD);
-/// upstream's messages name paths from there on. Members are looked at in the order of their names.
+/// Validates a value: types, enums, ranges, lengths, patterns, formats, counts, required fields, and `allOf`, `anyOf`,
+/// `oneOf`, `not`. `at` is the value's path (the resource root, `status`, a default in a CRD); paths inside upstream's
+/// messages are relative to it. Fields are visited in name order.
 ///
 /// Differs: after a thousand errors no more are looked for.
 pub fn validate(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
@@ -41,13 +41,14 @@ pub(super) fn validate_default(schema: &Schema, value: &Value, at: &Path<'_>) ->
     Walk::new(at, true).value(schema, value, None, &Path::ROOT).into_errors()
 }
 
-/// As [`validate`], for an update: what was wrong before and is unchanged is let pass (KEP-4008, ratcheting). Old and new
-/// items of lists correspond by key (`x-kubernetes-list-type: map`); other lists are one value.
+/// Like [`validate`], for an update: invalid values are accepted if unchanged (ratcheting, KEP-4008). Old and new list
+/// items are matched by key (`x-kubernetes-list-type: map`); other lists are compared as a whole.
 pub fn validate_update(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
     ratchet(schema, old, new, at).0
 }
 
-/// As [`validate_update`]; and how long it took to compare old and new values, which is done where something is wrong.
+/// Like [`validate_update`], but also returns the time spent comparing old and new values, which happens only where
+/// validation fails.
 pub fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec<FieldError>, Duration) {
     let old = Old { value: old, schema };
     let walk = Walk::new(at, false);

@@ -1,4 +1,4 @@
-//! Numbers: the range of their type and format, `minimum`, `maximum`, `multipleOf`.
+//! Validates numbers: the range of their type and format, `minimum`, `maximum` and `multipleOf`.
 
 use super::{
     Walk,

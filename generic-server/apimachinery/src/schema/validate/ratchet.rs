@@ -1,4 +1,4 @@
-//! Old values that correspond to new ones.
+//! Matches old values to new ones for ratcheting.
 
 use std::collections::HashMap;
 

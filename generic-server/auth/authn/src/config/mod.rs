@@ -1,5 +1,5 @@
-//! `AuthenticationConfiguration` of `apiserver.config.k8s.io`: which identity providers are believed, what their tokens'
-//! claims say of users, and where users may be anonymous.
+//! `AuthenticationConfiguration` of `apiserver.config.k8s.io`: trusted identity providers, claim mappings, and the
+//! paths that allow anonymous access.
 
 mod validation;
 
@@ -22,7 +22,7 @@ pub const KIND: ConfigKind = ConfigKind {
     schema: shape,
 };
 
-/// The configuration. All versions say the same.
+/// The authentication configuration, identical in all API versions.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AuthenticationConfiguration {
     /// Identity providers.
@@ -31,7 +31,7 @@ pub struct AuthenticationConfiguration {
     pub anonymous: Option<AnonymousConfig>,
 }
 
-/// Who may be anonymous.
+/// Anonymous authentication settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AnonymousConfig {
     /// Whether anybody.
@@ -40,7 +40,7 @@ pub struct AnonymousConfig {
     pub paths: Vec<Str>,
 }
 
-/// An identity provider, and how its tokens are read.
+/// An identity provider and the rules for validating and mapping its tokens.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct JwtAuthenticator {
     /// The provider.
@@ -70,7 +70,7 @@ pub struct Issuer {
     pub egress_selector_type: Str,
 }
 
-/// A claim that must have a value, or an expression that must be true.
+/// A required claim value, or an expression that must be true.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClaimValidationRule {
     /// The claim.
@@ -83,7 +83,7 @@ pub struct ClaimValidationRule {
     pub message: Str,
 }
 
-/// What claims say of users.
+/// The mappings from claims to user attributes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClaimMappings {
     /// The name.
@@ -96,7 +96,7 @@ pub struct ClaimMappings {
     pub extra: Vec<ExtraMapping>,
 }
 
-/// A claim, with what stands before its value, or an expression.
+/// A claim with a prefix for its value, or an expression.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mapping {
     /// The claim.
@@ -107,7 +107,7 @@ pub struct Mapping {
     pub expression: Str,
 }
 
-/// A fact about users.
+/// The mapping for one extra user attribute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExtraMapping {
     /// Its key.
@@ -116,7 +116,7 @@ pub struct ExtraMapping {
     pub value_expression: Str,
 }
 
-/// An expression about users that must be true.
+/// An expression that must be true for the user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserValidationRule {
     /// The expression.
@@ -125,7 +125,7 @@ pub struct UserValidationRule {
     pub message: Str,
 }
 
-/// All that is wrong, as one text.
+/// Joins all errors into one message.
 pub fn all_of(errors: &[FieldError]) -> String {
     auth::aggregate(&errors.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Validates authentication configurations. Its expressions are compiled on the way.
+//! Validates authentication configurations and compiles their expressions.
 
 use std::{collections::HashSet, fmt::Display};
 
@@ -18,7 +18,7 @@ const MAX_AUTHENTICATORS: usize = 64;
 /// The compiled expressions of each identity provider.
 pub type Authenticators = Vec<Expressions>;
 
-/// What a configuration is judged by beside itself.
+/// The server settings that a configuration is validated against.
 #[derive(Clone, Debug)]
 pub struct IssuerRules {
     /// This server's own issuers, which nobody else may be.
@@ -35,7 +35,7 @@ impl Default for IssuerRules {
     }
 }
 
-/// Checks a configuration.
+/// Validates a configuration and returns its compiled expressions.
 ///
 /// # Errors
 /// All that is wrong, in upstream's words.

@@ -1,10 +1,10 @@
-//! The signature algorithms of tokens (RFC 7518, 3.1) that use a public key.
+//! Public-key signature algorithms for tokens (RFC 7518, 3.1).
 
 use aws_lc_rs::signature::{self, VerificationAlgorithm};
 
 use super::KeyType;
 
-/// A signature algorithm. There is none that shares a secret, and no `none`.
+/// A signature algorithm. Shared-secret algorithms and `none` are not supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are RFC 7518's")]
 pub enum Algorithm {

@@ -1,4 +1,4 @@
-//! Public keys that check tokens, from JSON Web Keys (RFC 7517) or certificates' key infos (RFC 5280).
+//! Public keys for verifying tokens, parsed from JSON Web Keys (RFC 7517) or SubjectPublicKeyInfo (RFC 5280).
 
 use std::sync::OnceLock;
 
@@ -9,7 +9,7 @@ use x509_parser::{prelude::FromDer as _, public_key::PublicKey as X509Key, x509:
 
 use super::Algorithm;
 
-/// Why bytes are no key that checks tokens.
+/// An error parsing a verification key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyingKeyError {
     /// They are no SubjectPublicKeyInfo; what the parser says.
@@ -26,7 +26,7 @@ pub enum VerifyingKeyError {
     Unusable,
 }
 
-/// Why a document is no JSON Web Key Set.
+/// An error parsing a JSON Web Key Set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
     /// It is no object.
@@ -37,7 +37,7 @@ pub enum KeySetError {
     NoList,
 }
 
-/// What kind of key, which says what it can verify.
+/// The type of a key, which determines the algorithms it can verify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyType {
     /// RSA.
@@ -72,7 +72,7 @@ impl KeyType {
     }
 }
 
-/// A key that checks signatures. The algorithms are those of its type: what a token says of itself must be one of them.
+/// A signature verification key. The algorithm that a token declares must be valid for the key's type.
 #[derive(Debug)]
 pub struct VerifyingKey {
     /// The name by which tokens refer to it; may be empty.
@@ -180,7 +180,7 @@ impl VerifyingKey {
     }
 }
 
-/// The keys of a JSON Web Key Set that can check tokens; keys for encryption alone cannot.
+/// Returns the verification keys in a JSON Web Key Set, skipping encryption-only keys.
 ///
 /// # Errors
 /// What is no such set.

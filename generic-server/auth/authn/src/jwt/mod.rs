@@ -1,4 +1,4 @@
-//! JSON Web Tokens in their compact form (RFC 7519, RFC 7515) and the keys that check them (RFC 7517, RFC 7518).
+//! JSON Web Tokens in compact serialization (RFC 7519, RFC 7515) and their verification keys (RFC 7517, RFC 7518).
 
 mod algorithm;
 mod key;
@@ -11,7 +11,7 @@ pub use key::{KeySetError, KeyType, VerifyingKey, VerifyingKeyError, keys_of_set
 /// The longest token that is looked at, in bytes.
 const MAX_LEN: usize = 32 * 1024;
 
-/// A token, taken apart. Nothing in it is true before a key has verified it.
+/// A parsed token. Its contents are untrusted until the signature is verified.
 pub struct Token<'a> {
     /// The part that is signed.
     message: &'a str,
@@ -67,7 +67,7 @@ impl<'a> Token<'a> {
     }
 }
 
-/// A token of a header, claims and what signs both.
+/// Builds a token from a header and claims, and signs it with `sign`.
 ///
 /// # Errors
 /// Those of `sign`.
@@ -83,14 +83,14 @@ pub fn assemble<E>(
     Ok(token)
 }
 
-/// The name of a key in a text's header that is no text.
+/// Returns the `kid` in a token's header if it is set but not a string.
 pub fn wrong_key_id(text: &str) -> Option<Value> {
     let header = BASE64.decode(text.split('.').next()?).ok()?;
     let id = json::decode(&header).ok()?.get("kid")?.clone();
     (!id.is_null() && id.as_str().is_none()).then_some(id)
 }
 
-/// The issuer that a text says to be of, if it is a token at all. Nothing has been verified.
+/// Returns the unverified issuer of a token, if the input is a token at all.
 pub fn claimed_issuer(text: &str) -> Option<Str> {
     let mut parts = text.split('.');
     let (_, claims, _, None) = (parts.next()?, parts.next()?, parts.next()?, parts.next()) else { return None };

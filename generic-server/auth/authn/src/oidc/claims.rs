@@ -1,4 +1,4 @@
-//! Claims of ID tokens (OpenID Connect Core 1.0, 2), and whether it is good now and for this server.
+//! Parses ID token claims (OpenID Connect Core 1.0, 2) and checks that the token is currently valid for this server.
 
 use apimachinery::{
     Map, Str, Value,

@@ -1,4 +1,4 @@
-//! Distributed claims (OpenID Connect Core 1.0, 5.6.2): a token that does not hold the groups says where they are.
+//! Distributed claims (OpenID Connect Core 1.0, 5.6.2), where a token points to its groups instead of containing them.
 
 use std::{
     collections::HashMap,

@@ -1,4 +1,4 @@
-//! Expressions about claims and users.
+//! CEL expressions over claims and users.
 
 use std::sync::{Arc, LazyLock};
 
@@ -55,7 +55,7 @@ impl Expressions {
     }
 }
 
-/// What is wrong with an expression, in upstream's words.
+/// An expression compile error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpressionError {
     /// It is wrong as it is written.
@@ -75,7 +75,7 @@ static USER: LazyLock<Arc<Decl>> = LazyLock::new(|| {
     Arc::new(Decl::object("kubernetes.UserInfo", fields))
 });
 
-/// Compiles an expression about claims. What it gives is only known when it is evaluated, unless it must be a bool.
+/// Compiles an expression over claims. Unless it must be a bool, its result type is known only at evaluation.
 ///
 /// # Errors
 /// What is wrong with it.
@@ -200,7 +200,7 @@ pub(super) fn user_value(user: &User) -> cel::Value {
     cel::from_json(&value, &USER).unwrap_or(cel::Value::Null)
 }
 
-/// Whether an expression reads `claims.NAME`, or `claims.?NAME`.
+/// Returns whether an expression reads `claims.NAME` or `claims.?NAME`.
 pub fn reads_claim(text: &str, name: &str) -> bool {
     syntax::parse(text).is_ok_and(|parsed| reads(&parsed.expr, name))
 }

@@ -1,4 +1,4 @@
-//! All identity providers of a configuration, which can be replaced while the server runs.
+//! The configured identity providers, replaceable at runtime.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after a change those who judge tokens by the old configuration may need it.
 const GRACE: Duration = Duration::from_secs(60);
 
-/// Why identity providers cannot be used. Shown, it is what upstream's server says.
+/// An error setting up identity providers. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum IssuersError {
     /// One's configuration is wrong.
@@ -48,7 +48,7 @@ fn all_of(sick: &[UnhealthyIssuer]) -> String {
     aggregate(&errors).unwrap_or_default()
 }
 
-/// What all providers have in common.
+/// The options shared by all providers.
 #[derive(Clone)]
 pub struct IssuersOptions {
     /// The algorithms that tokens may be signed with.
@@ -63,7 +63,7 @@ pub struct IssuersOptions {
     pub egress: Egress,
 }
 
-/// The tokens of all identity providers.
+/// The token authenticator for all identity providers.
 pub struct Issuers {
     options: IssuersOptions,
     current: ArcSwap<Generation>,

@@ -1,5 +1,5 @@
-//! The keys of an identity provider: fetched ahead, when a token names one that is not known, and never more often than the
-//! provider bears. Tokens of known keys wait for nobody.
+//! The keys of an identity provider. They are prefetched, and refetched under a rate limit when a token names an
+//! unknown key. Tokens with known keys never wait for a fetch.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! From claims to a user.
+//! Maps claims to a user.
 
 use apimachinery::{Map, Str, Value};
 use auth::User;

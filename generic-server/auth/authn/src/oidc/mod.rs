@@ -1,5 +1,4 @@
-//! Tokens of identity providers (OpenID Connect Core 1.0): whose they are, as their claims say and the configuration reads
-//! them.
+//! Authenticates tokens from identity providers (OpenID Connect Core 1.0), mapping their claims to users as configured.
 
 mod claims;
 mod distributed;

@@ -1,5 +1,4 @@
-//! An identity provider, which describes itself (OpenID Connect Discovery 1.0): it is asked until it answers, and beside the
-//! requests.
+//! Identity provider discovery (OpenID Connect Discovery 1.0), retried in the background until it succeeds.
 
 use std::{
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -30,7 +29,7 @@ pub(super) struct Provider {
     trouble: Mutex<String>,
 }
 
-/// A provider that has not told its keys yet.
+/// A provider whose keys have not been fetched yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("oidc: authenticator for issuer {} is not healthy: {why}", go_text::quote(issuer))]
 pub struct UnhealthyIssuer {

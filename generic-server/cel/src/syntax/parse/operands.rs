@@ -1,4 +1,4 @@
-//! What operators stand between: literals, names, calls, fields, indexes, lists, maps and structs.
+//! Parses operands: literals, names, calls, fields, indexes, lists, maps and structs.
 
 use apimachinery::Str;
 

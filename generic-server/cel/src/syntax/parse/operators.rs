@@ -1,4 +1,5 @@
-//! Operators, from the loosest to the tightest: conditions, `||`, `&&`, relations, sums, products, signs.
+//! Parses operators, from lowest to highest precedence: conditional, `||`, `&&`, relational, additive, multiplicative,
+//! unary.
 
 use super::{OPERAND, Parser, Result};
 use crate::syntax::{

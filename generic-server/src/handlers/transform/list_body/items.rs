@@ -1,4 +1,4 @@
-//! The items of a list, and where they come from.
+//! List items and their sources.
 
 use std::{sync::Arc, vec};
 

@@ -1,4 +1,4 @@
-//! A list without its items: what stands before them and behind them, in each encoding.
+//! The list envelope: the bytes before and after the items in each encoding.
 
 use apimachinery::{
     Map, Value,

@@ -1,4 +1,4 @@
-//! A list that is being written: a piece at a time, as its client takes it.
+//! Writes a list one piece at a time as the client reads it.
 
 use apimachinery::{codec::protobuf, meta::status::Status};
 use bytes::Bytes;

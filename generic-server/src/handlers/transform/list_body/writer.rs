@@ -1,4 +1,4 @@
-//! Writes items in the form and the encoding that were agreed on.
+//! Writes list items in the negotiated form and encoding.
 
 use std::sync::Arc;
 

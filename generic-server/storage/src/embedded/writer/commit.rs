@@ -1,5 +1,5 @@
-//! One batch of writes: decided, put into the journal with one sync, seen by reads and watches, answered. And how it goes on
-//! after a journal that failed.
+//! Commits a batch of writes: plans it, journals it with one sync, publishes it to reads and watches, and replies. Also
+//! handles recovery from journal failures.
 
 use std::time::{Duration, Instant};
 

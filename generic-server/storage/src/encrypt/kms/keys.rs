@@ -1,4 +1,4 @@
-//! The keys of single values that were used last.
+//! A cache of recently used per-value keys.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,4 +1,4 @@
-//! KMS plugins: other programs that encrypt the keys which values are encrypted with.
+//! KMS plugins: external programs that encrypt data keys.
 
 mod keys;
 mod thread;

@@ -1,4 +1,4 @@
-//! The way to a KMS plugin: gRPC on a unix socket.
+//! The connection to a KMS plugin: gRPC over a Unix socket.
 //!
 //! All calls are made by a thread with a runtime of its own, so that a sink, which must not wait for the runtime it runs on,
 //! can have a data key decrypted.

@@ -1,5 +1,5 @@
-//! KMS v1 (the gate KMSv1): each value has a key of its own, which the plugin encrypts when the value is written and decrypts
-//! when a server that does not know it reads the value.
+//! KMS v1 (the KMSv1 feature gate). Each value has its own key, which the plugin encrypts on write and decrypts on read
+//! if the server has not cached it.
 
 use std::{
     collections::HashSet,

@@ -1,5 +1,5 @@
-//! KMS v2: values are encrypted with keys that are derived from a seed. The plugin sees the seed alone, once when it is made
-//! and once when a server that does not know it reads a value.
+//! KMS v2: values are encrypted with keys derived from a seed. The plugin sees only the seed: once when it is
+//! generated, and once when a server that has not cached it reads a value.
 
 use std::{
     collections::{BTreeMap, HashMap},

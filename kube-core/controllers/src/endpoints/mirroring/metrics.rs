@@ -1,4 +1,4 @@
-//! Metrics of mirrors, under upstream's names.
+//! EndpointSlice mirroring metrics, under upstream's names.
 
 use prometheus::{Histogram, HistogramOpts, IntCounterVec, Registry, exponential_buckets};
 

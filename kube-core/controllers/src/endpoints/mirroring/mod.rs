@@ -1,5 +1,5 @@
-//! The endpointslicemirroring-controller: EndpointSlices that say what Endpoints say which somebody has made for a service without a
-//! selector.
+//! The endpointslicemirroring-controller: mirrors user-created Endpoints of services without a selector into
+//! EndpointSlices.
 
 mod metrics;
 mod reconcile;

@@ -1,4 +1,4 @@
-//! What is to become of the mirrors of Endpoints: one slice for each subset and family. Computed, not done.
+//! Plans changes to mirrored EndpointSlices, one per subset and address family, without applying them.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Hints by which proxies choose endpoints that are near: what a service's trafficDistribution asks for.
+//! Computes hints from a service's `trafficDistribution`, which proxies use to prefer nearby endpoints.
 
 use apimachinery::{Value, array, object};
 use registry::features::Features;

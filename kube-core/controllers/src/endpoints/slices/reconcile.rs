@@ -1,4 +1,4 @@
-//! What is to become of a service's slices, of one address type: computed, not done.
+//! Plans changes to a service's EndpointSlices of one address type, without applying them.
 
 use std::collections::{HashMap, HashSet};
 

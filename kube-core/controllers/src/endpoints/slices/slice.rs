@@ -1,4 +1,4 @@
-//! An EndpointSlice while it is being computed, and the endpoints that are still to be placed.
+//! An EndpointSlice under construction, and the endpoints not yet assigned to a slice.
 
 use std::collections::HashMap;
 

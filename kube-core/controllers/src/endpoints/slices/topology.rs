@@ -1,5 +1,5 @@
-//! Hints by the capacity of zones (the annotation `service.kubernetes.io/topology-mode: Auto`): each zone gets its share of the
-//! endpoints, as many as it has of the processors, and no endpoint more than a fifth beyond its part of the load.
+//! Hints based on zone capacity (the annotation `service.kubernetes.io/topology-mode: Auto`). Each zone gets endpoints
+//! in proportion to its CPUs, and no endpoint is overloaded by more than 20%.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

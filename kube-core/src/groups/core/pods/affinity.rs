@@ -1,4 +1,4 @@
-//! `matchLabelKeys` and `mismatchLabelKeys`: the pod's own labels, written into the selectors that they narrow.
+//! `matchLabelKeys` and `mismatchLabelKeys`: merges the pod's own labels into the corresponding selectors.
 
 use apimachinery::{Map, Str, Value, array, object};
 use registry::features::Features;

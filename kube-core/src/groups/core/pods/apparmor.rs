@@ -1,4 +1,4 @@
-//! AppArmor profiles in annotations, from before there was a field.
+//! Legacy AppArmor profile annotations, which predate the field.
 
 use apimachinery::{Str, Value, object};
 

@@ -1,4 +1,4 @@
-//! `pods/binding` and `bindings`: a scheduler says on which node a pod runs.
+//! `pods/binding` and `bindings`, through which a scheduler assigns a pod to a node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Conditions in a status: one of each type.
+//! Gets and sets status conditions, one per type.
 
 use apimachinery::{Value, array};
 

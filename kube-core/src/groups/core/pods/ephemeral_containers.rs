@@ -1,4 +1,4 @@
-//! `pods/ephemeralcontainers`: containers that are added to a running pod, to look into it.
+//! `pods/ephemeralcontainers`: adds debugging containers to a running pod.
 
 use apimachinery::{Value, meta::FieldError};
 use registry::resource::WriteContext;

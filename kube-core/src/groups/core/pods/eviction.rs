@@ -1,4 +1,4 @@
-//! `pods/eviction`: a deletion that disruption budgets may refuse.
+//! `pods/eviction`: pod deletion subject to disruption budgets.
 
 use std::{sync::Arc, time::Duration};
 

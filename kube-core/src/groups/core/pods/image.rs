@@ -1,4 +1,4 @@
-//! Image references, as far as the API server reads them: the tag decides how an image is pulled.
+//! Minimal image reference parsing: the tag determines the default pull policy.
 
 /// `Always` for images without a tag or with the tag `latest`, else `IfNotPresent`. A reference that does not parse has no
 /// tag that is known to be the latest.

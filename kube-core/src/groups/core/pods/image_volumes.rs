@@ -1,4 +1,4 @@
-//! Volumes whose content is that of an image (the gate ImageVolume), in pods and in what pods are made of.
+//! Image volumes (the ImageVolume feature gate) in pods and pod templates.
 
 use std::collections::HashSet;
 

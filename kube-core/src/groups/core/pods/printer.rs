@@ -1,4 +1,4 @@
-//! Table columns of pods: what state they are in, in one word.
+//! Table columns of pods, including the one-word status summary.
 
 use std::collections::HashSet;
 

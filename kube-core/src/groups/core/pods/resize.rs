@@ -1,4 +1,4 @@
-//! `pods/resize`: the cpu and memory of a pod's containers change while it runs.
+//! `pods/resize`: changes the CPU and memory of a running pod's containers.
 
 use apimachinery::{Map, Value, meta::FieldError};
 use registry::resource::WriteContext;

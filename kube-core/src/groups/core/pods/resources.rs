@@ -1,4 +1,4 @@
-//! What a pod's containers ask for together: the defaults of pod-level requests, and the quality of service class.
+//! Aggregates a pod's container resources to compute default pod-level requests and the QoS class.
 
 use std::collections::BTreeMap;
 

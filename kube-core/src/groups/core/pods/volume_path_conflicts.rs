@@ -1,4 +1,4 @@
-//! Files of one volume that stand in each other's way: the same path twice, or a file where another one's folder is.
+//! Detects conflicting paths within a volume: duplicates, or a file whose path is another file's directory.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! Defaults of volumes, in pods and as persistent volumes.
+//! Defaults for pod volumes and PersistentVolumes.
 
 use apimachinery::{Value, object};
 

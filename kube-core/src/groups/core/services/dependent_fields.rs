@@ -1,5 +1,5 @@
-//! Members of a service that hang together: what a client leaves out that knows only some of them, or that no longer
-//! applies, is filled in or dropped.
+//! Keeps interdependent Service fields consistent: fills in those omitted by clients that know only some of them, and
+//! drops those that no longer apply.
 
 use std::collections::{BTreeSet, HashMap};
 

@@ -1,4 +1,4 @@
-//! IP families of services: what it does not say is filled in, and what the cluster cannot do is refused.
+//! Defaults a Service's IP families and rejects those that the cluster does not support.
 
 use apimachinery::{
     Value,

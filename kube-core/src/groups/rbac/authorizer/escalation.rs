@@ -1,4 +1,5 @@
-//! Nobody grants what they do not hold: a check of every write of roles and bindings, as admission's last word on the object.
+//! Prevents privilege escalation: users cannot grant permissions they do not hold. Runs as the last admission check on
+//! every role and binding write.
 
 use std::{collections::BTreeSet, sync::Arc};
 

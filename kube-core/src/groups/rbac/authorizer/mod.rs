@@ -1,4 +1,4 @@
-//! Role-based access control: the authorizer that asks roles and bindings.
+//! The RBAC authorizer, which evaluates roles and bindings.
 //!
 //! It reads the same caches as every request, so that a binding counts for the next request after the one that made it. The
 //! index over them is mended by the first request that finds another state.

@@ -1,5 +1,5 @@
-//! The RBAC policy as one immutable index of all roles and bindings. Another state's index is this one, mended: its parts are
-//! shared, and what is read anew are the objects by which the states differ.
+//! The RBAC policy as an immutable index of all roles and bindings. Updates are incremental: a new index shares
+//! structure with the old one, and only changed objects are parsed again.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! One rule of a role, ready to be asked.
+//! A role's rule, preprocessed for matching.
 
 use std::fmt;
 

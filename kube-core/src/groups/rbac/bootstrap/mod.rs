@@ -1,4 +1,4 @@
-//! The roles and bindings that are always there.
+//! The bootstrap roles and bindings.
 //!
 //! `policy.json` holds what v1.36 defines: an array with one object a role or binding, without what all have in common (see
 //! [`object_of`]). An entry, a rule or a path with a `gate` is there with that feature alone. What an administrator added to one

@@ -1,4 +1,4 @@
-//! Claims to devices, and templates of them.
+//! Validates ResourceClaims and ResourceClaimTemplates.
 
 use registry::resource::WriteContext;
 

@@ -1,4 +1,4 @@
-//! Classes of devices.
+//! Validates DeviceClasses.
 
 use registry::resource::WriteContext;
 

@@ -1,4 +1,4 @@
-//! Names of devices, of where they are, and of what they have.
+//! Validates the names of drivers, pools, devices, attributes, and capacities.
 
 use apimachinery::meta::{field_error::FieldError, names};
 

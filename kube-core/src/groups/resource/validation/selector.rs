@@ -1,4 +1,4 @@
-//! Expressions that devices have to meet, in CEL.
+//! Validates CEL device selectors.
 
 use std::sync::{Arc, LazyLock};
 

@@ -1,4 +1,4 @@
-//! Slices: the devices that a driver offers, and the counters that they share.
+//! Validates ResourceSlices: a driver's devices and their shared counters.
 
 use std::collections::HashMap;
 

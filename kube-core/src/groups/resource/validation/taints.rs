@@ -1,4 +1,4 @@
-//! Taints of devices, what tolerates them, and conditions that a device waits for.
+//! Validates device taints, tolerations, and binding conditions.
 
 use apimachinery::{
     Value,

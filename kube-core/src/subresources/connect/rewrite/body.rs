@@ -1,4 +1,4 @@
-//! Bodies of HTML, decompressed and compressed again where they are compressed, as they come.
+//! Streams HTML bodies through the rewriter, decompressing and recompressing them if needed.
 
 use std::io::{self, Write};
 

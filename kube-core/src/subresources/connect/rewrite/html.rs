@@ -1,4 +1,4 @@
-//! HTML, read as it comes: start tags are written anew with their URLs rewritten, everything else goes through as it is.
+//! A streaming HTML rewriter: re-emits start tags with rewritten URLs and passes everything else through.
 
 use super::tag::Tag;
 

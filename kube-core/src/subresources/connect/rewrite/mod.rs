@@ -1,4 +1,4 @@
-//! What pods, services and nodes serve, made to be served below this server's paths: redirects, and links in HTML.
+//! Rewrites redirects and HTML links from pods, services, and nodes to work under this server's proxy paths.
 
 mod body;
 mod html;

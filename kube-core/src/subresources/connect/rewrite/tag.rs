@@ -1,4 +1,4 @@
-//! One start tag: which of its attributes are URLs, and how it is written anew.
+//! Finds the URL attributes of a start tag and rewrites the tag.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! URLs within what is proxied.
+//! Rewrites URLs in proxied content.
 
 use apimachinery::meta::go_url::{GoUrl, escape_path, unescape};
 

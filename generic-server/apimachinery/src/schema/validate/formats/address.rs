@@ -1,4 +1,4 @@
-//! Addresses: e-mail, host names, IP, CIDR, MAC.
+//! Address formats: email, hostname, IP, CIDR and MAC.
 
 use std::{
     cmp::Ordering,

@@ -1,4 +1,4 @@
-//! Codes: UUIDs, book and card numbers, colours, base64.
+//! Code formats: UUIDs, ISBNs, card numbers, colors and base64.
 
 pub(super) fn is_uuid(text: &str, version: Option<char>) -> bool {
     let mut rest = text;

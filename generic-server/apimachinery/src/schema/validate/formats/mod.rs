@@ -1,4 +1,4 @@
-//! The formats of strings that upstream checks (go-openapi's strfmt); others say nothing.
+//! The string formats that upstream validates (go-openapi's strfmt). Others are ignored.
 
 mod address;
 mod code;
@@ -7,7 +7,8 @@ mod uri;
 
 use crate::meta::names;
 
-/// Whether a text has a format; `None` if the format is not one that is checked. Dashes in a format's name do not count.
+/// Returns whether a string matches a format, or `None` if the format is not validated. Dashes in the format name are
+/// ignored.
 pub fn has_format(format: &str, text: &str) -> Option<bool> {
     let plain: String = format.chars().filter(|c| *c != '-').collect();
     Some(match plain.as_str() {
@@ -41,7 +42,7 @@ pub fn has_format(format: &str, text: &str) -> Option<bool> {
     })
 }
 
-/// Whether a format means anything; upstream drops others before it validates or publishes a schema.
+/// Returns whether a format is recognized. Upstream drops other formats before it validates or publishes a schema.
 pub fn is_known_format(format: &str) -> bool {
     matches!(format, "int32" | "int64" | "float" | "double") || has_format(format, "").is_some()
 }

@@ -1,4 +1,4 @@
-//! URIs as Go's url.ParseRequestURI reads them: absolute, or an absolute path.
+//! Validates URIs like Go's url.ParseRequestURI: an absolute URI or an absolute path.
 
 use crate::meta::go_url::GoUrl;
 

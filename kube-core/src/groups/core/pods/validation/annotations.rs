@@ -1,4 +1,4 @@
-//! Annotations with which pods said things before there were fields for them.
+//! Validates legacy pod annotations that predate the corresponding fields.
 
 use apimachinery::{Value, meta::field_error::FieldError};
 

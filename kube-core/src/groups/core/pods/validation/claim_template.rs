@@ -1,4 +1,4 @@
-//! Claims to storage, as volumes that live and die with their pod make them.
+//! Validates the claim templates of ephemeral volumes.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Containers: what all of them have, and what only some may have.
+//! Validates containers: common fields and those specific to regular, init, or ephemeral containers.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! What differs between two texts, as unified hunks: what upstream shows of a change that it refuses.
+//! Computes the unified diff of two strings, which upstream includes when it rejects an update.
 //!
 //! The lines that two texts have in common are found as Python's difflib finds them, which upstream's library follows: the
 //! longest common run of lines first, then the same before and after it.

@@ -1,4 +1,4 @@
-//! Environment variables, and the fields of a pod that variables and files may show.
+//! Validates environment variables and the pod fields that the downward API may expose in variables and files.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Values as upstream shows them: of its own types, with the names that these have in Go.
+//! Formats values as upstream prints its internal types, with their Go names.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Names and addresses of a pod, and how it finds those of others.
+//! Validates a pod's host names, addresses, and name resolution settings.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Paths of files inside volumes and containers.
+//! Validates file paths in volumes and containers.
 
 use crate::validation::{Errors, Field};
 

@@ -1,4 +1,4 @@
-//! Probes, and what runs after a container's start and before its end.
+//! Validates probes and lifecycle hooks.
 
 use apimachinery::{Value, meta::names};
 

@@ -1,4 +1,4 @@
-//! Files that several objects, and the pod itself, put into one volume.
+//! Validates projected and downward API volumes.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Validates what decides where a pod runs: node selectors, affinity, tolerations, topology spread constraints.
+//! Validates pod scheduling fields: node selectors, affinity, tolerations, and topology spread constraints.
 
 use std::collections::HashMap;
 

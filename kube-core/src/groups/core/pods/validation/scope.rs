@@ -1,4 +1,4 @@
-//! What the rules of one part of a pod need to know of the rest.
+//! The pod-wide context needed to validate individual parts of a pod.
 
 use apimachinery::Value;
 

@@ -1,4 +1,4 @@
-//! Names of signers of certificates: `domain.example/path`.
+//! Validates certificate signer names, such as `domain.example/path`.
 
 use apimachinery::meta::{domains, field_error::FieldError, go_text::quote, names};
 

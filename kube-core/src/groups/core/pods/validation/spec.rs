@@ -1,4 +1,4 @@
-//! The spec of a pod, in upstream's order.
+//! Validates a pod spec, in the same order as upstream.
 
 use apimachinery::{
     Value,

@@ -1,4 +1,4 @@
-//! Volumes: each has one source.
+//! Validates pod volumes, each of which must have exactly one source.
 
 use apimachinery::{
     Value,

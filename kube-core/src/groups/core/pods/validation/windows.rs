@@ -1,4 +1,4 @@
-//! Pods for one operating system.
+//! Validates OS-specific pod fields.
 
 use apimachinery::{Value, meta::names};
 
