@@ -51,7 +51,7 @@ fn pod(spec: &str, container: &str) -> String {
 /// A job with more in its spec.
 fn job(spec: &str) -> String {
     format!(
-        r#"{{"metadata":{{"name":"j"}},"spec":{{"template":{{"spec":{{"containers":[{{"name":"c","image":"i"}}],"restartPolicy":
+        r#"{{"metadata":{{"name":"j","uid":"u"}},"spec":{{"template":{{"spec":{{"containers":[{{"name":"c","image":"i"}}],"restartPolicy":
         "Never"}}}}{spec}}}}}"#
     )
 }

@@ -1,6 +1,6 @@
 //! Users, the [`Authorizer`] interface, and code shared by the `authn` and `authz` crates.
 //!
-//! The registry depends on this crate alone, so a change in an authenticator or an authorizer does not rebuild it.
+//! Of the three, the registry depends on this one alone, so a change in an authenticator or an authorizer does not rebuild it.
 //!
 //! ```
 //! assert_eq!(auth::service_account_of_name("system:serviceaccount:team:builder"), Some(("team", "builder")));

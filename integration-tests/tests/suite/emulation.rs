@@ -54,7 +54,7 @@ fn an_emulated_version_says_so_and_serves_what_it_had() {
 
 /// Features that a server of 1.33 could do without, and that every later one has.
 const WITHOUT: &str = "AggregatedDiscoveryRemoveBetaType=false,AuthorizeNodeWithSelectors=false,\
-    AuthorizeWithSelectors=false,PodCertificateRequest=false,InPlacePodVerticalScaling=false,JobManagedBy=false,\
+    AuthorizeWithSelectors=false,InPlacePodVerticalScaling=false,JobManagedBy=false,\
     KubeletFineGrainedAuthz=false,MutableCSINodeAllocatableCount=false,RecoverVolumeExpansionFailure=false,\
     MultiCIDRServiceAllocator=false,DisableAllocatorDualWrite=false";
 

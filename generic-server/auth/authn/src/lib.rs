@@ -20,6 +20,7 @@ mod cache;
 mod certificate;
 pub mod config;
 mod csv;
+pub mod expressions;
 pub mod jwt;
 pub mod oidc;
 mod token_file;

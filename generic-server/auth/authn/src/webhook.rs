@@ -17,6 +17,7 @@ const REGISTRY: &str = "plugin/pkg/authenticator/token/webhook/webhook.go:201";
 const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 /// The timeout for one webhook call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest response, in bytes.
 const MAX_ANSWER: usize = 3 << 20;
 /// The pause before the second call.
 const RETRY_AFTER: Duration = Duration::from_millis(500);

@@ -10,7 +10,9 @@ use apimachinery::{
 use x509::Roots;
 
 use super::{AuthenticationConfiguration, ClaimMappings, Issuer, JwtAuthenticator, Mapping};
-use crate::oidc::expressions::{ExpressionError, Expressions, Rule, claims_expression, reads_claim, user_expression};
+use crate::expressions::{
+    Expression, ExpressionError, Expressions, Rule, claims_expression, reads_claim, user_expression,
+};
 
 /// The most identity providers.
 const MAX_AUTHENTICATORS: usize = 64;
@@ -283,7 +285,7 @@ impl Check<'_> {
         }
     }
 
-    fn mapping(&mut self, mapping: &Mapping, path: &str, required: bool) -> Option<super::super::oidc::Expression> {
+    fn mapping(&mut self, mapping: &Mapping, path: &str, required: bool) -> Option<Expression> {
         match (mapping.claim.is_empty(), mapping.expression.is_empty()) {
             (false, false) => self.invalid(path, "", "claim and expression can't both be set"),
             (true, true) if required => self.required(path, "claim or expression is required"),

@@ -6,8 +6,8 @@ use auth::User;
 use super::{
     super::config::{ClaimMappings, JwtAuthenticator},
     claims::{flag, text, texts},
-    expressions::{Expressions, check, claims_value, texts_of, user_value},
 };
+use crate::expressions::{Expressions, check, claims_value, texts_of, user_value};
 
 /// The key of the extra fact that says by which credential a user came.
 const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";

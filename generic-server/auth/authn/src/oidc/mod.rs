@@ -2,7 +2,6 @@
 
 mod claims;
 mod distributed;
-pub mod expressions;
 mod issuers;
 mod keys;
 mod mapping;
@@ -19,7 +18,6 @@ use apimachinery::{
 use auth::User;
 use claims::IdToken;
 use distributed::DistributedClaims;
-pub use expressions::{Expression, Expressions};
 pub use issuers::{Issuers, IssuersError, IssuersOptions};
 use metrics::IssuerMetrics;
 pub use metrics::OidcMetrics;
@@ -28,7 +26,7 @@ use provider::Provider;
 pub use provider::UnhealthyIssuer;
 use tokio_util::sync::CancellationToken;
 
-use super::config::JwtAuthenticator;
+use super::{config::JwtAuthenticator, expressions::Expressions};
 use crate::{
     TokenError, jwt,
     jwt::{Algorithm, Token},

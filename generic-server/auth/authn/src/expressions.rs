@@ -48,7 +48,7 @@ pub struct Expressions {
 
 impl Expressions {
     /// Whether any of them is about claims.
-    pub(super) fn read_claims(&self) -> bool {
+    pub(crate) fn read_claims(&self) -> bool {
         [&self.username, &self.groups, &self.uid].into_iter().any(Option::is_some)
             || !self.extra.is_empty()
             || !self.claim_rules.is_empty()
@@ -108,7 +108,7 @@ impl Expression {
     ///
     /// # Errors
     /// What went wrong.
-    pub(super) fn evaluate(&self, variable: &cel::Value) -> Result<cel::Value, String> {
+    pub(crate) fn evaluate(&self, variable: &cel::Value) -> Result<cel::Value, String> {
         evaluate(&self.program, variable).map_err(|why| format!("expression '{}' resulted in error: {why}", self.text))
     }
 
@@ -116,7 +116,7 @@ impl Expression {
     ///
     /// # Errors
     /// What went wrong; `what` is what the expression gives.
-    pub(super) fn text(&self, claims: &cel::Value, what: &str) -> Result<Str, String> {
+    pub(crate) fn text(&self, claims: &cel::Value, what: &str) -> Result<Str, String> {
         match self.evaluate(claims)? {
             cel::Value::String(text) => Ok(text),
             _ => Err(format!("{what} claim expression must return a string")),
@@ -127,7 +127,7 @@ impl Expression {
     ///
     /// # Errors
     /// What went wrong.
-    pub(super) fn texts(&self, claims: &cel::Value) -> Result<Vec<Str>, String> {
+    pub(crate) fn texts(&self, claims: &cel::Value) -> Result<Vec<Str>, String> {
         texts_of(&self.evaluate(claims)?)
     }
 }
@@ -136,7 +136,7 @@ impl Expression {
 ///
 /// # Errors
 /// It holds anything else.
-pub(super) fn texts_of(value: &cel::Value) -> Result<Vec<Str>, String> {
+pub(crate) fn texts_of(value: &cel::Value) -> Result<Vec<Str>, String> {
     all_texts(value).ok_or_else(|| "expression must return a string or a list of strings".to_owned())
 }
 
@@ -160,7 +160,7 @@ fn all_texts(value: &cel::Value) -> Option<Vec<Str>> {
 ///
 /// # Errors
 /// The first that is not true, or that cannot be evaluated.
-pub(super) fn check(rules: &[Rule], variable: &cel::Value) -> Result<(), String> {
+pub(crate) fn check(rules: &[Rule], variable: &cel::Value) -> Result<(), String> {
     // All are evaluated before one is judged, as upstream does.
     let values: Vec<_> = rules.iter().map(|rule| rule.expression.evaluate(variable)).collect::<Result<_, _>>()?;
     for (rule, value) in rules.iter().zip(values) {
@@ -176,7 +176,7 @@ pub(super) fn check(rules: &[Rule], variable: &cel::Value) -> Result<(), String>
 }
 
 /// Claims as expressions see them: their numbers are those of JSON, which knows no integers.
-pub(super) fn claims_value(claims: &Value) -> cel::Value {
+pub(crate) fn claims_value(claims: &Value) -> cel::Value {
     cel::from_json(&with_doubles(claims), &CLAIMS).unwrap_or(cel::Value::Null)
 }
 
@@ -192,7 +192,7 @@ fn with_doubles(value: &Value) -> Value {
 }
 
 /// A user as expressions see it.
-pub(super) fn user_value(user: &User) -> cel::Value {
+pub(crate) fn user_value(user: &User) -> cel::Value {
     let extra: Map = user.extra.iter().map(|(key, values)| (key.clone(), Value::from(values.clone()))).collect();
     let value = object! {
         "username" => &user.name, "uid" => &user.uid, "groups" => user.groups.clone(), "extra" => extra,
