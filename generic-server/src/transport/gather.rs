@@ -1,11 +1,10 @@
-//! Coalesces the writes that a connection makes during one poll.
+//! Buffers what a connection writes in one turn.
 //!
-//! h2 flushes after each DATA frame that it does not copy, so every answer would be a TLS record and a system call of its own.
-//! Here writes are gathered until the turn ends; what is large anyway passes without being copied.
+//! h2 flushes after each DATA frame, so every small response would be a TLS record and a system call of its own, and every
+//! full frame, nine bytes longer than a record, would be two. Copying them into one buffer costs less.
 
 use std::{
     io::{self, IoSlice},
-    mem,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     task::{Context, Poll, ready},
@@ -13,8 +12,8 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What is gathered at most, in bytes: a TLS record.
-const ROOM: usize = 16 * 1024;
+/// The size of the buffer, in bytes: four full TLS records, as much as rustls takes in one write.
+const ROOM: usize = 64 * 1024;
 /// What is taken for it at first; most turns need no more.
 const FIRST: usize = 4 * 1024;
 
@@ -60,7 +59,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
         Pin::new(&mut self.stream)
     }
 
-    fn told(&mut self) -> io::Result<()> {
+    fn take_error(&mut self) -> io::Result<()> {
         self.failed.take().map_or(Ok(()), Err)
     }
 
@@ -73,34 +72,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
             self.written += written;
         }
         self.written = 0;
-        drop(mem::take(&mut self.waiting)); // a connection that has nothing to say holds nothing
+        self.waiting.clear();
         Poll::Ready(Ok(()))
     }
 
     fn send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.drain(cx))?;
+        self.waiting = Vec::new(); // an idle connection holds no buffer
         self.stream().poll_flush(cx)
     }
 
-    /// Gathers pieces of that length in all, if they fit with what waits or, once that is written, alone.
-    fn gather<'a>(
-        &mut self,
-        cx: &mut Context<'_>,
-        length: usize,
-        pieces: impl Iterator<Item = &'a [u8]>,
-    ) -> Poll<io::Result<bool>> {
-        self.told()?;
-        if self.waiting.len() + length > ROOM {
+    /// Buffers as much of the pieces as fits, after writing the buffer out if it is full. Returns the bytes taken.
+    fn gather(&mut self, cx: &mut Context<'_>, pieces: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        self.take_error()?;
+        if self.waiting.len() == ROOM {
             ready!(self.drain(cx))?;
-            if length > ROOM {
-                return Poll::Ready(Ok(false));
-            }
         }
-        if self.waiting.capacity() == 0 {
-            self.waiting.reserve_exact(length.max(FIRST));
+        let before = self.waiting.len();
+        let after = ROOM.min(before + pieces.iter().map(|piece| piece.len()).sum::<usize>());
+        self.waiting.reserve_exact(after.next_power_of_two().max(FIRST) - before);
+        for piece in pieces {
+            self.waiting.extend_from_slice(&piece[..piece.len().min(after - self.waiting.len())]);
         }
-        pieces.for_each(|piece| self.waiting.extend_from_slice(piece));
-        Poll::Ready(Ok(true))
+        Poll::Ready(Ok(after - before))
     }
 }
 
@@ -112,11 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let mut inner = self.inner();
-        if ready!(inner.gather(cx, buf.len(), std::iter::once(buf)))? {
-            return Poll::Ready(Ok(buf.len()));
-        }
-        inner.stream().poll_write(cx, buf)
+        self.inner().gather(cx, &[IoSlice::new(buf)])
     }
 
     fn poll_write_vectored(
@@ -124,12 +114,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let length = bufs.iter().map(|piece| piece.len()).sum();
-        let mut inner = self.inner();
-        if ready!(inner.gather(cx, length, bufs.iter().map(|piece| &**piece)))? {
-            return Poll::Ready(Ok(length));
-        }
-        inner.stream().poll_write_vectored(cx, bufs)
+        self.inner().gather(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -138,7 +123,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
 
     /// The turn's end flushes.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.inner().told())
+        Poll::Ready(self.inner().take_error())
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -150,7 +135,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
+    use std::{future::poll_fn, mem};
 
     use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -201,7 +186,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_writes_leave_together_and_large_ones_at_once() {
+    async fn small_writes_leave_together_and_large_ones_in_full_buffers() {
         let (mut gather, writes, mut other) = noted(1 << 20);
         let noted = || mem::take(&mut *writes.lock().expect("no panic"));
         for _ in 0..3 {
@@ -212,13 +197,13 @@ mod tests {
         end_turn(&gather).await;
         assert_eq!(noted(), [3000, 0]);
         gather.write_all(&[2; 1000]).await.expect("there is room");
-        gather.write_all(&[3; 2 * ROOM]).await.expect("it passes");
-        assert_eq!(noted(), [1000, 2 * ROOM], "in order");
+        gather.write_all(&[3; 2 * ROOM]).await.expect("it is written in parts");
+        assert_eq!(noted(), [ROOM, ROOM]);
         gather.write_all(&[4; ROOM]).await.expect("there is room");
         gather.write_all(&[5; 1]).await.expect("what waits is written first");
         assert_eq!(noted(), [ROOM]);
         gather.shutdown().await.expect("it ends with what waits");
-        assert_eq!(noted(), [1, 0]);
+        assert_eq!(noted(), [1001, 0]);
         let mut all = Vec::new();
         drop(gather);
         other.read_to_end(&mut all).await.expect("all is there");
