@@ -1,6 +1,7 @@
 //! The request pipeline: the filters that every request passes, in order, before it reaches the server chain.
 //!
-//! panic → resolve → deadline → CORS → authenticate → trace → audit → impersonate → concurrency → authorize → the chain
+//! resolve → panic → deadline → CORS → authenticate → trace → audit → impersonate → not ready → concurrency →
+//! authorize → the chain
 
 mod audit;
 pub mod authenticate;
