@@ -329,3 +329,10 @@ fn profiles_are_on_a_socket_and_logs_are_split() {
     server.terminate();
     assert!(!socket.exists(), "the socket goes with the server");
 }
+
+#[test]
+fn a_service_range_may_be_too_large_for_a_bitmap_by_default() {
+    let server = start(&["--service-cluster-ip-range=16.0.0.0/4,fd00::/64"]);
+    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}], "clusterIP": "31.0.0.1"}});
+    server.made("/api/v1/namespaces/default/services", service);
+}

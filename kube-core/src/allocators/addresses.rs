@@ -116,7 +116,6 @@ impl Addresses {
         kept: AllocationRecords,
         maps: Vec<AddressMap>,
     ) -> Self {
-        let maps = if kept == AllocationRecords::Objects { Vec::new() } else { maps };
         Addresses { objects, ranges, kept, maps }
     }
 

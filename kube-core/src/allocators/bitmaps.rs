@@ -6,7 +6,7 @@ use apimachinery::meta::ip::{Cidr, Family, family};
 use registry::Backing;
 
 use super::{
-    addresses::{AddressError, random},
+    addresses::{AddressError, AllocationRecords, random},
     bits::{Bits, Map, Refused},
     range::{Usable, address, number},
 };
@@ -25,8 +25,12 @@ pub(super) struct AddressMap {
 }
 
 impl AddressMap {
-    /// The maps of these ranges; whether there are objects beside them.
-    pub(super) fn all(backing: &Backing, ranges: &[Cidr], has_objects: bool) -> Vec<Self> {
+    /// The maps of these ranges. None is built where only objects are kept: the ranges may then be of any size.
+    pub(super) fn all(backing: &Backing, ranges: &[Cidr], kept: AllocationRecords) -> Vec<Self> {
+        if kept == AllocationRecords::Objects {
+            return Vec::new();
+        }
+        let has_objects = kept == AllocationRecords::Both;
         let map = |(name, range): (&str, &Cidr)| {
             let map = Map::new(backing, name, free(*range), first);
             AddressMap { range: *range, map, has_objects }

@@ -75,7 +75,7 @@ pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries:
     let objects = registry("networking.k8s.io", "ipaddresses");
     let ranges = registry("networking.k8s.io", "servicecidrs").lister().clone();
     let kept = AllocationRecords::by(&backing.settings.features);
-    let maps = AddressMap::all(backing, &settings.ranges, kept == AllocationRecords::Both);
+    let maps = AddressMap::all(backing, &settings.ranges, kept);
     Arc::new(Network {
         families: settings.families(),
         addresses: Addresses::new(objects, ranges, kept, maps),
