@@ -121,9 +121,7 @@ pub fn ip_warning(path: impl std::fmt::Display, text: &str) -> Option<String> {
         }
         _ => {
             let better = quote(&unmapped(ip).to_string());
-            Some(format!(
-                "{path}: non-standard IP address {shown} will be considered invalid in a future Kubernetes release: use {better}"
-            ))
+            Some(format!("{path}: non-standard IP address {shown} is invalid: use {better}"))
         }
     }
 }
@@ -217,14 +215,13 @@ pub fn cidr(text: &str, rules: IpRules) -> Vec<String> {
             out.push("must not have leading 0s in IP or prefix length".to_owned());
         } else if is_mapped(cidr.ip) {
             out.push("must not have an IPv4-mapped IPv6 address".to_owned());
+        } else if cidr.network() != cidr.ip {
+            out.push("must not have bits set beyond the prefix length".to_owned());
         }
     }
     let canonical = format!("{}/{}", unmapped(cidr.ip), cidr.prefix);
     if rules.canonical && out.is_empty() && text != canonical {
         out.push(format!("must be in canonical form ({})", quote(&canonical)));
-    }
-    if !rules.sloppy && cidr.network() != cidr.ip {
-        out.push("must not have bits set beyond the prefix length".to_owned());
     }
     out.extend(wrong_family(cidr.ip, rules, "CIDR"));
     out
@@ -242,9 +239,7 @@ pub fn cidr_warnings(path: impl std::fmt::Display, text: &str) -> Vec<String> {
         out.push(format!("{path}: CIDR value {shown} is ambiguous in this context (should be {network} or {single}?)"));
     }
     if !Cidr::is_strict(text) || is_mapped(cidr.ip) {
-        out.push(format!(
-            "{path}: non-standard CIDR value {shown} will be considered invalid in a future Kubernetes release: use {network}"
-        ));
+        out.push(format!("{path}: non-standard CIDR value {shown} is invalid: use {network}"));
     }
     let canonical = format!("{}/{}", cidr.ip, cidr.prefix);
     if out.is_empty() && cidr.ip.is_ipv6() && canonical != text {
@@ -298,6 +293,7 @@ mod tests {
         check("10.0.0.0/08", STRICT, &["must not have leading 0s in IP or prefix length"]);
         check("::ffff:10.0.0.0/104", STRICT, &["must not have an IPv4-mapped IPv6 address"]);
         check("10.0.0.5/8", STRICT, &["must not have bits set beyond the prefix length"]);
+        check("010.0.0.5/8", STRICT, &["must not have leading 0s in IP or prefix length"]);
         check("10.0.0.5/8", SLOPPY, &[]);
         check("fd00:99:0::/112", CANONICAL, &[r#"must be in canonical form ("fd00:99::/112")"#]);
         let network = Cidr::parse_sloppy("10.96.0.0/12").expect("a CIDR");
@@ -327,9 +323,7 @@ mod tests {
         assert_eq!(ip_warning("spec.x", "1.2.3.4"), None);
         assert_eq!(
             ip_warning("spec.x", "1.2.3.04").as_deref(),
-            Some(
-                r#"spec.x: non-standard IP address "1.2.3.04" will be considered invalid in a future Kubernetes release: use "1.2.3.4""#
-            )
+            Some(r#"spec.x: non-standard IP address "1.2.3.04" is invalid: use "1.2.3.4""#)
         );
         assert_eq!(
             ip_warning("spec.x", "FD00::1").as_deref(),
@@ -343,9 +337,7 @@ mod tests {
         );
         assert_eq!(
             cidr_warnings("spec.x", "::ffff:10.0.0.0/104"),
-            [
-                r#"spec.x: non-standard CIDR value "::ffff:10.0.0.0/104" will be considered invalid in a future Kubernetes release: use "10.0.0.0/8""#
-            ]
+            [r#"spec.x: non-standard CIDR value "::ffff:10.0.0.0/104" is invalid: use "10.0.0.0/8""#]
         );
     }
 }
