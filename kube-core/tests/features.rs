@@ -379,3 +379,19 @@ fn numbers_that_tolerations_compare_are_written_as_people_write_them() {
     check("", &["must be non-empty", "strconv.ParseInt: parsing \"\": invalid syntax"]);
     check("9223372036854775808", &["strconv.ParseInt: parsing \"9223372036854775808\": value out of range"]);
 }
+
+#[test]
+fn pods_and_slices_may_have_irregular_addresses_without_strict_validation() {
+    let errors = |row: &Resource, object: &str| {
+        [true, false].map(|on| create(&features("StrictIPCIDRValidation", on), row, object).1.len())
+    };
+    let spec = r#","dnsConfig":{"nameservers":["01.1.1.1"]},"hostAliases":[{"ip":"01.1.1.1","hostnames":["a"]}]"#;
+    assert_eq!(errors(&row("v1", "pods"), &pod(spec, "")), [2, 0]);
+    let slices = row("discovery.k8s.io/v1", "endpointslices");
+    let slice = r#"{"metadata":{"name":"e"},"addressType":"IPv4","endpoints":[{"addresses":["01.1.1.1"]}]}"#;
+    assert_eq!(errors(&slices, slice), [1, 0]);
+    assert_eq!(
+        slices.strategy.warnings_on_create(&read(slice)),
+        [r#"endpoints[0].addresses[0]: non-standard IP address "01.1.1.1" is invalid: use "1.1.1.1""#]
+    );
+}

@@ -1,5 +1,7 @@
 //! Validates discovery.k8s.io/v1 EndpointSlices.
 
+use std::collections::HashSet;
+
 use apimachinery::{
     Value,
     meta::{
@@ -79,7 +81,11 @@ fn endpoint(endpoint: &Field<'_>, kind: &str, errors: &mut Errors) {
 
 fn one_address(address: &Field<'_>, all: &Field<'_>, wanted: Family, errors: &mut Errors) {
     let before = errors.len();
-    address.check(|text| ip::ip(text, CANONICAL), errors);
+    if wanted == Family::V4 {
+        address.address_or_old(&HashSet::new(), errors);
+    } else {
+        address.check(|text| ip::ip(text, CANONICAL), errors);
+    }
     if errors.len() > before {
         return;
     }
@@ -125,10 +131,17 @@ fn ports(ports: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// Warnings for the author of a slice.
-pub(super) fn warnings(_features: &Features, slice: &Value, _old: Option<&Value>) -> Vec<String> {
-    if slice.str_at(&["addressType"]) == Some("FQDN") {
-        return vec!["spec.addressType: FQDN endpoints are deprecated".to_owned()];
+/// Warnings for the author of a slice. Addresses that the built-in controllers write are not examined.
+pub(super) fn warnings(_features: &Features, slice: &Value, old: Option<&Value>) -> Vec<String> {
+    let mut out = Vec::new();
+    if old.is_none() && slice.str_at(&["addressType"]) == Some("FQDN") {
+        out.push("spec.addressType: FQDN endpoints are deprecated".to_owned());
     }
-    Vec::new()
+    let manager = slice.str_at(&["metadata", "labels", "endpointslice.kubernetes.io/managed-by"]);
+    if !matches!(manager, Some("endpointslice-controller.k8s.io" | "endpointslicemirroring-controller.k8s.io")) {
+        Field::root(slice).at("endpoints").each(|endpoint| {
+            endpoint.at("addresses").each(|address| out.extend(ip::ip_warning(address.path(), address.text())));
+        });
+    }
+    out
 }

@@ -1,8 +1,10 @@
 //! Validates a pod's host names, addresses, and name resolution settings.
 
+use std::collections::HashSet;
+
 use apimachinery::{
     Value,
-    meta::{field_error::FieldError, ip, ip::IpRules, names},
+    meta::{field_error::FieldError, names},
 };
 
 use super::scope::Scope;
@@ -13,9 +15,9 @@ const MAX_SERVERS: usize = 3;
 const MAX_SEARCHES: usize = 32;
 const MAX_SEARCH_BYTES: usize = 2048;
 
-/// An address, in the form that has been asked for since version 1.36.
+/// An address, in its strict form unless the gate StrictIPCIDRValidation is off.
 pub(super) fn address(address: &Field<'_>, errors: &mut Errors) {
-    address.check(|text| ip::ip(text, IpRules::default()), errors);
+    address.address_or_old(&HashSet::new(), errors);
 }
 
 /// How names are resolved.
