@@ -395,3 +395,12 @@ fn pods_and_slices_may_have_irregular_addresses_without_strict_validation() {
         [r#"endpoints[0].addresses[0]: non-standard IP address "01.1.1.1" is invalid: use "1.1.1.1""#]
     );
 }
+
+#[test]
+fn file_keys_are_suggested_only_with_their_feature() {
+    let text = pod("", r#","env":[{"name":"a","valueFrom":{}}]"#);
+    for on in [true, false] {
+        let (_, errors) = create(&features("EnvFiles", on), &row("v1", "pods"), &text);
+        assert_eq!(errors[0].contains("fileKeyRef"), on, "{errors:?}");
+    }
+}

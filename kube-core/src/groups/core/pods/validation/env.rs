@@ -106,6 +106,10 @@ fn value_from(from: &Field<'_>, value: &str, errors: &mut Errors) {
         }
     }
     match sources {
+        0 if !errors.has("EnvFiles") => {
+            let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`";
+            from.invalid_as("", detail, errors);
+        }
         0 => {
             let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or \
                           `fileKeyRef`";
