@@ -336,3 +336,15 @@ fn a_service_range_may_be_too_large_for_a_bitmap_by_default() {
     let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}], "clusterIP": "31.0.0.1"}});
     server.made("/api/v1/namespaces/default/services", service);
 }
+
+#[test]
+fn a_driver_counts_changes_of_its_spec_but_not_of_dropped_fields() {
+    let server = start(&[]);
+    let drivers = "/apis/storage.k8s.io/v1/csidrivers";
+    let mut driver = server.made(drivers, json!({"metadata": {"name": "d"}, "spec": {}}));
+    for field in ["podInfoOnMount", "preventPodSchedulingIfMissing"] {
+        driver["spec"][field] = json!(true);
+        driver = server.request("PUT", &format!("{drivers}/d"), Some(&driver)).json();
+        assert_eq!(driver["metadata"]["generation"], 1, "{field}: {driver}");
+    }
+}

@@ -110,15 +110,12 @@ fn driver(driver: &mut Value) {
     });
 }
 
-/// Drivers count changes of what may change, and only those: a new one has no generation.
+/// A driver's generation counts the changes of its spec. A new driver has none.
 fn update_driver(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let generation = ["metadata", "generation"];
     restore(new, old, &generation);
-    let changed = ["tokenRequests", "requiresRepublish", "seLinuxMount"].iter().any(|member| {
-        let of = |v: &Value| v.at(&["spec", member]).cloned().unwrap_or_default();
-        !of(new).semantic_eq(&of(old))
-    });
-    if changed {
+    let spec = |driver: &Value| driver.get("spec").cloned().unwrap_or_default();
+    if !spec(new).semantic_eq(&spec(old)) {
         let before = old.at(&generation).and_then(Value::as_i64).unwrap_or(0);
         new.set(&generation, before + 1);
     }
