@@ -83,26 +83,6 @@ const SCHEMAS: &[Schema] = &[
         What::Resources(HOLD, &[LEASES]),
     ),
     schema(
-        "workload-leader-election",
-        "leader-election",
-        200,
-        BY_USER,
-        &[Who::Account("*")],
-        What::Resources(HOLD, &[("", &["endpoints", "configmaps"], false), LEASES]),
-    ),
-    schema(
-        "endpoint-controller",
-        "workload-high",
-        150,
-        BY_USER,
-        &[
-            Who::User("system:kube-controller-manager"),
-            Who::Account("endpoint-controller"),
-            Who::Account("endpointslicemirroring-controller"),
-        ],
-        What::Resources(HOLD, &[("", &["endpoints"], false)]),
-    ),
-    schema(
         "kube-controller-manager",
         "workload-high",
         800,
@@ -213,5 +193,21 @@ fn rule(what: &What) -> Value {
             let rules = rules.iter().map(|(group, names, of_cluster)| resources(verbs, group, names, *of_cluster));
             object! { "resourceRules" => rules.collect::<Value>() }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schemas_are_those_of_v1_36() {
+        let mut names: Vec<&str> = SCHEMAS.iter().map(|schema| schema.name).collect();
+        names.sort_unstable();
+        assert_eq!(
+            names.join(" "),
+            "catch-all exempt global-default kube-controller-manager kube-scheduler kube-system-service-accounts \
+             probes service-accounts system-leader-election system-node-high system-nodes"
+        );
     }
 }
