@@ -118,6 +118,11 @@ fn page(
             if let Ok(content_type) = HeaderValue::from_str(&content_type) {
                 response.headers_mut().insert(CONTENT_TYPE, content_type);
             }
+            if version == "v1alpha1" {
+                let name = kind.to_lowercase();
+                let warning = format!("This version of the {name} endpoint is deprecated. Please use a newer version.");
+                response = response::add_warnings(response, &[warning]);
+            }
             Ok(response)
         }
     }

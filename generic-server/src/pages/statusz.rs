@@ -13,6 +13,9 @@ use registry::features::{Minor, Versions};
 use super::{heading, page};
 use crate::{endpoint::Endpoint, pages::Index, request::Request, response::Response};
 
+/// Paths that serve the API and say nothing about the state of the server.
+const API_PATHS: [&str; 5] = ["/.well-known", "/api", "/apis", "/openapi", "/openid"];
+
 /// The `/statusz` page.
 pub struct Statusz {
     started: SystemTime,
@@ -33,10 +36,11 @@ impl Statusz {
         self.started.elapsed().map_or(0, |time| time.as_secs())
     }
 
-    /// The first segments of all paths.
+    /// The first segments of the paths that help with debugging.
     fn paths(&self) -> Vec<String> {
         let mut paths: Vec<String> =
             self.index.paths().iter().filter_map(|path| Some(format!("/{}", path.split('/').nth(1)?))).collect();
+        paths.retain(|path| !API_PATHS.contains(&path.as_str()));
         paths.dedup();
         paths
     }

@@ -348,3 +348,15 @@ fn a_driver_counts_changes_of_its_spec_but_not_of_dropped_fields() {
         assert_eq!(driver["metadata"]["generation"], 1, "{field}: {driver}");
     }
 }
+
+#[test]
+fn statusz_lists_debugging_paths_and_warns_of_its_alpha_version() {
+    let server = start(&[]);
+    let paths = json!(["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/statusz", "/version"]);
+    for (version, warns) in [("v1alpha1", true), ("v1beta1", false)] {
+        let accept = format!("Accept: application/json;g=config.k8s.io;v={version};as=Statusz\r\n");
+        let reply = with_headers(&server, "/statusz", &accept);
+        assert_eq!(reply.json()["paths"], paths);
+        assert_eq!(reply.headers.iter().any(|(name, _)| name == "warning"), warns, "{version}");
+    }
+}
