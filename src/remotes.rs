@@ -29,6 +29,7 @@ pub(crate) fn kubelets(
         dial: egress.to(Network::Cluster).cloned(),
         authorities: config.kubelet.ca.as_deref().map(read).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
+        default_port: config.kubelet.port,
         streams_need_create: config.features.is_on("AuthorizePodWebsocketUpgradeCreatePermission"),
         splits_logs: config.features.is_on("PodLogsQuerySplitStreams"),
         websockets: kube_core::subresources::connect::Websockets {

@@ -57,7 +57,8 @@ impl Audit {
             let mode = mode(flags, "webhook", findings);
             let limits = limits(flags, "webhook", findings);
             check_version(&flags.text("audit-webhook-version"), findings);
-            let backoff = flags.duration("audit-webhook-initial-backoff").positive();
+            let (current, former) = ("audit-webhook-initial-backoff", "audit-webhook-batch-initial-backoff");
+            let backoff = flags.duration(if flags.is_given(current) { current } else { former }).positive();
             AuditWebhook { file, backoff, mode, limits }
         });
         Audit { policy_file, log, webhook }

@@ -100,9 +100,13 @@ fn kubernetes_node_port(flags: &Parsed, (first, last): (u16, u16), findings: &mu
 }
 
 fn reconciler(flags: &Parsed, findings: &mut Findings) -> Reconciler {
+    let count = flags.int("apiserver-count");
+    if count <= 0 {
+        findings.error(format!("--apiserver-count should be a positive number, but value '{count}' provided"));
+    }
     match flags.text("endpoint-reconciler-type").as_str() {
         "lease" => Reconciler::Lease,
-        "master-count" => Reconciler::MasterCount,
+        "master-count" => Reconciler::MasterCount(usize::try_from(count).unwrap_or(1)),
         "none" => Reconciler::None,
         _ => {
             findings.error("--endpoint-reconciler-type must be one of lease, master-count, none");
@@ -120,6 +124,8 @@ pub struct Kubelet {
     pub certificate: Option<CertificateFiles>,
     /// `--kubelet-preferred-address-types`.
     pub address_types: Vec<String>,
+    /// `--kubelet-port`.
+    pub port: u16,
     /// `--kubelet-timeout`.
     pub timeout: Duration,
     /// `--max-connection-bytes-per-sec`; `None`: no limit.
@@ -128,10 +134,15 @@ pub struct Kubelet {
 
 impl Kubelet {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
+        let port = u16::try_from(flags.int("kubelet-port")).unwrap_or_else(|_| {
+            findings.error("--kubelet-port must be between 0 and 65535");
+            0
+        });
         Self {
             ca: findings.file(flags, "kubelet-certificate-authority"),
             certificate: findings.pair(flags, "kubelet-client-certificate", "kubelet-client-key"),
             address_types: flags.list("kubelet-preferred-address-types"),
+            port,
             timeout: findings.duration(flags, "kubelet-timeout"),
             // As upstream: what is no limit is none, whatever its sign.
             rate: u64::try_from(flags.int("max-connection-bytes-per-sec")).ok().and_then(NonZeroU64::new),

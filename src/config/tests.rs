@@ -477,3 +477,20 @@ fn one_authority_signs_for_all_signers_or_each_has_its_own() {
     let half = authorities(&pair("-kubelet-client")[..1]).expect_err("no key");
     assert!(half.contains("must be given together"), "{half}");
 }
+
+#[test]
+fn flags_that_upstream_hides_are_accepted() {
+    let config = configure(&[
+        "--apiserver-count=3",
+        "--endpoint-reconciler-type=master-count",
+        "--audit-webhook-batch-initial-backoff=1s",
+        "--default-watch-cache-size=0",
+        "--kubelet-port=1234",
+        "--kubelet-read-only-port=0",
+    ])
+    .expect("is valid");
+    assert_eq!(config.services.reconciler, kube_core::allocators::Reconciler::MasterCount(3));
+    assert_eq!(config.kubelet.port, 1234);
+    let why = configure(&["--apiserver-count=0"]).expect_err("no servers");
+    assert!(why.contains("--apiserver-count should be a positive number"), "{why}");
+}

@@ -28,6 +28,7 @@ impl Section {
             Self::Logs => "Logs",
             Self::Traces => "Traces",
             Self::Misc => "Misc",
+            Self::Deprecated => "Deprecated",
             Self::Global => "Global",
         }
     }

@@ -20,7 +20,8 @@ mod tests {
 
     #[test]
     fn the_table_has_every_flag_of_upstream_with_its_type_and_default() {
-        let ours: Vec<_> = FLAGS.iter().filter(|flag| flag.section != Section::Ours).collect();
+        let ours: Vec<_> =
+            FLAGS.iter().filter(|flag| !matches!(flag.section, Section::Ours | Section::Deprecated)).collect();
         let theirs: Vec<_> = UPSTREAM.lines().skip(1).collect();
         assert_eq!(ours.len(), theirs.len());
         for (flag, line) in ours.iter().zip(theirs) {

@@ -21,6 +21,8 @@ pub(crate) enum Section {
     Logs,
     Traces,
     Misc,
+    /// Upstream accepts these flags but hides them from its help.
+    Deprecated,
     Global,
 }
 
@@ -269,6 +271,12 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Misc, "service-account-signing-key-file", String, "", Used, "The key that signs service account tokens, PEM. Unset: one of its own."),
     row(Misc, "service-cluster-ip-range", String, "", Used, "The network (or two, of different families) that services get their addresses from. Unset: 10.0.0.0/24."),
     row(Misc, "service-node-port-range", PortRange, "30000-32767", Used, "The ports that services of type NodePort get theirs from."),
+    // Deprecated
+    row(Deprecated, "apiserver-count", Int, "1", Used, "How many API servers there are, with --endpoint-reconciler-type=master-count."),
+    row(Deprecated, "audit-webhook-batch-initial-backoff", Duration, "10s", Used, "The former name of --audit-webhook-initial-backoff, which takes precedence."),
+    row(Deprecated, "default-watch-cache-size", Int, "100", NotHere, "The size of watch caches. Here they follow the objects."),
+    row(Deprecated, "kubelet-port", Int, "10250", Used, "The port of a kubelet whose node does not report one."),
+    row(Deprecated, "kubelet-read-only-port", Int, "10255", NotHere, "The read-only port of kubelets, which is never called."),
     // Global
     row(Global, "help", Help, "", Used, "Show this text."),
     row(Global, "version", Version, "", Used, "Show the version; raw: with its parts."),

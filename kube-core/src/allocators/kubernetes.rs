@@ -58,14 +58,7 @@ impl Published {
                 servers.renew(settings.address).await?;
                 servers.list().await?
             }
-            Reconciler::MasterCount => {
-                let mut known = self.known_addresses().await?;
-                if !known.contains(&own) {
-                    known.push(own);
-                    known.sort();
-                }
-                known
-            }
+            Reconciler::MasterCount(count) => with_own_address(self.known_addresses().await?, own, count),
         };
         self.keep_endpoints(&addresses, settings).await
     }
@@ -79,7 +72,7 @@ impl Published {
                 servers.remove(settings.address).await?;
                 servers.list().await?
             }
-            Reconciler::MasterCount => {
+            Reconciler::MasterCount(_) => {
                 self.known_addresses().await?.into_iter().filter(|address| *address != own).collect()
             }
         };
@@ -174,6 +167,19 @@ impl Published {
     }
 }
 
+/// At most `count` sorted addresses, this server's among them. Those that follow it give way first; servers that still run
+/// add themselves again, so stale addresses disappear in the end.
+fn with_own_address(mut addresses: Vec<String>, own: String, count: usize) -> Vec<String> {
+    addresses.retain(|address| *address != own);
+    addresses.sort();
+    let before = addresses.partition_point(|address| *address < own);
+    addresses.rotate_left(before);
+    addresses.push(own);
+    let mut kept = addresses.split_off(addresses.len().saturating_sub(count));
+    kept.sort();
+    kept
+}
+
 /// Makes the object, or brings these members and its labels into line.
 async fn put(registry: &Arc<Registry>, wanted: Value, members: &[&str]) -> TaskResult {
     let current = match registry.get_value(NAMESPACE, NAME).await {
@@ -216,4 +222,18 @@ fn first_address(range: Cidr) -> Option<IpAddr> {
         IpAddr::V6(v6) => IpAddr::from(std::net::Ipv6Addr::from_bits(v6.to_bits().checked_add(1)?)),
     };
     Usable::of(range).is_some_and(|usable| usable.contains(next)).then_some(next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn surplus_addresses_after_the_own_one_give_way() {
+        let kept = |own: &str, count: usize| {
+            let known = ["a", "c", "d"].map(str::to_owned).to_vec();
+            with_own_address(known, own.to_owned(), count).concat()
+        };
+        assert_eq!([kept("b", 5), kept("b", 3), kept("e", 2), kept("c", 1)], ["abcd", "abd", "de", "c"]);
+    }
 }

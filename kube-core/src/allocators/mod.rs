@@ -44,8 +44,8 @@ pub enum Reconciler {
     /// The servers, each of which renews a lease in the store as long as it runs.
     #[default]
     Lease,
-    /// The servers, each of which adds itself and trusts in the others to be there.
-    MasterCount,
+    /// The servers, each of which adds itself and keeps no more than this many addresses.
+    MasterCount(usize),
     /// Somebody else.
     None,
 }

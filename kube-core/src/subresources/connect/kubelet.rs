@@ -11,9 +11,6 @@ use registry::Lister;
 
 use super::target::authority;
 
-/// The port that kubelets listen on, where a node does not say another one.
-const PORT: i64 = 10250;
-
 /// How to find kubelets, and how to talk to them.
 pub(super) struct Kubelets {
     pub(super) nodes: Arc<Lister>,
@@ -21,6 +18,7 @@ pub(super) struct Kubelets {
     /// For clients that ask not to check the kubelet's certificate.
     pub(super) unchecked: HttpsClient,
     pub(super) address_types: Vec<Str>,
+    pub(super) default_port: u16,
 }
 
 /// A kubelet's address.
@@ -52,7 +50,7 @@ impl Kubelets {
         };
         let host = self.host(&node)?.to_owned();
         let port = node.at(&["status", "daemonEndpoints", "kubeletEndpoint", "Port"]).and_then(Value::as_i64);
-        let port = port.filter(|port| *port > 0).unwrap_or(PORT);
+        let port = port.filter(|port| *port > 0).unwrap_or(i64::from(self.default_port));
         let declared = node.at(&["status", "declaredFeatures"]).and_then(Value::as_array).unwrap_or_default();
         let has_websockets = declared.iter().any(|feature| feature.as_str() == Some("ExtendWebSocketsToKubelet"));
         Ok(Kubelet { host, port: port.to_string(), has_websockets })

@@ -36,6 +36,8 @@ pub struct KubeletSettings {
     pub dial: Option<Dial>,
     /// Which of a node's addresses to use, best first.
     pub address_types: Vec<Str>,
+    /// The port of a kubelet whose node does not report one.
+    pub default_port: u16,
     /// Whether streams that are upgraded by GET need the permission to create as those by POST do.
     pub streams_need_create: bool,
     /// Whether one of the streams of a container's log may be asked for (PodLogsQuerySplitStreams).
@@ -88,6 +90,7 @@ pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> 
         client: client_through(dial, trust, None, Some(&settings.identity))?,
         unchecked: client_through(dial, Trust::Anybody, None, Some(&settings.identity))?,
         address_types: settings.address_types.clone(),
+        default_port: settings.default_port,
     };
     let outlets = Arc::new(Outlets {
         pods: registries.of("", "pods").clone(),
