@@ -360,3 +360,40 @@ fn statusz_lists_debugging_paths_and_warns_of_its_alpha_version() {
         assert_eq!(reply.headers.iter().any(|(name, _)| name == "warning"), warns, "{version}");
     }
 }
+
+#[test]
+fn a_quota_on_an_extended_resource_bounds_pods_and_claims_together() {
+    let server = start(&["--disable-admission-plugins=ServiceAccount"]);
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}});
+    server.made("/apis/resource.k8s.io/v1/deviceclasses", class);
+    let quotas = "/api/v1/namespaces/default/resourcequotas";
+    let hard = json!({"requests.a.b/gpu": "1", "requests.deviceclass.resource.kubernetes.io/nic": "0"});
+    let used = json!({"requests.a.b/gpu": "0", "requests.deviceclass.resource.kubernetes.io/nic": "0"});
+    let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": hard}, "status": {"hard": hard, "used": used}});
+    server.made(quotas, quota.clone());
+    assert_eq!(server.request("PUT", &format!("{quotas}/q/status"), Some(&quota)).status, 200);
+
+    let pods = "/api/v1/namespaces/default/pods";
+    let pod = |limits: Value| {
+        let container = json!({"name": "c", "image": "i", "resources": {"limits": limits}});
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [container]}})
+    };
+    let by_class = pod(json!({"deviceclass.resource.kubernetes.io/nic": "1"}));
+    assert_eq!(server.request("POST", pods, Some(&by_class)).status, 403);
+    let uid = server.made(pods, pod(json!({"a.b/gpu": "1"})))["metadata"]["uid"].clone();
+
+    let claim = |name: &str, is_for_pod: &str| {
+        let claim = json!({
+            "metadata": {
+                "name": name,
+                "annotations": {"resource.kubernetes.io/extended-resource-claim": is_for_pod},
+                "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true}],
+            },
+            "spec": {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "gpu"}}]}},
+        });
+        server.request("POST", "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims", Some(&claim)).status
+    };
+    assert_eq!(claim("a", "false"), 403, "the pod has used up the quota");
+    assert_eq!(claim("b", "true"), 201, "the pod has paid for this one");
+    assert_eq!(claim("c", "true"), 403, "but for no other");
+}

@@ -201,6 +201,7 @@ impl Controller {
 
     /// Counts what is there, beside the requests.
     async fn count(&self, key: &Key, mut count: Recount) -> Result<Value, Status> {
+        count.read_extended_resources(&self.shared.listers, &key.namespace).await?;
         let mut counted = Vec::new();
         for kind in self.shared.kinds.list().in_namespaces() {
             if !count.counts(&kind.group, &kind.plural) {

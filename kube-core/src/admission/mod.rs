@@ -201,7 +201,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
             Arc::new(claim_resize::ClaimResize { classes: lister("storage.k8s.io", "storageclasses") })
         }
         "ResourceQuota" => {
-            Arc::new(quota::ResourceQuota::new(writer("", "resourcequotas"), &settings.limited_resources))
+            Arc::new(quota::ResourceQuota::new(writer("", "resourcequotas"), &settings.limited_resources, listers))
         }
         "StorageObjectInUseProtection" => Arc::new(storage_protection::StorageProtection {
             classes: settings.features.is_on("VolumeAttributesClass"),

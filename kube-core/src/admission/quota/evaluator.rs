@@ -1,6 +1,6 @@
 //! Quota usage evaluators: kind-specific rules where they exist, object counts otherwise.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -11,13 +11,13 @@ use registry::{
     features::Features,
 };
 
-use super::{pods, scopes, scopes::Scope};
+use super::{extended_resources::ExtendedResources, pods, scopes, scopes::Scope};
 use crate::groups::core::pods::Amounts;
 
 /// More devices than a claim can ever get.
 const MAX_DEVICES: i64 = 32;
 /// Entries for devices of a class end so.
-const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
+pub(super) const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
 /// Entries for the storage of a class have this between the class and the resource.
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 
@@ -51,8 +51,8 @@ pub(super) enum Evaluator {
         /// Their classes of attributes are scopes (the gate VolumeAttributesClass).
         by_class: bool,
     },
-    /// Claims to devices.
-    DeviceClaims,
+    /// Claims to devices, which may count as extended resources too.
+    DeviceClaims(Option<Arc<ExtendedResources>>),
     /// Any other objects, by these names.
     Objects(Vec<Str>),
 }
@@ -75,7 +75,7 @@ impl Evaluator {
                 (whole || (!creates && a.subresource == "status")).then(|| Evaluator::claims(features))
             }
             ("resource.k8s.io", "resourceclaims") if counts_devices(features) => {
-                whole.then_some(Evaluator::DeviceClaims)
+                whole.then_some(Evaluator::DeviceClaims(None))
             }
             _ if creates && whole => Some(Evaluator::objects(group, plural)),
             _ => None,
@@ -89,12 +89,12 @@ impl Evaluator {
             ("", "pods") => Some(Evaluator::pods(features)),
             ("", "services") => Some(Evaluator::Services),
             ("", "persistentvolumeclaims") => Some(Evaluator::claims(features)),
-            ("resource.k8s.io", "resourceclaims") if counts_devices(features) => Some(Evaluator::DeviceClaims),
+            ("resource.k8s.io", "resourceclaims") if counts_devices(features) => Some(Evaluator::DeviceClaims(None)),
             _ => Some(Evaluator::objects(group, plural)),
         }
     }
 
-    fn pods(features: &Features) -> Evaluator {
+    pub(super) fn pods(features: &Features) -> Evaluator {
         Evaluator::Pods { resizes: features.is_on("InPlacePodVerticalScaling") }
     }
 
@@ -124,7 +124,11 @@ impl Evaluator {
                         .iter()
                         .any(|resource| name.strip_suffix(resource).is_some_and(|class| class.ends_with(STORAGE_CLASS)))
             }
-            Evaluator::DeviceClaims => name == "count/resourceclaims.resource.k8s.io" || name.ends_with(DEVICES),
+            Evaluator::DeviceClaims(extended) => {
+                name == "count/resourceclaims.resource.k8s.io"
+                    || name.ends_with(DEVICES)
+                    || extended.as_ref().is_some_and(|extended| extended.counts(name))
+            }
             Evaluator::Objects(names) => names.iter().any(|own| own == name),
         }
     }
@@ -134,7 +138,7 @@ impl Evaluator {
         match self {
             Evaluator::Pods { .. } => scope.holds_pod(object),
             Evaluator::Claims { by_class, .. } => *by_class && scope.holds_claim(object),
-            Evaluator::Services | Evaluator::DeviceClaims | Evaluator::Objects(_) => false,
+            Evaluator::Services | Evaluator::DeviceClaims(_) | Evaluator::Objects(_) => false,
         }
     }
 
@@ -159,7 +163,14 @@ impl Evaluator {
             }
             Evaluator::Services => service(object),
             Evaluator::Claims { recovers, .. } => claim(object, *recovers),
-            Evaluator::DeviceClaims => device_claim(object),
+            Evaluator::DeviceClaims(extended) => {
+                let mut usage = device_claim(object);
+                if let Some(extended) = extended {
+                    let more = extended.usage(object, &usage);
+                    usage.extend(more);
+                }
+                usage
+            }
             Evaluator::Objects(names) => names.iter().map(|name| (name.clone(), one())).collect(),
         }
     }
@@ -315,7 +326,7 @@ mod tests {
     #[test]
     fn claims_to_devices_use_the_most_that_they_can_get() {
         check(
-            &Evaluator::DeviceClaims,
+            &Evaluator::DeviceClaims(None),
             r#"{"spec":{"devices":{"requests":[
                 {"exactly":{"deviceClassName":"gpu","allocationMode":"ExactCount","count":2}},
                 {"deviceClassName":"nic","allocationMode":"All"},

@@ -6,6 +6,7 @@
 
 mod charge;
 mod evaluator;
+mod extended_resources;
 mod pods;
 mod queue;
 mod recount;
@@ -20,10 +21,11 @@ use apimachinery::{
 use async_trait::async_trait;
 use charge::Ask;
 use evaluator::Evaluator;
+use extended_resources::ExtendedResources;
 use queue::Queue;
 pub use recount::Recount;
 use registry::{
-    Registry,
+    Listers, Registry,
     admission::{Admission, Attributes, Operation, Steps},
     features::Features,
 };
@@ -110,15 +112,22 @@ pub(super) struct ResourceQuota {
     limited: Arc<[charge::Limited]>,
     queue: Queue,
     features: Features,
+    listers: Listers,
 }
 
 impl ResourceQuota {
-    pub(super) fn new(quotas: Arc<Registry>, limited: &[LimitedResource]) -> Self {
+    pub(super) fn new(quotas: Arc<Registry>, limited: &[LimitedResource], listers: &Listers) -> Self {
         let writer = quotas;
         let features = writer.settings().features.clone();
         let quotas = Arc::new(Parsed::new(writer.lister().clone(), Quota::read));
         let limited: Arc<[_]> = limited.iter().map(charge::Limited::new).collect();
-        ResourceQuota { queue: Queue::new(quotas.clone(), writer, limited.clone()), quotas, limited, features }
+        ResourceQuota {
+            queue: Queue::new(quotas.clone(), writer, limited.clone()),
+            quotas,
+            limited,
+            features,
+            listers: listers.clone(),
+        }
     }
 }
 
@@ -135,7 +144,10 @@ impl Admission for ResourceQuota {
         if self.limited.is_empty() && self.quotas.in_namespace(a.namespace).await?.is_empty() {
             return Ok(());
         }
-        let Some(evaluator) = Evaluator::of(a, &self.features) else { return Ok(()) };
+        let Some(mut evaluator) = Evaluator::of(a, &self.features) else { return Ok(()) };
+        if let Evaluator::DeviceClaims(extended) = &mut evaluator {
+            *extended = ExtendedResources::read(&self.listers, &self.features, a.namespace, Some(object)).await?;
+        }
         let ask = Ask::new(a, evaluator, object);
         match tokio::time::timeout(TIMEOUT, self.queue.decide(a.namespace, ask)).await {
             Ok(decision) => decision,

@@ -30,12 +30,20 @@ const COUNTED: [&str; 11] = [
     "pods",
 ];
 
+/// Every device class is an extended resource, whose name is that of the class after this prefix.
+pub(super) const CLASS_RESOURCE: &str = "deviceclass.resource.kubernetes.io/";
+
+/// Whether a quota's entry is about an extended resource.
+pub(super) fn is_extended_entry(entry: &str) -> bool {
+    entry.strip_prefix("requests.").is_some_and(|name| !is_native(name) || name.starts_with(CLASS_RESOURCE))
+}
+
 /// Whether a quota's entry is about pods.
 pub(super) fn counts(name: &str) -> bool {
     COUNTED.contains(&name)
         || name.starts_with("hugepages-")
         || name.starts_with("requests.hugepages-")
-        || (!is_native(name) && name.starts_with("requests."))
+        || is_extended_entry(name)
 }
 
 /// Refuses a pod whose containers do not say what they need of what the quota bounds.
@@ -128,7 +136,7 @@ fn usage_of(requests: &Amounts, limits: &Amounts) -> Amounts {
         if counted {
             usage.insert(name.clone(), request.clone());
         }
-        if counted || is_extended_resource(name) {
+        if counted || is_extended_resource(name) || name.starts_with(CLASS_RESOURCE) {
             usage.insert(format!("requests.{name}").into(), request.clone());
         }
     }

@@ -1,20 +1,21 @@
 //! Recalculates quota usage, which the quota controller writes to the quota's status.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::{
     Map, Value,
-    meta::{GroupResource, Quantity, quantity::Format},
+    meta::{GroupResource, Quantity, quantity::Format, status::Status},
 };
-use registry::features::Features;
+use registry::{Listers, features::Features};
 
-use super::{evaluator::Evaluator, scopes::Scope};
+use super::{evaluator::Evaluator, extended_resources::ExtendedResources, pods::is_extended_entry, scopes::Scope};
 use crate::groups::core::pods::{Amounts, add};
 
 /// The recalculated usage of one quota.
 #[derive(Clone, Debug)]
 pub struct Recount {
     features: Features,
+    extended: Option<Arc<ExtendedResources>>,
     scopes: Vec<Scope>,
     used: Amounts,
 }
@@ -26,20 +27,39 @@ impl Recount {
         let zero = || Quantity::new(0, Format::DecimalSI);
         Recount {
             features: features.clone(),
+            extended: None,
             scopes: Scope::all_of(spec),
             used: hard.into_iter().flat_map(Map::keys).map(|name| (name.clone(), zero())).collect(),
         }
     }
 
+    /// Prepares to count the claims of the quota's namespace as extended resources, if the quota bounds any.
+    ///
+    /// # Errors
+    /// 503 and the like while a cache is not filled.
+    pub async fn read_extended_resources(&mut self, listers: &Listers, namespace: &str) -> Result<(), Status> {
+        if self.used.keys().any(|name| is_extended_entry(name)) {
+            self.extended = ExtendedResources::read(listers, &self.features, namespace, None).await?;
+        }
+        Ok(())
+    }
+
+    fn evaluator(&self, group: &str, plural: &str) -> Option<Evaluator> {
+        Some(match Evaluator::of_resource(group, plural, &self.features)? {
+            Evaluator::DeviceClaims(_) => Evaluator::DeviceClaims(self.extended.clone()),
+            other => other,
+        })
+    }
+
     /// Whether objects of a resource are counted.
     pub fn counts(&self, group: &str, plural: &str) -> bool {
-        let evaluator = Evaluator::of_resource(group, plural, &self.features);
+        let evaluator = self.evaluator(group, plural);
         evaluator.is_some_and(|evaluator| self.used.keys().any(|name| evaluator.counts(name)))
     }
 
     /// Counts an object of a resource.
     pub fn add(&mut self, group: &str, plural: &str, object: &Value) {
-        let Some(evaluator) = Evaluator::of_resource(group, plural, &self.features) else { return };
+        let Some(evaluator) = self.evaluator(group, plural) else { return };
         if !self.scopes.iter().all(|scope| evaluator.in_scope(scope, object)) {
             return;
         }

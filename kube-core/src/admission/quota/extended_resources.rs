@@ -1,0 +1,143 @@
+//! Devices that are also extended resources (KEP-5004): a quota on such a resource bounds claims as well as pods.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use apimachinery::{
+    Str, Value,
+    json::scan,
+    meta::{Quantity, status::Status},
+};
+use registry::{Lister, Listers, features::Features};
+use storage::cache::CacheEntry;
+
+use super::{
+    evaluator::{DEVICES, Evaluator},
+    pods::CLASS_RESOURCE,
+};
+use crate::groups::core::pods::Amounts;
+
+const GROUP: &str = "resource.k8s.io";
+/// Marks a claim that the scheduler made for the extended resources of a pod.
+const MARK: [&str; 3] = ["metadata", "annotations", "resource.kubernetes.io/extended-resource-claim"];
+
+/// What is needed to count the claims of one namespace as extended resources.
+#[derive(Debug)]
+pub(super) struct ExtendedResources {
+    /// The quota entries that the devices of each class count towards.
+    entries: BTreeMap<Str, Vec<Str>>,
+    /// By the name of a claim: what its pod has already been charged.
+    prepaid: BTreeMap<Str, Amounts>,
+}
+
+impl ExtendedResources {
+    /// Reads them for a claim that is being written, or else for all stored claims. `None` without the feature.
+    pub(super) async fn read(
+        listers: &Listers,
+        features: &Features,
+        namespace: &str,
+        written: Option<&Value>,
+    ) -> Result<Option<Arc<Self>>, Status> {
+        if !features.is_on("DRAExtendedResource") {
+            return Ok(None);
+        }
+        let (Some(classes), Some(claims)) = (listers.get(GROUP, "deviceclasses"), listers.get(GROUP, "resourceclaims"))
+        else {
+            return Ok(None);
+        };
+        classes.ready().await?;
+        let entries = cached(classes, "", &["metadata"])?.iter().map(entries_of).collect();
+        let mut found = ExtendedResources { entries, prepaid: BTreeMap::new() };
+        let only = written.map(owner);
+        if only == Some(None) {
+            return Ok(Some(Arc::new(found)));
+        }
+        claims.ready().await?;
+        let mut marked = cached(claims, namespace, &MARK)?;
+        marked.retain(|claim| only.is_none_or(|only| owner(claim) == only));
+        marked.sort_by_cached_key(|claim| claim.str_at(&["metadata", "creationTimestamp"]).map(str::to_owned));
+        marked.extend(written.cloned());
+        let pods = listers.of("", "pods");
+        pods.ready().await?;
+        let oldest = oldest_by_owner(&marked);
+        for claim in &marked {
+            let Some((pod_name, uid)) = owner(claim) else { continue };
+            let Some(pod) = pods.find(namespace, pod_name).await? else { continue };
+            let pod = pods.decode(pod.bytes())?;
+            // A pod pays for one claim only: the one that its status names, and until then its oldest.
+            let named = pod.str_at(&["status", "extendedResourceClaimStatus", "resourceClaimName"]);
+            let paid = named.or(oldest.get(uid).copied());
+            if pod.str_at(&["metadata", "uid"]) == Some(uid) && paid == Some(name(claim)) {
+                found.prepaid.insert(name(claim).into(), Evaluator::pods(features).usage(&pod));
+            }
+        }
+        Ok(Some(Arc::new(found)))
+    }
+
+    /// Whether a quota's entry is about the devices of some class.
+    pub(super) fn counts(&self, entry: &str) -> bool {
+        self.entries.values().flatten().any(|known| known.as_str() == entry)
+    }
+
+    /// The extended resources that a claim uses, given its usage by device class.
+    pub(super) fn usage(&self, claim: &Value, by_class: &Amounts) -> Amounts {
+        let mut usage = Amounts::new();
+        for (entry, devices) in by_class {
+            let Some(class) = entry.strip_suffix(DEVICES) else { continue };
+            for entry in self.entries.get(class).cloned().unwrap_or_else(|| vec![implicit_entry(class)]) {
+                usage.entry(entry).and_modify(|sum: &mut Quantity| sum.add(devices)).or_insert_with(|| devices.clone());
+            }
+        }
+        for (entry, paid) in self.prepaid.get(name(claim)).into_iter().flatten() {
+            if let Some(amount) = usage.get_mut(entry) {
+                amount.sub(paid);
+            }
+        }
+        usage.retain(|_, amount| amount.sign() > 0);
+        usage
+    }
+}
+
+/// The cached objects of a namespace that have a field, ordered by name.
+fn cached(lister: &Lister, namespace: &str, field: &[&str]) -> Result<Vec<Value>, Status> {
+    let (snapshot, _) = lister.cache().peek_all();
+    let prefix = lister.namespace_prefix(namespace);
+    let objects = snapshot.range(&prefix, None).filter_map(CacheEntry::object);
+    objects
+        .filter(|object| scan::field(object.bytes(), field).is_some())
+        .map(|object| lister.decode(object.bytes()))
+        .collect()
+}
+
+fn name(object: &Value) -> &str {
+    object.str_at(&["metadata", "name"]).unwrap_or_default()
+}
+
+fn implicit_entry(class: &str) -> Str {
+    format!("requests.{CLASS_RESOURCE}{class}").into()
+}
+
+/// The name of a device class, and its quota entries.
+fn entries_of(class: &Value) -> (Str, Vec<Str>) {
+    let mut entries = vec![implicit_entry(name(class))];
+    entries.extend(class.str_at(&["spec", "extendedResourceName"]).map(|name| Str::from(format!("requests.{name}"))));
+    (name(class).into(), entries)
+}
+
+/// The name and UID of the pod for whose extended resources a claim was made.
+fn owner(claim: &Value) -> Option<(&str, &str)> {
+    let references = claim.at(&["metadata", "ownerReferences"])?.as_array()?;
+    let owner = references.iter().find(|owner| owner.get("controller").and_then(Value::as_bool) == Some(true))?;
+    let is_pod = owner.str_at(&["apiVersion"]) == Some("v1") && owner.str_at(&["kind"]) == Some("Pod");
+    owner.str_at(&["name"]).zip(owner.str_at(&["uid"])).filter(|_| is_pod && claim.str_at(&MARK) == Some("true"))
+}
+
+/// By the UID of each pod, the name of the first of its claims.
+fn oldest_by_owner(claims: &[Value]) -> BTreeMap<&str, &str> {
+    let mut oldest = BTreeMap::new();
+    for claim in claims {
+        if let Some((_, uid)) = owner(claim) {
+            oldest.entry(uid).or_insert(name(claim));
+        }
+    }
+    oldest
+}
