@@ -19,6 +19,7 @@ pub struct Env {
     structs: Option<Arc<dyn Structs>>,
     functions: Vec<(&'static str, &'static Function)>,
     selectors: SelectorSupport,
+    pub(crate) bindings: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -69,6 +70,13 @@ impl Env {
     #[must_use]
     pub fn with_patch_functions(mut self) -> Self {
         self.functions.extend(library::json_patch::functions());
+        self
+    }
+
+    /// With the macro `cel.bind(name, value, expression)`.
+    #[must_use]
+    pub fn with_bindings(mut self) -> Self {
+        self.bindings = true;
         self
     }
 

@@ -13,7 +13,7 @@ use crate::{
 impl Env {
     /// Compiles an expression.
     pub fn compile(&self, text: &str) -> Result<Program, Issues> {
-        let parsed = syntax::parse(text)?;
+        let parsed = syntax::parse_with(text, self.bindings)?;
         let checked = check::check(self, parsed, text)?;
         let cost = cost::estimate(self, &checked);
         let mut used = vec![false; self.len()];

@@ -39,6 +39,10 @@ impl Parser {
 
     /// `target.function(args)`
     pub(super) fn expand_method(&mut self, at: Offset, function: Str, target: Expr, args: Vec<Expr>) -> Expr {
+        let is_cel = matches!(&target.kind, ExprKind::Ident(name) if name.as_str() == "cel");
+        if self.bindings && is_cel && function.as_str() == "bind" && args.len() == 3 {
+            return self.expand_bind(at, args);
+        }
         let vars = match (function.as_str(), args.len()) {
             (
                 "all" | "exists" | "exists_one" | "existsOne" | "filter" | "map" | "optMap" | "optFlatMap" | "sortBy",
@@ -70,6 +74,17 @@ impl Parser {
         let var = names.next().expect("there is one");
         let rest: Vec<Expr> = args.into_iter().skip(vars).collect();
         self.expand(at, &function, Loop { range: target, var, var2: names.next() }, rest)
+    }
+
+    /// `cel.bind(name, value, within)`
+    fn expand_bind(&mut self, at: Offset, mut args: Vec<Expr>) -> Expr {
+        let within = args.remove(2);
+        let value = args.remove(1);
+        let ExprKind::Ident(name) = &args[0].kind else {
+            self.complain(args[0].at, "cel.bind() variable names must be simple identifiers");
+            return within;
+        };
+        self.bind(at, name.clone(), value, within)
     }
 
     fn expand(&mut self, at: Offset, function: &str, over: Loop, mut args: Vec<Expr>) -> Expr {

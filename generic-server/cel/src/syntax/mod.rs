@@ -6,6 +6,7 @@ mod parse;
 mod source;
 mod token;
 
+pub(crate) use parse::parse_with;
 pub use parse::{Parsed, parse};
 pub use source::{Issue, Issues, Offset};
 pub use token::is_reserved;

@@ -31,6 +31,11 @@ pub struct Parsed {
 
 /// Parses an expression.
 pub fn parse(text: &str) -> Result<Parsed, Issues> {
+    parse_with(text, false)
+}
+
+/// Reads an expression, with the macro `cel.bind` or without it.
+pub(crate) fn parse_with(text: &str, bindings: bool) -> Result<Parsed, Issues> {
     let length = text.chars().count();
     if length > MAX_CODE_POINTS {
         let message = format!("expression code point size exceeds limit: size: {length}, limit {MAX_CODE_POINTS}");
@@ -38,7 +43,7 @@ pub fn parse(text: &str) -> Result<Parsed, Issues> {
     }
     let mut issues = Vec::new();
     let tokens = tokens(text, &mut issues);
-    let mut parser = Parser { tokens, at: 0, nodes: 0, depth: 0, issues, open: Vec::new(), wanted: OPERAND };
+    let mut parser = Parser { tokens, at: 0, nodes: 0, depth: 0, issues, open: Vec::new(), wanted: OPERAND, bindings };
     let parsed = parser.whole();
     match parsed {
         Ok(expr) if parser.issues.is_empty() => Ok(Parsed { expr, nodes: parser.nodes }),
@@ -61,6 +66,8 @@ pub(super) struct Parser {
     open: Vec<&'static str>,
     /// What errors say might have come where the next operand begins.
     wanted: &'static str,
+    /// Whether `cel.bind` is a macro.
+    pub(super) bindings: bool,
 }
 
 impl Parser {

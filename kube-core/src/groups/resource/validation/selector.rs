@@ -31,7 +31,7 @@ pub(super) fn expression(expression: &Field<'_>, errors: &mut Errors) {
     if text.len() > MAX_EXPRESSION {
         return errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
     }
-    match Env::new().variable_with("device", &SHAPE).compile(text) {
+    match Env::new().with_bindings().variable_with("device", &SHAPE).compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
         Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {
             let detail = format!("must evaluate to bool or the unknown type, not {}", program.result());
@@ -63,6 +63,7 @@ mod tests {
         check("device.driver == 'gpu.test' && device.attributes['gpu.test'].model == 'x1'", &[]);
         check("device.capacity['gpu.test'].memory.compareTo(quantity('8Gi')) >= 0", &[]);
         check("device.attributes['gpu.test'].fast", &[]);
+        check("cel.bind(gpu, device.attributes['gpu.test'], gpu.fast && gpu.model == 'x1')", &[]);
         check("1", &["must evaluate to bool or the unknown type, not int"]);
         let unknown = "compilation failed: ERROR: <input>:1:1: undeclared reference to 'gadget' (in container '')\n | \
                        gadget.driver == 'x'\n | ^";
