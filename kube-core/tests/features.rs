@@ -404,3 +404,12 @@ fn file_keys_are_suggested_only_with_their_feature() {
         assert_eq!(errors[0].contains("fileKeyRef"), on, "{errors:?}");
     }
 }
+
+#[test]
+fn device_selectors_have_includes_only_with_list_attributes() {
+    let classes = row("resource.k8s.io/v1", "deviceclasses");
+    let class = r#"{"metadata":{"name":"c"},"spec":{"selectors":[{"cel":
+        {"expression":"device.attributes['a'].b.includes(1)"}}]}}"#;
+    let errors = [true, false].map(|on| create(&features("DRAListTypeAttributes", on), &classes, class).1.len());
+    assert_eq!(errors, [0, 1]);
+}

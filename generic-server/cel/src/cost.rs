@@ -8,6 +8,7 @@ use apimachinery::Str;
 use crate::{
     check::Checked,
     env::Env,
+    library::includes,
     syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator},
     types::Type,
 };
@@ -379,6 +380,7 @@ impl Estimator<'_> {
         let target = call.target.as_ref().map(|t| self.size_or_unknown(t));
         let addresses = Cost { min: 4, max: 16 };
         Some(match (call.function.as_str(), target, &sizes[..]) {
+            ("includes", ..) => (Cost { min: 0, max: includes::MAX_VALUES }, None),
             ("check", ..) => (Cost::fixed(CHECK), None),
             ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf", Some(size), _) => {
                 let target = call.target.as_ref().expect("its size is known");

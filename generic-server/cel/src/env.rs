@@ -80,6 +80,13 @@ impl Env {
         self
     }
 
+    /// With the function `includes` of device attributes.
+    #[must_use]
+    pub fn with_includes(mut self) -> Self {
+        self.functions.push(("includes", library::includes::function()));
+        self
+    }
+
     /// With the functions about selectors, or without them.
     #[must_use]
     pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {

@@ -4,6 +4,7 @@ pub(crate) mod authorizer;
 pub(crate) mod conversions;
 pub(crate) mod format_string;
 mod formats;
+pub(crate) mod includes;
 pub(crate) mod json_patch;
 mod lists;
 mod network;

@@ -31,7 +31,9 @@ pub(super) fn expression(expression: &Field<'_>, errors: &mut Errors) {
     if text.len() > MAX_EXPRESSION {
         return errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
     }
-    match Env::new().with_bindings().variable_with("device", &SHAPE).compile(text) {
+    let env = Env::new().with_bindings().variable_with("device", &SHAPE);
+    let env = if errors.has("DRAListTypeAttributes") { env.with_includes() } else { env };
+    match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
         Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {
             let detail = format!("must evaluate to bool or the unknown type, not {}", program.result());
