@@ -72,6 +72,8 @@ fn store_in(row: &mut Resource, from: &Resource, to: &Resource) {
     row.storage_version_hash = Some(storage_version_hash(to));
     if row.version == to.version {
         row.conversion = None;
+        // Gated fields are listed only for the usual storage version, so its strategy has to stay in charge.
+        row.strategy = from.strategy.clone();
         return;
     }
     let further = match row.conversion.take() {

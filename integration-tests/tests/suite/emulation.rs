@@ -397,3 +397,10 @@ fn a_quota_on_an_extended_resource_bounds_pods_and_claims_together() {
     assert_eq!(claim("b", "true"), 201, "the pod has paid for this one");
     assert_eq!(claim("c", "true"), 403, "but for no other");
 }
+
+#[test]
+fn gated_fields_are_dropped_where_an_older_version_is_stored() {
+    let server = start(&["--emulated-version=1.34"]);
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}});
+    assert_eq!(server.made("/apis/resource.k8s.io/v1/deviceclasses", class)["spec"], json!({}));
+}
