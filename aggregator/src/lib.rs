@@ -16,6 +16,7 @@ mod availability;
 mod backends;
 mod metrics;
 mod peers;
+mod printer;
 mod proxy;
 mod remote_discovery;
 mod row;

@@ -8,12 +8,9 @@ use apimachinery::{
     request::Verbs,
     schema::{Schema, Shape, builtin},
 };
-use registry::{
-    printer,
-    resource::{Availability, Resource, Subresource, SubresourceKind, UnknownField},
-};
+use registry::resource::{Availability, Resource, Subresource, SubresourceKind, UnknownField};
 
-use crate::rules::ApiServiceRules;
+use crate::{printer, rules::ApiServiceRules};
 
 /// The API group.
 pub(crate) const GROUP: &str = "apiregistration.k8s.io";

@@ -135,7 +135,9 @@ pub(super) fn split(path: &str) -> Vec<Str> {
 /// The fields that any version selects by. One list for all, since the objects are the same.
 fn selectable_fields(definition: Definition<'_>) -> Vec<SelectableField> {
     let mut seen = HashSet::new();
-    definition.versions().flat_map(own_fields).filter(|field| seen.insert(field.name.clone())).collect()
+    let fields = definition.versions().flat_map(own_fields).filter(|field| seen.insert(field.name.clone()));
+    // An agent on every node lists its own objects by this field.
+    fields.map(|field| SelectableField { indexed: field.name == "spec.nodeName", ..field }).collect()
 }
 
 /// All fields, those hidden that the version does not select by.

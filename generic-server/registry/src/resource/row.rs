@@ -102,6 +102,8 @@ pub struct SelectableField {
     pub default: Str,
     /// Whether only another version's selectors know the field: all versions of a resource number the same fields.
     pub hidden: bool,
+    /// Whether the watch cache keeps an index by this field.
+    pub indexed: bool,
 }
 
 /// The error message with which a kind rejects a field selector.
@@ -121,7 +123,7 @@ pub enum UnknownField {
 impl SelectableField {
     /// A field whose name is also its path in the stored object.
     pub fn new(name: &str) -> Self {
-        SelectableField { name: name.into(), paths: vec![split(name)], default: Str::default(), hidden: false }
+        Self::at(name, &[name])
     }
 
     /// A field that is called one thing in selectors and another in the stored object.
@@ -131,7 +133,14 @@ impl SelectableField {
             paths: paths.iter().map(|p| split(p)).collect(),
             default: Str::default(),
             hidden: false,
+            indexed: false,
         }
+    }
+
+    /// With an index, for a field that many clients select by.
+    pub fn indexed(mut self) -> Self {
+        self.indexed = true;
+        self
     }
 
     /// With what an object without the field counts as having.

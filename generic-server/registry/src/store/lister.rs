@@ -90,10 +90,10 @@ impl Lister {
         self.cache.get()
     }
 
-    /// The selectable fields that the cache has an index by: those that every node's agent selects by.
+    /// Returns the positions of the selectable fields that the cache indexes.
     pub fn indexed_fields(&self) -> Vec<usize> {
         let fields = &self.row.selectable_fields;
-        (0..fields.len()).filter(|i| fields[*i].name == "spec.nodeName").collect()
+        (0..fields.len()).filter(|i| fields[*i].indexed).collect()
     }
 
     /// Waits until the cache knows the objects, for the patience of a read.

@@ -25,7 +25,7 @@ const V1ALPHA1: GroupVersion = GroupVersion("certificates.k8s.io", "v1alpha1");
 
 /// The group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
-    let requests = ["spec.signerName", "spec.podName", "spec.nodeName"].map(Field::new);
+    let requests = [Field::new("spec.signerName"), Field::new("spec.podName"), Field::new("spec.nodeName").indexed()];
     [
         V1.cluster("certificatesigningrequests", "CertificateSigningRequest", "95fRKMXA+00=")
             .table(printer::SIGNING_REQUESTS)

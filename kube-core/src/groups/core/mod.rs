@@ -161,7 +161,6 @@ fn event_fields() -> Vec<Field> {
 
 fn pod_fields() -> Vec<Field> {
     let plain = [
-        "spec.nodeName",
         "spec.restartPolicy",
         "spec.schedulerName",
         "spec.serviceAccountName",
@@ -170,5 +169,6 @@ fn pod_fields() -> Vec<Field> {
         "status.podIP",
         "status.podIPs", // a list: known, and never equal to any text but the empty one
     ];
-    plain.into_iter().map(Field::new).chain([Field::new("spec.hostNetwork").or("false")]).collect()
+    let node = Field::new("spec.nodeName").indexed();
+    [node].into_iter().chain(plain.map(Field::new)).chain([Field::new("spec.hostNetwork").or("false")]).collect()
 }

@@ -72,7 +72,7 @@ fn slices(version: GroupVersion) -> Row {
         .cluster("resourceslices", "ResourceSlice", "KsC072WgaEY=")
         .table(printers::SLICES)
         .strategy(rules::SLICES)
-        .fields(UnsupportedForVersion, [Field::new("spec.driver"), Field::new("spec.nodeName")])
+        .fields(UnsupportedForVersion, [Field::new("spec.driver"), Field::new("spec.nodeName").indexed()])
 }
 
 fn taint_rules(version: GroupVersion) -> Row {
