@@ -60,11 +60,14 @@ fn read_policy(path: &Path) -> Result<Policy> {
         Ok(text) => text,
         Err(error) => {
             let why = crate::plain_io_error(&error);
-            bail!("loading audit policy file: failed to read file path {:?}: open {shown}: {why}", shown.to_string());
+            bail!(
+                "--audit-policy-file: loading audit policy file: failed to read file path {:?}: open {shown}: {why}",
+                shown.to_string()
+            );
         }
     };
-    let read =
-        Policy::read(&text).map_err(|why| anyhow::anyhow!("loading audit policy file: {why}: from file {shown}"))?;
+    let read = Policy::read(&text)
+        .map_err(|why| anyhow::anyhow!("--audit-policy-file: loading audit policy file: {why}: from file {shown}"))?;
     if let Some(warning) = read.warning {
         tracing::warn!(warning, "the audit policy is read leniently");
     }

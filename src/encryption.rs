@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use auth::reload::{Followed, ReloadError, ReloadMetrics};
 use storage::encrypt::{Encryption, EncryptionError, EncryptionRules};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +18,7 @@ pub(crate) async fn open(
 ) -> Result<Option<Arc<Encryption>>> {
     let Some(options) = &config.storage.encryption else { return Ok(None) };
     let allowed = EncryptionRules { kms_v1: config.features.is_on("KMSv1"), reload: options.reload };
-    let encryption = Encryption::load(&options.file, allowed)?;
+    let encryption = Encryption::load(&options.file, allowed).context("--encryption-provider-config")?;
     if let Err(error) = encryption.wait_until_well(Duration::from_secs(3)).await {
         tracing::warn!(%error, "starting without a KMS provider");
     }

@@ -143,7 +143,7 @@ impl Admission {
         if let Some(file) = findings.file(flags, "admission-control-config-file")
             && let Err(why) = configure(&file, &plugins, (&mut settings, &mut configs), findings)
         {
-            findings.error(format!("failed to read plugin config: {why}"));
+            findings.error(format!("--admission-control-config-file: failed to read plugin config: {why}"));
         }
         if plugins.contains(&"EventRateLimit") && settings.event_limits.is_none() {
             findings.error(

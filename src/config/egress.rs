@@ -67,7 +67,7 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
     match read.and_then(|content| self::read(&content)) {
         Ok(selections) => selections,
         Err(why) => {
-            findings.error(why);
+            findings.error(format!("--egress-selector-config-file: {path}: {why}"));
             None
         }
     }

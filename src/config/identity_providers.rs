@@ -105,7 +105,10 @@ impl IdentityProviders {
 }
 
 fn in_file(path: &std::path::Path, why: &str) -> String {
-    format!("failed to load authentication configuration from file {:?}: {why}", path.display().to_string())
+    format!(
+        "--authentication-config: failed to load authentication configuration from file {:?}: {why}",
+        path.display().to_string()
+    )
 }
 
 fn of_file(path: PathBuf, findings: &mut Findings) -> IdentityProviders {
@@ -295,7 +298,8 @@ mod tests {
         );
         let why = "invalid authentication configuration: anonymous: Forbidden: anonymous is not supported when \
                    AnonymousAuthConfigurableEndpoints feature gate is disabled";
-        let why = format!("failed to load authentication configuration from file {path:?}: {why}");
+        let why =
+            format!("--authentication-config: failed to load authentication configuration from file {path:?}: {why}");
         check("AnonymousAuthConfigurableEndpoints", &why);
     }
 
@@ -305,7 +309,9 @@ mod tests {
         let path = dir.path().join("authn.yaml");
         let head = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\n";
         let flag = format!("--authentication-config={}", path.display());
-        let said = |why: &str| format!("failed to load authentication configuration from file {path:?}: {why}");
+        let said = |why: &str| {
+            format!("--authentication-config: failed to load authentication configuration from file {path:?}: {why}")
+        };
         let check = |body: &str, more: &[&str], expect: &str| {
             std::fs::write(&path, format!("{head}{body}")).expect("written");
             let arguments: Vec<&str> = [flag.as_str()].into_iter().chain(more.iter().copied()).collect();

@@ -56,7 +56,10 @@ fn a_file_tells_plugins_what_to_do() {
     );
     let file = write("odd.yaml", &format!("{head}- name: PodSecurity\n  configuration: {{kind: Odd}}\n"));
     let why = configure(&[&file]).expect_err("a configuration of another kind");
-    assert_eq!(why, "failed to read plugin config: PodSecurity:  Odd is no PodSecurityConfiguration");
+    assert_eq!(
+        why,
+        "--admission-control-config-file: failed to read plugin config: PodSecurity:  Odd is no PodSecurityConfiguration"
+    );
 }
 
 /// The types of the authorizers.

@@ -65,7 +65,10 @@ impl Tracing {
                 "failed to read tracing config: unable to read tracing configuration from {path:?}: open {path}: {why}"
             )
         });
-        content.and_then(|content| read(&content)).map_err(|why| findings.error(why)).ok()
+        content
+            .and_then(|content| read(&content))
+            .map_err(|why| findings.error(format!("--tracing-config-file: {path}: {why}")))
+            .ok()
     }
 }
 

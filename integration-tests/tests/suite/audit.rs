@@ -129,7 +129,7 @@ fn a_policy_that_is_wrong_stops_the_start() {
     server.set_arguments(&[&format!("--audit-policy-file={}", policy.display()), "--audit-log-path=-"]);
     let said = server.run_in_vain();
     let expect = format!(
-        "loading audit policy file: rules[1].level: Unsupported value: \"Everything\": supported values: \"None\", \
+        "--audit-policy-file: loading audit policy file: rules[1].level: Unsupported value: \"Everything\": supported values: \"None\", \
          \"Metadata\", \"Request\", \"RequestResponse\": from file {}",
         policy.display()
     );

@@ -78,5 +78,20 @@ fn an_operators_mistakes_are_one_line_and_an_exit_code() {
     let file = elsewhere.path().join("file");
     std::fs::write(&file, "x").expect("written");
     check(&[port(), data(&file)], "file");
+    std::fs::write(&file, "kind: [").expect("written");
+    for flag in [
+        "--admission-control-config-file",
+        "--audit-policy-file",
+        "--authentication-config",
+        "--authorization-config",
+        "--egress-selector-config-file",
+        "--encryption-provider-config",
+        "--tracing-config-file",
+    ] {
+        let arguments = [port(), data(&elsewhere.path().join("a")), format!("{flag}={}", file.display())];
+        for part in [flag, &file.display().to_string(), "line 1"] {
+            check(&arguments, part);
+        }
+    }
     assert_eq!(server.request("GET", "/readyz", None).text(), "ok");
 }
