@@ -31,6 +31,10 @@ impl Endpoint for Backend {
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let uri: Uri = format!("https://{host}:{port}{path}").parse().map_err(Status::internal_error)?;
         let mut headers = generic_server::proxy::headers_of(&request);
+        // Upstream names the backend here, not the host that the client has asked for.
+        if let Ok(backend) = HeaderValue::try_from(format!("{host}:{port}")) {
+            headers.insert("x-forwarded-host", backend);
+        }
         if let Err(why) = identify(&mut headers, &request.user, self.proxied.sends_uids) {
             return Ok(unreachable(&why));
         }

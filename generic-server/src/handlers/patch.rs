@@ -261,6 +261,14 @@ impl Patch<'_> {
         if let Err(why) = GroupVersion::parse(patched.str_at(&["apiVersion"]).unwrap_or("")) {
             return Err(self.document.invalid(&patched, why.to_string()));
         }
+        let is_missing = |key: &str| patched.get(key).is_none_or(|value| value.is_null() || value.as_str() == Some(""));
+        if is_missing("kind") {
+            let why = format!("Object 'Kind' is missing in '{}'", json::encode_text(&patched));
+            return Err(self.document.invalid(&patched, why));
+        }
+        if is_missing("apiVersion") {
+            return Err(Status::internal_error("Object 'apiVersion' is missing in 'object has no apiVersion field'"));
+        }
         let mut errors = Vec::new();
         let found_kind = patched.str_at(&["kind"]).unwrap_or("").to_owned();
         for (key, want) in [("kind", row.kind.clone()), ("apiVersion", row.api_version())] {

@@ -107,7 +107,7 @@ impl Registry {
         // What cannot be had in the version of the request is not deleted through it.
         let version = admit.as_ref().and_then(|(write, _)| VersionForm::of(write.row, self));
         let in_version = match version.filter(VersionForm::is_remote) {
-            Some(version) => Some(self.decode(&self.in_version(&version, found).await?)?),
+            Some(version) => Some(self.decode(&self.reconvert(&version, found).await?)?),
             None => None,
         };
         let audit = admit.as_ref().map_or(audit::OFF, |(write, _)| write.audit);

@@ -95,8 +95,27 @@ impl Lister {
         if let Some(bytes) = self.known_in(version, object) {
             return Ok(bytes);
         }
+        self.ask_one(version, &**remote, object).await
+    }
+
+    /// Like [`Lister::in_version`], but a webhook is called even if it has converted the object before.
+    pub(super) async fn reconvert(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
+        match &version.converter {
+            Converter::Remote(remote) if !version.is_in(object.bytes()) => {
+                self.ask_one(version, &**remote, object).await
+            }
+            _ => self.in_version(version, object).await,
+        }
+    }
+
+    async fn ask_one(
+        &self,
+        version: &VersionForm,
+        remote: &dyn RemoteConversion,
+        object: &Arc<Object>,
+    ) -> Result<Bytes, Status> {
         let batch = [(0, object.clone())];
-        let converted = self.ask(version, &**remote, &batch).await?;
+        let converted = self.ask(version, remote, &batch).await?;
         converted.into_iter().next().map(|(_, bytes)| bytes).ok_or_else(|| Status::internal_error("nothing converted"))
     }
 
