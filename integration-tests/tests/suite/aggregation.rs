@@ -171,6 +171,8 @@ fn identity_goes_along(server: &Server) {
     let headers: Vec<&str> = echo["headers"].as_array().expect("headers").iter().filter_map(|h| h.as_str()).collect();
     assert!(headers.contains(&"x-remote-user: admin"), "{headers:?}");
     assert!(headers.contains(&"x-remote-group: system:masters"), "{headers:?}");
+    let value = |name: &str| headers.iter().find_map(|header| header.strip_prefix(name));
+    assert!(value("x-forwarded-host: ").is_some_and(|backend| backend.contains(':')), "{headers:?}");
     assert!(headers.contains(&"te: trailers"), "{headers:?}");
     assert!(headers.iter().any(|h| h.starts_with("audit-id: ")), "{headers:?}");
     for secret in ["authorization", "mallory", "x-remote-extra-a"] {

@@ -304,6 +304,10 @@ fn a_webhook_that_lies_fails_the_requests_that_need_it_and_no_others() {
     assert_eq!(setting.get("v1", "a").status, 200);
     lie.store(usize::MAX, Ordering::SeqCst);
     assert_eq!(setting.get("v2", "a").json()["spec"], json!({"count": 1}), "failures are not kept");
+    lie.store(0, Ordering::SeqCst);
+    let refused = setting.server.request("DELETE", &Setting::path("v2", "a"), None);
+    assert_eq!(refused.status, 500, "a cached conversion does not count for a delete");
+    lie.store(usize::MAX, Ordering::SeqCst);
     let metrics = setting.server.request("GET", "/metrics", None).text();
     for part in ["conversion_webhook_call_failure", "conversion_webhook_partial_response_failure", "\"success\""] {
         assert!(
