@@ -1,6 +1,6 @@
 //! Finds out what is being built: the commit, whether the tree differs from it, and when. A packager, whose sources lie in
 //! no checkout, says it in `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`. And it tells the linker of a
-//! release to keep one of functions that are the same, and how to write down relocations.
+//! release to fold identical functions, how to order functions, and to pack relocations.
 
 use std::{
     env,
@@ -49,6 +49,10 @@ fn main() {
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|it| it == value);
     if is("PROFILE", "release") && is("TARGET", "x86_64-unknown-linux-gnu") {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
+        // What a default server runs lies side by side, so less of the executable is resident (tools/order-functions).
+        println!("cargo::rerun-if-changed=tools/startup.ld");
+        let root = env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
+        println!("cargo::rustc-link-arg-bins=-T{root}/tools/startup.ld");
         // Relocations as a bitmap: a megabyte less to load at each start. Its loader must know them (glibc 2.36).
         if glibc().is_some_and(|version| version >= (2, 36)) {
             println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");

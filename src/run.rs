@@ -15,6 +15,10 @@ use crate::{VERSION, chain, config::Config, flags, pki::Pki, plain_io_error, ver
 /// How often certificates of our own are looked at, to be renewed long before they expire.
 const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
+/// How long an idle blocking thread lives. They take turns at the files that are polled every second, so with tokio's ten
+/// seconds the thirty threads of a start would never end.
+const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
+
 /// Runs the server until a signal ends it.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let failed = |error: &dyn std::fmt::Display| {
@@ -52,10 +56,11 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&error),
-    };
+    let runtime =
+        match tokio::runtime::Builder::new_multi_thread().enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build() {
+            Ok(runtime) => runtime,
+            Err(error) => return failed(&error),
+        };
     let ended = runtime.block_on(run(config));
     crate::logging::finish();
     match ended {
