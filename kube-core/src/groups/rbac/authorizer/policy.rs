@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{Str, Value, request::RequestInfo};
 use auth::User;
-use imbl::{HashMap, Vector};
+use imbl::HashMap;
 use registry::Lister;
 use storage::cache::{CacheEntry, Snapshot};
 
@@ -57,33 +57,41 @@ struct Known {
 #[derive(Clone, Default)]
 struct Roles {
     places: HashMap<Arc<RoleRef>, RoleId>,
-    known: Vector<Known>,
+    /// Chunks are shared between indexes. A persistent vector would be too, but a lookup in it costs more than the check.
+    chunks: Vec<Arc<Vec<Known>>>,
     /// How many there are; the other places are of roles that are only named.
     present: usize,
 }
 
+/// Roles per chunk.
+const CHUNK: usize = 128;
+
 impl Roles {
+    fn at(&self, place: RoleId) -> &Known {
+        &self.chunks[place / CHUNK][place % CHUNK]
+    }
+
     fn place(&mut self, name: RoleRef) -> RoleId {
         if let Some(place) = self.places.get(&name) {
             return *place;
         }
-        let (name, place) = (Arc::new(name), self.known.len());
-        self.known.push_back(Known { name: name.clone(), role: None });
+        let (name, place) = (Arc::new(name), self.places.len());
+        self.chunks.resize_with(place / CHUNK + 1, Arc::default);
+        Arc::make_mut(&mut self.chunks[place / CHUNK]).push(Known { name: name.clone(), role: None });
         self.places.insert(name, place);
         place
     }
 
     fn set(&mut self, name: RoleRef, role: Option<Role>) {
         let place = self.place(name);
-        if let Some(known) = self.known.get_mut(place) {
-            self.present -= usize::from(known.role.is_some());
-            self.present += usize::from(role.is_some());
-            known.role = role.map(Arc::new);
-        }
+        let known = &mut Arc::make_mut(&mut self.chunks[place / CHUNK])[place % CHUNK];
+        self.present -= usize::from(known.role.is_some());
+        self.present += usize::from(role.is_some());
+        known.role = role.map(Arc::new);
     }
 
     fn get(&self, name: &RoleRef) -> Option<&Role> {
-        self.known.get(*self.places.get(name)?)?.role.as_deref()
+        self.at(*self.places.get(name)?).role.as_deref()
     }
 }
 
@@ -184,7 +192,7 @@ impl Policy {
         for (at, registry) in registries.iter().enumerate() {
             self.states[at].changes(&states[at], |old, new| policy.change(registry, old, new));
         }
-        if policy.roles.known.len() > 2 * policy.roles.present + SPARE_PLACES {
+        if policy.roles.places.len() > 2 * policy.roles.present + SPARE_PLACES {
             return Policy::new(registries, states);
         }
         Policy { states, ..policy }
@@ -258,19 +266,17 @@ impl Policy {
 
     /// Whether the role that a grant names allows what is asked, or what is missing.
     pub(crate) fn allows(&self, grant: &Grant, asked: &Asked<'_>) -> Result<bool, String> {
-        match self.roles.known.get(grant.role) {
-            Some(Known { role: Some(role), .. }) => Ok(role.allows(asked)),
-            Some(Known { name, .. }) => Err(name.missing()),
-            None => Ok(false),
+        match self.roles.at(grant.role) {
+            Known { role: Some(role), .. } => Ok(role.allows(asked)),
+            Known { name, .. } => Err(name.missing()),
         }
     }
 
     /// The rules of the role that a grant names, or what is missing.
     pub(crate) fn rules(&self, grant: &Grant) -> Result<&[Rule], String> {
-        match self.roles.known.get(grant.role) {
-            Some(Known { role: Some(role), .. }) => Ok(role.rules()),
-            Some(Known { name, .. }) => Err(name.missing()),
-            None => Ok(&[]),
+        match self.roles.at(grant.role) {
+            Known { role: Some(role), .. } => Ok(role.rules()),
+            Known { name, .. } => Err(name.missing()),
         }
     }
 
