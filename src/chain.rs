@@ -7,24 +7,32 @@ use std::{
 };
 
 use admission::{Manifests, Policies, RestMapper};
+use aggregator::Aggregator;
 use anyhow::{Context as _, Result};
+use apiextensions::ApiExtensions;
 use apimachinery::{Str, meta::ip::Cidr};
 use arc_swap::ArcSwap;
 use audit::Auditor;
+use auth::Authorizer;
 use generic_server::{
     flow_control::FlowControl,
     metrics::Metrics,
     openapi::Described,
     pages::{OpenApi, register_discovery},
-    pipeline::{Concurrency, Cors, Impersonation, Pipeline},
+    pipeline::{Authentication, Concurrency, Cors, Impersonation, Pipeline},
+    server::GenericServer,
     table::{CacheMetrics, ResourceTable, StorageMetrics, StoreMetrics},
     tasks::{Task, Tasks},
-    transport::Lifecycle,
+    transport::{BindOptions, Lifecycle, Listener},
 };
-use kube_core::{allocators, allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
-use outbound::egress::Network;
+use kube_core::{KubeCore, allocators, allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use outbound::{
+    Resolver,
+    egress::{Egress, Network},
+};
 use registry::{
-    Backing, Listers, Placement, Registries, RegistrySettings, features::Minor, register_storage_operations,
+    Backing, Lister, Listers, Placement, Registries, RegistrySettings, admission::Admission, features::Minor,
+    register_storage_operations,
 };
 use storage::{Store, cache::Cache};
 use tokio_util::sync::CancellationToken;
@@ -36,6 +44,8 @@ use crate::{
 
 /// The server chain, ready to serve, and the components that must shut down with it.
 pub struct Chain {
+    /// The bound port.
+    pub listener: Listener,
     /// The way in.
     pub pipeline: Arc<Pipeline>,
     /// What runs beside the requests.
@@ -65,155 +75,256 @@ impl ServerTables {
     }
 }
 
-/// Opens the store, then builds and links the servers: listers first, then authorization and admission, then
-/// registries.
-pub async fn build(config: &Config, pki: &Pki, lifecycle: Lifecycle, address: SocketAddr) -> Result<Chain> {
-    if config.features.is_on("NativeHistograms") {
-        histograms::enable_native();
+/// The dependencies that every phase of [`build`] shares.
+struct Assembly<'a> {
+    config: &'a Config,
+    pki: &'a Pki,
+    lifecycle: &'a Lifecycle,
+    /// The address that the server will listen on.
+    address: SocketAddr,
+    host: Str,
+    /// This server's identity in leases and metrics.
+    server: String,
+    metrics: Arc<Metrics>,
+    egress: Egress,
+    tables: ServerTables,
+}
+
+/// The stores, and everything that only reads them.
+struct Storage {
+    stores: stores::Stores,
+    backing: Backing,
+    listers: Listers,
+    resolver: Arc<Resolver>,
+}
+
+/// Everything that decides whether a request may proceed.
+struct Access {
+    authorizer: Arc<dyn Authorizer>,
+    admission: Arc<dyn Admission>,
+    flow_control: Option<Arc<FlowControl>>,
+}
+
+/// Opens the store, builds and links the servers, binds the port, and starts the background tasks.
+pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<Chain> {
+    let bind = &config.serving.bind;
+    // The servers publish their port, so one that the kernel picks has to be bound first.
+    let ephemeral = (bind.port == 0).then(|| listen(bind)).transpose()?;
+    let address = ephemeral.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
+    let assembly = Assembly::new(config, pki, lifecycle, address)?;
+    let Assembly { metrics, egress, tables, server, .. } = &assembly;
+
+    let storage = assembly.storage().await?;
+    let access = assembly.access(&storage)?;
+
+    let extensions = assembly.apiextensions(&storage, &access);
+    let core = assembly.kube_core(&storage, &access, extensions.server).await?;
+    let aggregator = assembly.aggregator(&storage, &access, core.server)?;
+
+    let crds = extensions.definitions.lister();
+    let (controllers, slot) = controllers(config, pki, (&storage.listers, crds, tables.all()), metrics.registry())?;
+    let authentication = identity::authentication(config, pki, core.tokens, metrics, lifecycle.stopped_listening())?;
+    let auditor = auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?;
+    let (tracer, exporting) =
+        tracer::tracer(config, server, egress.to(Network::ControlPlane).cloned(), metrics.registry());
+    let steps = Steps { authentication, auditor: auditor.clone(), tracer, cors: cors(config)? };
+
+    // Every configuration file has been read by now, and no task has written anything.
+    let listener = ephemeral.map_or_else(|| listen(bind), Ok)?;
+
+    let listers = storage.listers.values().chain([crds, aggregator.registry.lister()]);
+    let caches: Vec<_> = listers.map(|lister| lister.cache().clone()).collect();
+    let own = assembly.storage_tasks(&storage, &caches, &core.registries, &aggregator)?;
+    let tasks = [core.tasks, extensions.tasks, aggregator.tasks, own, controllers];
+    let tasks = Tasks::start(tasks.into_iter().flatten().collect::<Vec<_>>()).context("tasks")?;
+
+    let front = assembly.pages(&storage, &access, crds, &tasks, caches).attach(aggregator.builder);
+    let pipeline = assembly.pipeline(front, steps, access, &tasks);
+    slot.open(&pipeline);
+    let (store, others) = (storage.stores.main.clone(), storage.stores.others());
+    Ok(Chain { listener, pipeline, tasks, auditor, exporting, store, others })
+}
+
+/// The pipeline steps that are built before the port is bound.
+struct Steps {
+    authentication: Authentication,
+    auditor: Option<Arc<Auditor>>,
+    tracer: Option<traces::Tracer>,
+    cors: Option<Cors>,
+}
+
+impl<'a> Assembly<'a> {
+    fn new(config: &'a Config, pki: &'a Pki, lifecycle: &'a Lifecycle, address: SocketAddr) -> Result<Self> {
+        if config.features.is_on("NativeHistograms") {
+            histograms::enable_native();
+        }
+        kube_core::capabilities::allow_privileged(config.allow_privileged);
+        let metrics = Metrics::new();
+        version::build(&config.version, config.versions).describe(&metrics);
+        config.features.describe(metrics.registry());
+        let host = Str::from(crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned()));
+        let server = kube_core::server_name(&host);
+        let egress = remotes::egress(config, metrics.registry())?;
+        Ok(Assembly { config, pki, lifecycle, address, host, server, metrics, egress, tables: ServerTables::default() })
     }
-    let metrics = Metrics::new();
-    let registry = metrics.registry();
-    version::build(&config.version, config.versions).describe(&metrics);
-    config.features.describe(registry);
-    let following = lifecycle.stopped_listening();
-    let host = Str::from(crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned()));
-    let server = kube_core::server_name(&host);
-    kube_core::capabilities::allow_privileged(config.allow_privileged);
 
-    // How others are reached.
-    let egress = remotes::egress(config, registry)?;
+    async fn storage(&self) -> Result<Storage> {
+        let Assembly { config, egress, server, metrics, lifecycle, .. } = self;
+        let stores = stores::open(config, egress).await?;
+        let backing = Backing {
+            store: stores.main.clone(),
+            encryption: encryption::open(config, (server, metrics.registry()), lifecycle.stopped_listening()).await?,
+            root: config.storage.prefix.as_str().into(),
+            settings: settings(config, stores.placement.clone()),
+        };
+        let listers = Listers::start(&kube_core::resources_as(&backing.settings), &backing);
+        let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
+        Ok(Storage { stores, backing, listers, resolver })
+    }
 
-    // What reads.
-    let stores = stores::open(config, &egress).await?;
-    let store = stores.main.clone();
-    let encryption = encryption::open(config, (&server, registry), following).await?;
-    let backing = Backing {
-        store: store.clone(),
-        encryption: encryption.clone(),
-        root: config.storage.prefix.as_str().into(),
-        settings: settings(config, stores.placement.clone()),
-    };
-    let listers = Listers::start(&kube_core::resources_as(&backing.settings), &backing);
-    let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
+    fn access(&self, Storage { listers, backing, resolver, .. }: &Storage) -> Result<Access> {
+        let Assembly { config, egress, server, metrics, tables, .. } = self;
+        let (registry, stop) = (metrics.registry(), self.lifecycle.stopped_listening());
+        let rbac = Arc::new(Rbac::new(listers));
+        let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
+        let authorizer = authorization::authorizer(config, &rbac, &nodes, registry, (server, egress), stop)?;
+        let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
+        policies.register(registry);
+        let configs = config.admission.configs.clone();
+        let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());
+        let mapper = RestMapper(tables.all());
+        let admission =
+            admission_chain::chain(config, listers, &mapper, (&policies, &manifests), (rbac, &authorizer), registry)?;
+        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
+    }
 
-    // Who decides.
-    let rbac = Arc::new(Rbac::new(&listers));
-    let nodes = Arc::new(NodeAuthorizer::new(&listers, &backing.settings.features));
-    let authorizer = authorization::authorizer(config, &rbac, &nodes, registry, (&server, &egress), following)?;
-    let tables = ServerTables::default();
-    let policies = Policies::new(&listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
-    policies.register(registry);
-    let configs = config.admission.configs.clone();
-    let manifests = Manifests::new(configs, kube_core::resources(), registry, &server, following.clone());
-    let deciding = (&policies, &manifests);
-    let plugins_see = RestMapper(tables.all());
-    let admission = admission_chain::chain(config, &listers, &plugins_see, deciding, (rbac, &authorizer), registry)?;
-    let flow_control = flow_control(config, &metrics);
+    fn apiextensions(&self, storage: &Storage, access: &Access) -> ApiExtensions {
+        let extensions = apiextensions::build(apiextensions::ExtensionsOptions {
+            backing: &storage.backing,
+            admission: &access.admission,
+            services: &storage.resolver,
+            table: &self.tables.custom,
+        });
+        extensions.metrics.register(self.metrics.registry());
+        extensions
+    }
 
-    // What writes: the servers, last one first.
-    let extensions = apiextensions::build(apiextensions::ExtensionsOptions {
-        backing: &backing,
-        admission: &admission,
-        services: &resolver,
-        table: &tables.custom,
-    });
-    extensions.metrics.register(registry);
-    let core = kube_core::build(kube_core::CoreOptions {
-        backing: &backing,
-        listers: &listers,
-        admission: &admission,
-        authorizer: &authorizer,
-        table: &tables.core,
-        delegate: extensions.server,
-        network: &service_network(config, address.port()),
-        tokens: identity::bearer_tokens(config, &metrics, (&server, &egress), following)?,
-        service_accounts: identity::service_accounts(config, pki, &metrics).await?,
-        metrics: registry,
-        trust: identity::trust(config, pki)?,
-        kubelets: remotes::kubelets(config, pki, &egress, registry)?,
-        address: identity::public_address(config, address),
-        peer_address: remotes::peer_address(config, address.port()),
-        host,
-        leadership: config.leadership,
-        flow_control: flow_control.as_ref(),
+    async fn kube_core(&self, storage: &Storage, access: &Access, delegate: Arc<GenericServer>) -> Result<KubeCore> {
+        let Assembly { config, pki, egress, server, metrics, address, .. } = self;
+        kube_core::build(kube_core::CoreOptions {
+            backing: &storage.backing,
+            listers: &storage.listers,
+            admission: &access.admission,
+            authorizer: &access.authorizer,
+            table: &self.tables.core,
+            delegate,
+            network: &service_network(config, address.port()),
+            tokens: identity::bearer_tokens(config, metrics, (server, egress), self.lifecycle.stopped_listening())?,
+            service_accounts: identity::service_accounts(config, pki, metrics).await?,
+            metrics: metrics.registry(),
+            trust: identity::trust(config, pki)?,
+            kubelets: remotes::kubelets(config, pki, egress, metrics.registry())?,
+            address: identity::public_address(config, *address),
+            peer_address: remotes::peer_address(config, address.port()),
+            host: self.host.clone(),
+            leadership: config.leadership,
+            flow_control: access.flow_control.as_ref(),
+        })
+        .map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))
+    }
+
+    fn aggregator(&self, storage: &Storage, access: &Access, delegate: Arc<GenericServer>) -> Result<Aggregator> {
+        let Assembly { config, egress, server, metrics, tables, address, .. } = self;
+        let client = remotes::proxy_client(self.pki)?;
+        let peers =
+            remotes::peers(config, &storage.listers, egress, (server, &client, address.port()), metrics.registry())?;
+        aggregator::build(aggregator::AggregatorOptions {
+            backing: &storage.backing,
+            admission: &access.admission,
+            table: tables.aggregator.clone(),
+            delegate,
+            core: tables.core.clone(),
+            custom: tables.custom.clone(),
+            resolver: storage.resolver.clone(),
+            client: client.clone(),
+            address: identity::public_address(config, *address),
+            rejects_redirects: config.proxying.reject_redirects,
+            peers,
+        })
+        .map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))
+    }
+
+    /// Returns the tasks that span the storage of all three servers.
+    fn storage_tasks(
+        &self,
+        storage: &Storage,
+        caches: &[Arc<Cache>],
+        registries: &Registries,
+        aggregator: &Aggregator,
+    ) -> Result<Vec<Task>> {
+        let Assembly { config, metrics, tables, .. } = self;
+        let observed = observe_storage(metrics.registry(), &storage.stores.main, tables, aggregator)?;
+        let mut tasks = vec![
+            observed.task(config.storage.count_period, config.storage.size_period),
+            storage_readiness(caches.to_vec(), config.storage.initialization_timeout),
+        ];
+        tasks.extend(storage_versions(config, registries, tables));
+        Ok(tasks)
+    }
+
+    fn pages(
+        &'a self,
+        storage: &Storage,
+        access: &'a Access,
+        crds: &Arc<Lister>,
+        tasks: &Tasks,
+        caches: Vec<Arc<Cache>>,
+    ) -> pages::Sources<'a> {
+        let Assembly { config, metrics, tables, lifecycle, .. } = self;
+        let Backing { store, encryption, .. } = &storage.backing;
+        let described = Described {
+            version: Minor(config.versions.emulated),
+            cbor: serves_cbor(config),
+            enums: config.features.is_on("OpenAPIEnums"),
+        };
+        pages::Sources {
+            config,
+            metrics,
+            flow_control: access.flow_control.as_ref(),
+            embedded: storage.stores.embedded.clone(),
+            tables: tables.all(),
+            openapi: OpenApi::new(tables.all(), pages::published(crds.clone()), described),
+            checks: Healths { config, lifecycle, store, encryption: encryption.as_ref(), tasks }.checks(caches),
+        }
+    }
+
+    fn pipeline(&self, front: Arc<GenericServer>, steps: Steps, access: Access, tasks: &Tasks) -> Arc<Pipeline> {
+        let Assembly { config, metrics, .. } = self;
+        Arc::new(Pipeline {
+            front,
+            tracer: steps.tracer,
+            auditor: steps.auditor,
+            authentication: steps.authentication,
+            impersonation: Impersonation::new(config.features.is_on("ConstrainedImpersonation"), metrics.registry()),
+            authorizer: access.authorizer,
+            authorizes_selectors: config.features.is_on("AuthorizeWithSelectors"),
+            concurrency: concurrency(config, access.flow_control, self.tables.all()),
+            ready: config.requests.refused_until_ready.then(|| first_ready(tasks)),
+            cors: steps.cors,
+            request_timeout: request_timeout(config),
+            compress: config.features.is_on("APIResponseCompression"),
+            serves_cbor: serves_cbor(config),
+            parts_with_strangers: config.features.is_on("UnauthenticatedHTTP2DOSMitigation"),
+            metrics: metrics.clone(),
+            lifecycle: self.lifecycle.clone(),
+        })
+    }
+}
+
+fn listen(bind: &BindOptions) -> Result<Listener> {
+    Listener::bind(bind).map_err(|error| {
+        anyhow::anyhow!("cannot listen on {}:{}: {}", bind.address, bind.port, crate::plain_io_error(&error))
     })
-    .map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))?;
-    let front_proxy = remotes::proxy_client(pki)?;
-    let aggregator = aggregator::build(aggregator::AggregatorOptions {
-        backing: &backing,
-        admission: &admission,
-        table: tables.aggregator.clone(),
-        delegate: core.server,
-        core: tables.core.clone(),
-        custom: tables.custom.clone(),
-        resolver,
-        client: front_proxy.clone(),
-        address: identity::public_address(config, address),
-        rejects_redirects: config.proxying.reject_redirects,
-        peers: remotes::peers(config, &listers, &egress, (&server, &front_proxy, address.port()), registry)?,
-    })
-    .map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))?;
-
-    // What runs beside the requests.
-    let mut caches: Vec<_> = listers.values().map(|lister| lister.cache().clone()).collect();
-    caches.extend([&extensions.definitions, &aggregator.registry].map(|r| r.cache().clone()));
-    let storage_metrics = observe_storage(registry, &store, &tables, &aggregator)?;
-    let own = [
-        storage_metrics.task(config.storage.count_period, config.storage.size_period),
-        storage_readiness(caches.clone(), config.storage.initialization_timeout),
-    ];
-    let storage_versions = storage_versions(config, &core.registries, &tables);
-    let (controllers, pipeline_slot) =
-        controllers(config, pki, (&listers, extensions.definitions.lister(), tables.all()), registry)?;
-    let tasks = core.tasks.into_iter().chain(extensions.tasks).chain(aggregator.tasks).chain(own);
-    let tasks = tasks.chain(storage_versions).chain(controllers);
-    let tasks = Tasks::start(tasks.collect::<Vec<_>>()).context("tasks")?;
-
-    // The way in.
-    let health =
-        Healths { config, lifecycle: &lifecycle, store: &store, encryption: encryption.as_ref(), tasks: &tasks };
-    let pages = pages::Sources {
-        config,
-        metrics: &metrics,
-        flow_control: flow_control.as_ref(),
-        embedded: stores.embedded.clone(),
-        tables: tables.all(),
-        openapi: OpenApi::new(
-            tables.all(),
-            pages::published(extensions.definitions.lister().clone()),
-            Described {
-                version: Minor(config.versions.emulated),
-                cbor: serves_cbor(config),
-                enums: config.features.is_on("OpenAPIEnums"),
-            },
-        ),
-        checks: health.checks(caches),
-    };
-    let front = pages.attach(aggregator.builder);
-    let auditor = auditing::auditor(config, &egress, &audit::Metrics::new(registry))?;
-    let (tracer, exporting) = tracer::tracer(config, &server, egress.to(Network::ControlPlane).cloned(), registry);
-    let pipeline = Pipeline {
-        front,
-        tracer,
-        auditor: auditor.clone(),
-        authentication: identity::authentication(config, pki, core.tokens, &metrics, following)?,
-        impersonation: Impersonation::new(config.features.is_on("ConstrainedImpersonation"), registry),
-        authorizer,
-        authorizes_selectors: config.features.is_on("AuthorizeWithSelectors"),
-        concurrency: concurrency(config, flow_control, tables.all()),
-        ready: config.requests.refused_until_ready.then(|| first_ready(&tasks)),
-        cors: cors(config)?,
-        request_timeout: request_timeout(config),
-        compress: config.features.is_on("APIResponseCompression"),
-        serves_cbor: serves_cbor(config),
-        parts_with_strangers: config.features.is_on("UnauthenticatedHTTP2DOSMitigation"),
-        metrics: metrics.clone(),
-        lifecycle,
-    };
-    let pipeline = Arc::new(pipeline);
-    pipeline_slot.open(&pipeline);
-    let others = stores.others();
-    Ok(Chain { pipeline, tasks, auditor, exporting, store, others })
 }
 
 /// Is cancelled when all tasks are ready for the first time.
@@ -237,7 +348,7 @@ fn observe_storage(
     registry: &prometheus::Registry,
     store: &Arc<dyn Store>,
     tables: &ServerTables,
-    aggregator: &aggregator::Aggregator,
+    aggregator: &Aggregator,
 ) -> Result<StorageMetrics> {
     let available = aggregator::Availability::new(aggregator.registry.cache().clone());
     registry.register(Box::new(available)).context("metrics of APIServices")?;

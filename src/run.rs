@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use generic_server::{
     pages::DebugSocket,
     tasks::Tasks,
-    transport::{ConnectionOptions, Lifecycle, Listener, Tls, serve},
+    transport::{ConnectionOptions, Lifecycle, Tls, serve},
 };
 use registry::features::Versions;
 
@@ -73,11 +73,6 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 async fn run(config: Config) -> Result<()> {
     let pki = Pki::ensure(&config)?;
     let tls = Tls::load(pki.tls.clone()).context("TLS")?;
-    let bind = &config.serving.bind;
-    let listener = Listener::bind(bind).map_err(|error| {
-        anyhow::anyhow!("cannot listen on {}:{}: {}", bind.address, bind.port, plain_io_error(&error))
-    })?;
-    let port = listener.local_addr().port();
     let socket = config.debug_socket.as_deref().map(|path| {
         DebugSocket::bind(path, crate::logging::set_verbosity)
             .map_err(|error| anyhow::anyhow!("--debug-socket-path: {}: {}", path.display(), plain_io_error(&error)))
@@ -85,7 +80,8 @@ async fn run(config: Config) -> Result<()> {
     let socket = socket.transpose()?;
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
-    let chain = chain::build(&config, &pki, lifecycle.clone(), listener.local_addr()).await?;
+    let chain = chain::build(&config, &pki, &lifecycle).await?;
+    let port = chain.listener.local_addr().port();
     let pipeline = chain.pipeline.clone();
     let reported = config.version.clone();
     let service = move |request| pipeline.clone().handle(request);
@@ -94,7 +90,7 @@ async fn run(config: Config) -> Result<()> {
     }
     let request_timeout = chain.pipeline.request_timeout;
     let connection = ConnectionOptions { request_timeout, ..config.serving.connection.clone() };
-    let serving = tokio::spawn(serve(listener, Arc::clone(&tls), connection, service, lifecycle.clone()));
+    let serving = tokio::spawn(serve(chain.listener, Arc::clone(&tls), connection, service, lifecycle.clone()));
     tokio::spawn(Arc::clone(&tls).watch_files(lifecycle.stopped_listening().clone()));
     if let Some(socket) = socket {
         tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));

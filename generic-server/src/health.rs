@@ -112,7 +112,7 @@ impl Health {
         self
     }
 
-    /// For so long from now, tasks that are still starting do not count against it.
+    /// Ignores tasks that are not ready until `grace` has passed (`--livez-grace-period`).
     #[must_use]
     pub fn lenient_for(mut self, grace: Duration) -> Self {
         self.grace = Some(Instant::now() + grace);
@@ -147,7 +147,6 @@ impl Health {
         for status in self.own() {
             let result = match status.state {
                 State::Ready => Ok(()),
-                State::Starting if self.grace.is_some_and(|until| Instant::now() < until) => Ok(()),
                 State::Starting => Err(Unhealthy::Starting),
                 State::Failed(why) => Err(Unhealthy::Task(why)),
             };
@@ -155,6 +154,12 @@ impl Health {
         }
         for (name, check) in &self.last {
             results.push((name.clone(), check.check().await));
+        }
+        if self.grace.is_some_and(|until| Instant::now() < until) {
+            let of_tasks = results
+                .iter_mut()
+                .filter(|(_, result)| matches!(result, Err(Unhealthy::Starting | Unhealthy::Task(_))));
+            of_tasks.for_each(|(_, result)| *result = Ok(()));
         }
         if let Some(slis) = &self.slis {
             results.iter().for_each(|(name, result)| slis.note(self.path, name, result.is_ok()));

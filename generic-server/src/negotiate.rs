@@ -393,12 +393,11 @@ mod media_type {
     pub(super) fn name(header: &str) -> Option<String> {
         let (name, _) = header.split_once(';').unwrap_or((header, ""));
         let mut rest = header[name.len()..].trim_start();
-        let mut params: Vec<(String, String)> = Vec::new();
+        let mut params = std::collections::HashMap::new();
         while !rest.is_empty() && rest.trim_end() != ";" {
             let (key, value, after) = param(rest)?;
-            match params.iter().find(|(k, _)| *k == key) {
-                Some((_, other)) if *other != value => return None,
-                _ => params.push((key, value)),
+            if params.insert(key, value.clone()).is_some_and(|other| other != value) {
+                return None;
             }
             rest = after.trim_start();
         }

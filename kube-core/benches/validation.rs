@@ -61,7 +61,7 @@ fn pods(c: &mut Criterion) {
     c.bench_function("pod, validate an update", |b| {
         b.iter(|| row.strategy.validate_update(&cx, black_box(&labelled), &typical));
     });
-    c.bench_function("pod, warnings", |b| b.iter(|| row.strategy.warnings_on_create(black_box(&typical))));
+    c.bench_function("pod, warnings", |b| b.iter(|| row.strategy.warnings(black_box(&typical), None)));
     let large = defaulted(&row, large(100));
     assert_eq!(row.strategy.validate(&cx, &large), []);
     c.bench_function("pod of 100 containers, validate", |b| b.iter(|| row.strategy.validate(&cx, black_box(&large))));

@@ -47,8 +47,6 @@ pub(crate) struct Rules {
     pub(crate) features: &'static [FeatureRules],
     /// The kind as it is where a feature is off.
     pub(crate) older: Option<(&'static str, &'static Rules)>,
-    /// Why a document is none of the kind.
-    pub(crate) refuse: fn(&Value) -> Option<String>,
     /// Brings a new object into its initial state, once its status is blank.
     pub(crate) create: fn(&WriteContext<'_>, &mut Value),
     /// Brings an update into line with the old object, once its status is the old one.
@@ -73,18 +71,6 @@ pub(crate) struct Rules {
     pub(crate) resets: &'static [(&'static str, &'static [&'static [&'static str]])],
     /// Warnings for the author of an object, given the old one if it is an update.
     pub(crate) warn: fn(&Features, &Value, Option<&Value>) -> Vec<String>,
-    /// Warnings for the author of a status.
-    pub(crate) warn_status: fn(&Value) -> Vec<String>,
-    /// Warnings for the author of an object as it came, whether or not it is accepted.
-    pub(crate) warn_early: fn(&Value) -> Vec<String>,
-    /// Seconds that a deleted object lives on, given what the request asked for.
-    pub(crate) grace: fn(&Value, Option<i64>) -> Option<i64>,
-    /// Whether an object in deletion may go once it has no finalizers.
-    pub(crate) may_finish: fn(&Value) -> bool,
-    /// What else changes when the deletion of an object begins.
-    pub(crate) deleting: fn(&mut Value),
-    /// Why the object of a name may not be deleted.
-    pub(crate) refuse_delete: fn(&str) -> Option<&'static str>,
 }
 
 /// What a kind says of a subresource that edits the object.
@@ -109,7 +95,6 @@ impl Rules {
         defaults: |_| {},
         features: &[],
         older: None,
-        refuse: |_| None,
         create: |_, _| {},
         update: |_, _, _| {},
         status_leaves: &[&["spec"]],
@@ -121,12 +106,6 @@ impl Rules {
         subresources: &[],
         resets: &[],
         warn: |_, _, _| Vec::new(),
-        warn_status: |_| Vec::new(),
-        warn_early: |_| Vec::new(),
-        grace: |_, _| None,
-        may_finish: |_| true,
-        deleting: |_| {},
-        refuse_delete: |_| None,
     };
     /// A kind with a status.
     pub(crate) const STATUS: Rules = Rules::PLAIN.with_status();
@@ -209,7 +188,7 @@ impl Rules {
 
     /// With documents that are refused.
     pub(crate) const fn refuse(mut self, rule: fn(&Value) -> Option<String>) -> Self {
-        self.refuse = rule;
+        self.traits.refuse_document = rule;
         self
     }
 
@@ -276,7 +255,7 @@ impl Rules {
 
     /// With warnings for authors of statuses.
     pub(crate) const fn warn_status(mut self, rule: fn(&Value) -> Vec<String>) -> Self {
-        self.warn_status = rule;
+        self.traits.warnings_on_status_update = rule;
         self
     }
 
@@ -355,10 +334,6 @@ impl Strategy for KindStrategy {
         }
     }
 
-    fn refuse_document(&self, object: &Value) -> Option<String> {
-        (self.rules.refuse)(object)
-    }
-
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {
         if self.rules.traits.has_status && !self.rules.keeps_status {
             let map = object.make_object();
@@ -402,20 +377,8 @@ impl Strategy for KindStrategy {
         errors.into_vec()
     }
 
-    fn early_warnings(&self, object: &Value) -> Vec<String> {
-        (self.rules.warn_early)(object)
-    }
-
-    fn warnings_on_create(&self, object: &Value) -> Vec<String> {
-        (self.rules.warn)(&self.features, object, None)
-    }
-
-    fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
-        (self.rules.warn)(&self.features, new, Some(old))
-    }
-
-    fn warnings_on_status_update(&self, new: &Value) -> Vec<String> {
-        (self.rules.warn_status)(new)
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        (self.rules.warn)(&self.features, new, old)
     }
 
     fn prepare_update(&self, cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
@@ -463,22 +426,6 @@ impl Strategy for KindStrategy {
             "status" => ResetFields::exclude(self.rules.status_leaves),
             _ => ResetFields::None,
         }
-    }
-
-    fn refuse_delete(&self, name: &str) -> Option<&'static str> {
-        (self.rules.refuse_delete)(name)
-    }
-
-    fn grace_period(&self, object: &Value, asked: Option<i64>) -> Option<i64> {
-        (self.rules.grace)(object, asked)
-    }
-
-    fn may_finish_deletion(&self, object: &Value) -> bool {
-        (self.rules.may_finish)(object)
-    }
-
-    fn mark_deletion(&self, object: &mut Value) {
-        (self.rules.deleting)(object);
     }
 }
 

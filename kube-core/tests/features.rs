@@ -391,7 +391,7 @@ fn pods_and_slices_may_have_irregular_addresses_without_strict_validation() {
     let slice = r#"{"metadata":{"name":"e"},"addressType":"IPv4","endpoints":[{"addresses":["01.1.1.1"]}]}"#;
     assert_eq!(errors(&slices, slice), [1, 0]);
     assert_eq!(
-        slices.strategy.warnings_on_create(&read(slice)),
+        slices.strategy.warnings(&read(slice), None),
         [r#"endpoints[0].addresses[0]: non-standard IP address "01.1.1.1" is invalid: use "1.1.1.1""#]
     );
 }

@@ -70,7 +70,7 @@ fn check_update(old: &str, new: &str, expect: &[&str]) {
 
 fn check_warnings(spec: &str, expect: &[&str]) {
     let row = row();
-    assert_eq!(row.strategy.warnings_on_create(&pod(&row, spec)), expect, "{spec}");
+    assert_eq!(row.strategy.warnings(&pod(&row, spec), None), expect, "{spec}");
 }
 
 #[test]
@@ -263,5 +263,5 @@ fn long_lists_take_no_longer_than_their_length() {
     };
     assert_eq!(texts(row.strategy.validate(&cx, &pod)), Vec::<String>::new());
     assert_eq!(texts(row.strategy.validate_update(&cx, &pod, &pod)), Vec::<String>::new());
-    assert!(row.strategy.warnings_on_create(&pod).len() <= 200);
+    assert!(row.strategy.warnings(&pod, None).len() <= 200);
 }

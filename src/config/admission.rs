@@ -16,72 +16,61 @@ use registry::features::GateState;
 use super::{Findings, manifests};
 use crate::flags::Parsed;
 
-/// Whether this server has a plugin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Built,
-    /// Who asks for it gets no server, rather than one that lets pass what it would have refused.
-    NotBuilt,
-}
-
 /// One plugin.
 struct Plugin {
     name: &'static str,
     /// Whether it runs unless a flag says otherwise.
     default: bool,
-    state: State,
 }
 
-const fn row(name: &'static str, default: bool, state: State) -> Plugin {
-    Plugin { name, default, state }
+const fn row(name: &'static str, default: bool) -> Plugin {
+    Plugin { name, default }
 }
-
-use State::*;
 
 /// Every admission plugin of v1.36 in the order in which they run.
 #[rustfmt::skip]
 static PLUGINS: [Plugin; 41] = [
-    row("AlwaysAdmit", false, Built),
-    row("NamespaceAutoProvision", false, Built),
-    row("NamespaceLifecycle", true, Built),
-    row("NamespaceExists", false, Built),
-    row("LimitPodHardAntiAffinityTopology", false, Built),
-    row("LimitRanger", true, Built),
-    row("ServiceAccount", true, Built),
-    row("NodeRestriction", false, Built),
-    row("TaintNodesByCondition", true, Built),
-    row("AlwaysPullImages", false, Built),
-    row("ImagePolicyWebhook", false, Built),
-    row("PodSecurity", true, Built),
-    row("PodNodeSelector", false, Built),
-    row("Priority", true, Built),
-    row("DefaultTolerationSeconds", true, Built),
-    row("PodTolerationRestriction", false, Built),
-    row("EventRateLimit", false, Built),
-    row("ExtendedResourceToleration", false, Built),
-    row("DefaultStorageClass", true, Built),
-    row("StorageObjectInUseProtection", true, Built),
-    row("PodGroupProtection", true, Built),
-    row("OwnerReferencesPermissionEnforcement", false, Built),
-    row("PersistentVolumeClaimResize", true, Built),
-    row("RuntimeClass", true, Built),
-    row("CertificateApproval", true, Built),
-    row("CertificateSigning", true, Built),
-    row("ClusterTrustBundleAttest", true, Built),
-    row("CertificateSubjectRestriction", true, Built),
-    row("DefaultIngressClass", true, Built),
-    row("DenyServiceExternalIPs", false, Built),
-    row("PodTopologyLabels", true, Built),
-    row("PodGroupWorkloadExists", true, Built),
-    row("NodeDeclaredFeatureValidator", true, Built),
-    row("JobValidation", true, Built),
-    row("PodResizeValidator", true, Built),
-    row("MutatingAdmissionPolicy", true, Built),
-    row("MutatingAdmissionWebhook", true, Built),
-    row("ValidatingAdmissionPolicy", true, Built),
-    row("ValidatingAdmissionWebhook", true, Built),
-    row("ResourceQuota", true, Built),
-    row("AlwaysDeny", false, Built),
+    row("AlwaysAdmit", false),
+    row("NamespaceAutoProvision", false),
+    row("NamespaceLifecycle", true),
+    row("NamespaceExists", false),
+    row("LimitPodHardAntiAffinityTopology", false),
+    row("LimitRanger", true),
+    row("ServiceAccount", true),
+    row("NodeRestriction", false),
+    row("TaintNodesByCondition", true),
+    row("AlwaysPullImages", false),
+    row("ImagePolicyWebhook", false),
+    row("PodSecurity", true),
+    row("PodNodeSelector", false),
+    row("Priority", true),
+    row("DefaultTolerationSeconds", true),
+    row("PodTolerationRestriction", false),
+    row("EventRateLimit", false),
+    row("ExtendedResourceToleration", false),
+    row("DefaultStorageClass", true),
+    row("StorageObjectInUseProtection", true),
+    row("PodGroupProtection", true),
+    row("OwnerReferencesPermissionEnforcement", false),
+    row("PersistentVolumeClaimResize", true),
+    row("RuntimeClass", true),
+    row("CertificateApproval", true),
+    row("CertificateSigning", true),
+    row("ClusterTrustBundleAttest", true),
+    row("CertificateSubjectRestriction", true),
+    row("DefaultIngressClass", true),
+    row("DenyServiceExternalIPs", false),
+    row("PodTopologyLabels", true),
+    row("PodGroupWorkloadExists", true),
+    row("NodeDeclaredFeatureValidator", true),
+    row("JobValidation", true),
+    row("PodResizeValidator", true),
+    row("MutatingAdmissionPolicy", true),
+    row("MutatingAdmissionWebhook", true),
+    row("ValidatingAdmissionPolicy", true),
+    row("ValidatingAdmissionWebhook", true),
+    row("ResourceQuota", true),
+    row("AlwaysDeny", false),
 ];
 
 /// The enabled admission plugins and their settings.
@@ -112,11 +101,6 @@ impl Admission {
                 findings.error(format!("{flag} plugin {name:?} is unknown"));
             }
         }
-        for name in on.iter().chain(&exactly) {
-            if PLUGINS.iter().any(|plugin| plugin.name == name && plugin.state == NotBuilt) {
-                findings.error(format!("admission plugin {name:?} is not built into this server yet"));
-            }
-        }
         let both: Vec<_> = on.iter().filter(|name| off.contains(name)).map(String::as_str).collect();
         if !both.is_empty() {
             findings.error(format!(
@@ -127,10 +111,10 @@ impl Admission {
         let features = features.features();
         let has = |list: &[String], name: &str| list.iter().any(|given| given == name);
         let runs = |plugin: &&Plugin| {
-            let Plugin { name, default, state } = plugin;
+            let Plugin { name, default } = plugin;
             let wanted =
                 if exactly.is_empty() { has(&on, name) || (*default && !has(&off, name)) } else { has(&exactly, name) };
-            wanted && *state == Built && !is_idle(name, &features)
+            wanted && !is_idle(name, &features)
         };
         let plugins: Vec<_> = PLUGINS.iter().filter(runs).map(|plugin| plugin.name).collect();
         let mut settings = PluginSettings {

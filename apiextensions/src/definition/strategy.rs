@@ -28,8 +28,32 @@ const TRAITS: KindTraits = KindTraits {
     knows_standard_finalizers: false,
     allows_unconditional_update: false,
     marks_deletion: true,
+    mark_deletion,
+    upgrade,
     ..KindTraits::PLAIN
 };
+
+fn upgrade(definition: &mut Value) {
+    if definition.str_at(&["apiVersion"]) == Some("apiextensions.k8s.io/v1beta1") {
+        upgrade::from_v1beta1(definition);
+    }
+}
+
+fn mark_deletion(definition: &mut Value) {
+    if definition.at(&["metadata", "deletionGracePeriodSeconds"]).is_some() {
+        return; // a second DELETE marks nothing more
+    }
+    let finalizers = definition.at_mut(&["metadata", "finalizers"]);
+    if finalizers.as_array().is_none() {
+        *finalizers = Value::from(Vec::<Value>::new());
+    }
+    let list = finalizers.as_array_mut().expect("made a list above");
+    if !list.iter().any(|f| f.as_str() == Some(CLEANUP)) {
+        list.push(CLEANUP.into());
+    }
+    let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
+    set_condition(definition, &Condition::new(TERMINATING, true, "InstanceDeletionPending", message));
+}
 
 impl Strategy for DefinitionStrategy {
     fn traits(&self) -> &KindTraits {
@@ -49,12 +73,6 @@ impl Strategy for DefinitionStrategy {
         }
         if definition.at(&["status", "storedVersions"]).and_then(Value::as_array).is_none_or(<[_]>::is_empty) {
             note_storage_version(definition);
-        }
-    }
-
-    fn upgrade(&self, definition: &mut Value) {
-        if definition.str_at(&["apiVersion"]) == Some("apiextensions.k8s.io/v1beta1") {
-            upgrade::from_v1beta1(definition);
         }
     }
 
@@ -89,12 +107,8 @@ impl Strategy for DefinitionStrategy {
         validate::status(new)
     }
 
-    fn warnings_on_create(&self, definition: &Value) -> Vec<String> {
-        unknown_formats(definition).into_iter().map(|f| format!("unrecognized format {f:?}")).collect()
-    }
-
-    fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
-        let known: HashSet<Str> = unknown_formats(old).into_iter().collect();
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        let known: HashSet<Str> = old.into_iter().flat_map(unknown_formats).collect();
         let new = unknown_formats(new).into_iter().filter(|f| !known.contains(f));
         new.map(|f| format!("unrecognized format {f:?}")).collect()
     }
@@ -109,22 +123,6 @@ impl Strategy for DefinitionStrategy {
 
     fn name_errors(&self, definition: &Value, name: &str, prefix: bool) -> Vec<String> {
         validate::name(definition, name, prefix)
-    }
-
-    fn mark_deletion(&self, definition: &mut Value) {
-        if definition.at(&["metadata", "deletionGracePeriodSeconds"]).is_some() {
-            return; // a second DELETE marks nothing more
-        }
-        let finalizers = definition.at_mut(&["metadata", "finalizers"]);
-        if finalizers.as_array().is_none() {
-            *finalizers = Value::from(Vec::<Value>::new());
-        }
-        let list = finalizers.as_array_mut().expect("made a list above");
-        if !list.iter().any(|f| f.as_str() == Some(CLEANUP)) {
-            list.push(CLEANUP.into());
-        }
-        let message = "CustomResourceDefinition marked for deletion; CustomResource deletion will begin soon";
-        set_condition(definition, &Condition::new(TERMINATING, true, "InstanceDeletionPending", message));
     }
 }
 

@@ -332,12 +332,8 @@ impl Strategy for CustomStrategy {
         })
     }
 
-    fn warnings_on_create(&self, object: &Value) -> Vec<String> {
-        finalizer_warnings(object, None)
-    }
-
-    fn warnings_on_update(&self, new: &Value, old: &Value) -> Vec<String> {
-        finalizer_warnings(new, Some(old))
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        finalizer_warnings(new, old)
     }
 
     /// A status that a write may not set goes, and readers find the schema's default in its place.

@@ -16,7 +16,7 @@ use apimachinery::{
 };
 use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
-pub use type_meta::{no_text_in, type_text};
+pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
 use crate::{
     options::FieldValidation,
@@ -139,7 +139,7 @@ impl Expected<'_> {
     /// The document's apiVersion and kind, as it says. A custom resource is asked for them by name.
     fn type_of(&self, value: &Value, bytes: &[u8], media: Media) -> Result<(String, String), Status> {
         let text = matches!(media, Media::Json).then_some(bytes);
-        let named = |key: &str| type_text(value, key, text).map_err(|why| self.unrecognized(&why, bytes));
+        let named = |key| type_text(value, key, text).map_err(|why| self.unrecognized(&why.to_string(), bytes));
         let (api_version, kind) = (named("apiVersion")?, named("kind")?);
         if self.row.built_in || self.gvk.kind != self.row.kind {
             return Ok((api_version, kind));
@@ -348,7 +348,7 @@ fn conform_text(
     schema::apply_defaults(shape, &mut value);
     if own {
         value = default_in_storage_version(row, value);
-        if let Some(why) = row.strategy.refuse_document(&value) {
+        if let Some(why) = (row.strategy.traits().refuse_document)(&value) {
             return Err(DecodeError(why));
         }
     }

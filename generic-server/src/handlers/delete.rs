@@ -12,7 +12,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let view = View::of_request(&target.request, &target.entry)?;
     let options = read_options(&mut target.request, target.registry.settings()).await?;
     let info = &target.request.info;
-    if let Some(why) = target.entry.row.strategy.refuse_delete(&info.name) {
+    if let Some(why) = (target.entry.row.strategy.traits().refuse_delete)(&info.name) {
         return Err(Status::forbidden(&target.registry.group_resource(), &info.name, why));
     }
     if options.propagation.is_none() && options.orphan_dependents.is_none() {

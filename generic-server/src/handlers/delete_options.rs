@@ -54,7 +54,7 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
             return protobuf::decode_raw(id, envelope.raw).map_err(|e| e.to_string());
         }
         Media::Cbor => {
-            let (api_version, kind) = registry::decode::cbor_type(bytes)?;
+            let (api_version, kind) = registry::decode::cbor_type(bytes).map_err(|e| e.to_string())?;
             check_kind(&GroupVersion::parse(&api_version).unwrap_or_default(), &kind)?;
             cbor::decode_as(options_schema(), bytes).map_err(|e| e.to_string())?.0
         }
@@ -63,8 +63,8 @@ fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
         return Err(no_type_in(&value));
     }
     let text = matches!(media, Media::Json).then_some(&**bytes);
-    let api_version = registry::decode::type_text(&value, "apiVersion", text)?;
-    let kind = registry::decode::type_text(&value, "kind", text)?;
+    let api_version = registry::decode::type_text(&value, "apiVersion", text).map_err(|e| e.to_string())?;
+    let kind = registry::decode::type_text(&value, "kind", text).map_err(|e| e.to_string())?;
     check_kind(&GroupVersion::parse(&api_version).map_err(|e| e.to_string())?, &kind)?;
     schema::decode(options_schema(), value).map(|(value, _)| value).map_err(|e| e.to_string())
 }

@@ -253,7 +253,7 @@ pub(super) fn parse_resource_version(text: &str) -> Result<Revision, Status> {
 
 /// A resourceVersion, or the field error for what is none.
 pub(super) fn parse_revision(text: &str) -> Result<Revision, FieldError> {
-    metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why))
+    metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why.to_string()))
 }
 
 fn validate(

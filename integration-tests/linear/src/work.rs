@@ -83,8 +83,8 @@ fn judged(row: &Resource, new: &Value, before: &[Value]) {
     strategy.prepare_create(&cx(""), &mut made);
     errors.extend(strategy.validate(&cx(""), &made));
     refused(row, errors);
-    drop(strategy.early_warnings(&made));
-    drop(strategy.warnings_on_create(&made));
+    drop((strategy.traits().early_warnings)(&made));
+    drop(strategy.warnings(&made, None));
     let going = before.iter().cloned().map(|mut old| {
         old.set(&["metadata", "deletionTimestamp"], "2024-01-01T00:00:00Z");
         old
@@ -95,7 +95,7 @@ fn judged(row: &Resource, new: &Value, before: &[Value]) {
         let mut errors = validate_common_update(Meta::of(&changed), Meta::of(old), row.namespaced);
         errors.extend(strategy.validate_update(&cx(""), &changed, old));
         refused(row, errors);
-        drop(strategy.warnings_on_update(&changed, old));
+        drop(strategy.warnings(&changed, Some(old)));
     }
     for (subresource, old) in row.subresources.iter().flat_map(|s| before.iter().map(move |old| (s, old))) {
         let cx = cx(&subresource.name);

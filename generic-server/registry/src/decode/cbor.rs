@@ -8,13 +8,12 @@ use apimachinery::{
     schema::builtin,
 };
 
-use super::{Expected, conform_text};
+use super::{Expected, TypeMetaError, conform_text};
 use crate::options::FieldValidation;
 
-/// Returns the apiVersion and kind that a document declares, or an error message.
-pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), String> {
-    let meta = cbor::type_meta(bytes);
-    let (api_version, kind) = meta.map_err(|error| format!("unable to determine group/version/kind: {error}"))?;
+/// Returns the apiVersion and kind that a document declares.
+pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), TypeMetaError> {
+    let (api_version, kind) = cbor::type_meta(bytes)?;
     // A group version that is none counts as not said.
     let is_none = GroupVersion::parse(&api_version).is_err();
     Ok((if is_none { Str::default() } else { api_version }, kind))
@@ -34,7 +33,7 @@ impl Expected<'_> {
             let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
             return Ok((value.map_err(|why| self.unhandled(why))?, Vec::new()));
         }
-        let (api_version, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why, bytes))?;
+        let (api_version, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why.to_string(), bytes))?;
         let said = object! { "apiVersion" => api_version, "kind" => kind };
         let checked = self.check_kind(said, bytes, Media::Cbor, validation)?;
         let schema = match own {
@@ -57,7 +56,7 @@ impl Expected<'_> {
         let value = match cbor::decode(bytes) {
             Ok(value) => value,
             Err(error) => {
-                let (_, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why, bytes))?;
+                let (_, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why.to_string(), bytes))?;
                 let GvkRef { version, kind: wanted, .. } = self.gvk;
                 let kind = if kind.is_empty() { wanted } else { kind.as_str() };
                 let text = format!("{kind} in version {version:?} cannot be handled as a {wanted}: {error}");

@@ -2,34 +2,47 @@
 
 use apimachinery::{Value, codec::json::scan, meta::go_text::json_type_name};
 
+/// The reason why a document's apiVersion and kind cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum TypeMetaError {
+    /// One of the two fields is not a string.
+    #[error(
+        "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go struct field .{key} of \
+         type string"
+    )]
+    NotAString {
+        /// The field's name.
+        key: &'static str,
+        /// The JSON type of its value.
+        found: &'static str,
+    },
+    /// The document is malformed CBOR.
+    #[error("unable to determine group/version/kind: {0}")]
+    Cbor(#[from] apimachinery::codec::cbor::CborError),
+}
+
 /// Returns Go's type detection error for a kind or apiVersion that is not a string.
 pub fn no_text_in(document: &Value) -> Option<String> {
-    ["apiVersion", "kind"].into_iter().find_map(|key| type_text(document, key, None).err())
+    ["apiVersion", "kind"].into_iter().find_map(|key| type_text(document, key, None).err()).map(|why| why.to_string())
 }
 
 /// Returns a document's `kind` or `apiVersion`, or an empty string if absent. As in Go's type detection, field names
 /// match case-insensitively and the last match wins: in the order of `text` if the document came from JSON, otherwise
 /// in name order.
-pub fn type_text(document: &Value, key: &str, text: Option<&[u8]>) -> Result<String, String> {
+pub fn type_text(document: &Value, key: &'static str, text: Option<&[u8]>) -> Result<String, TypeMetaError> {
     let members = document.as_object().into_iter().flatten();
     let named = members.map(|(name, value)| (name.as_str(), value)).filter(|(name, _)| is_called(name, key));
     let mut named: Vec<(&str, &Value)> = named.collect();
     if let (2.., Some(text)) = (named.len(), text) {
         let order = scan::names(text);
-        named.sort_by_key(|(name, _)| order.iter().rposition(|written| written == name));
+        named.sort_by_cached_key(|(name, _)| order.iter().rposition(|written| written == name));
     }
     let mut found = "";
     for (_, value) in named {
         match value {
             Value::Null => {}
             Value::String(text) => found = text,
-            other => {
-                return Err(format!(
-                    "couldn't get version/kind; json parse error: json: cannot unmarshal {} into Go struct field .{key} of \
-                     type string",
-                    json_type_name(other)
-                ));
-            }
+            other => return Err(TypeMetaError::NotAString { key, found: json_type_name(other) }),
         }
     }
     Ok(found.to_owned())
@@ -51,7 +64,7 @@ mod tests {
 
     fn check(text: &str, in_text: &str, by_name: &str) {
         let document = json::decode(text.as_bytes()).expect(text);
-        let found = |text: Option<&[u8]>| type_text(&document, "kind", text).unwrap_or_else(|why| why);
+        let found = |text: Option<&[u8]>| type_text(&document, "kind", text).unwrap_or_else(|why| why.to_string());
         assert_eq!(found(Some(text.as_bytes())), in_text, "{text}");
         assert_eq!(found(None), by_name, "{text}");
     }

@@ -25,7 +25,8 @@ pub struct WriteContext<'a> {
     pub features: &'a Features,
 }
 
-/// The write rules of one kind. Every method has a default, so a kind overrides only what is specific to it.
+/// The write rules that depend on run-time state: a CRD's schemas, or the feature gates. Everything else about a kind
+/// is data in [`KindTraits`]. Every method has a default.
 ///
 /// Objects come and go in the row's storage version, defaulted. `prepare_*` may change the new object and nothing else;
 /// `validate*` change nothing.
@@ -42,12 +43,6 @@ pub trait Strategy: Send + Sync {
 
     /// Defaults that depend on other fields; static ones are in the schema. Runs on every decoded object.
     fn default(&self, _object: &mut Value) {}
-
-    /// Why a document is none of the kind, though it has its shape: an annotation that stands for a field holds no value of
-    /// the field.
-    fn refuse_document(&self, _object: &Value) -> Option<String> {
-        None
-    }
 
     /// Brings a new object into its initial state: drops what a client may not set.
     fn prepare_create(&self, _cx: &WriteContext<'_>, object: &mut Value) {
@@ -101,23 +96,8 @@ pub trait Strategy: Send + Sync {
         Vec::new()
     }
 
-    /// Warnings for the author of a new object as it came, whether or not it is accepted.
-    fn early_warnings(&self, _object: &Value) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Warnings for the author of a new object.
-    fn warnings_on_create(&self, _object: &Value) -> Vec<String> {
-        Vec::new()
-    }
-
-    /// Warnings for the author of an update.
-    fn warnings_on_update(&self, new: &Value, _old: &Value) -> Vec<String> {
-        self.warnings_on_create(new)
-    }
-
-    /// Warnings for the author of an update of the status.
-    fn warnings_on_status_update(&self, _new: &Value) -> Vec<String> {
+    /// Returns warnings about a valid object. `old` is set for updates.
+    fn warnings(&self, _new: &Value, _old: Option<&Value>) -> Vec<String> {
         Vec::new()
     }
 
@@ -145,10 +125,6 @@ pub trait Strategy: Send + Sync {
     fn refuse_create(&self) -> Option<&'static str> {
         None
     }
-    /// Why the object of this name may not be deleted by name. (That a whole collection goes is not asked about.)
-    fn refuse_delete(&self, _name: &str) -> Option<&'static str> {
-        None
-    }
     /// What is wrong with the new object of an update, as far as upstream says so before it looks at what changed in the
     /// metadata.
     fn revalidate(&self, _cx: &WriteContext<'_>, _new: &Value, _old: &Value) -> Vec<FieldError> {
@@ -159,24 +135,6 @@ pub trait Strategy: Send + Sync {
     fn name_errors(&self, _object: &Value, name: &str, prefix: bool) -> Vec<String> {
         (self.traits().names)(name, prefix)
     }
-
-    /// Seconds that a deleted object lives on for its owner to finish (pods); `None`: deleted at once.
-    /// `asked` is the request's gracePeriodSeconds.
-    fn grace_period(&self, _object: &Value, _asked: Option<i64>) -> Option<i64> {
-        None
-    }
-
-    /// Whether an object in deletion may go once it has no finalizers (namespaces wait for their content: spec.finalizers).
-    fn may_finish_deletion(&self, _object: &Value) -> bool {
-        true
-    }
-
-    /// What else changes about an object when its deletion begins (a namespace's phase).
-    fn mark_deletion(&self, _object: &mut Value) {}
-
-    /// Brings an object that another server stored in an older version, which no row serves, into the storage version.
-    /// Its kind and group are the row's; the apiVersion is set by the caller.
-    fn upgrade(&self, _object: &mut Value) {}
 }
 
 /// Puts a member of the old object into the new one, or removes it if the old one has none.

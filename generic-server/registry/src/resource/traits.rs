@@ -1,4 +1,4 @@
-//! Static properties of a kind, which handlers and the registry query without an object.
+//! The table that describes a kind: its static properties and stateless hooks.
 
 use apimachinery::{Value, meta::names};
 
@@ -32,7 +32,7 @@ pub enum Generation {
     Content,
 }
 
-/// The static properties of a kind.
+/// The static properties and stateless hooks of a kind.
 #[derive(Clone, Copy, Debug)]
 pub struct KindTraits {
     /// It has a status that only the status subresource writes.
@@ -59,8 +59,8 @@ pub struct KindTraits {
     pub orphans_by_default: bool,
     /// What whoever deletes an object without a word on its dependents is told.
     pub orphan_warning: Option<&'static str>,
-    /// A first DELETE always leaves the object there, marked by [`super::Strategy::mark_deletion`] alone, for a controller to
-    /// clear up what belongs to it: no grace period and no generation are counted then.
+    /// The first DELETE only applies `mark_deletion`, without a grace period or a new generation, so that a controller
+    /// can remove the content.
     pub marks_deletion: bool,
     /// A DELETE that is done at once answers the object (as for pods and namespaces) rather than a Status.
     pub returns_deleted_object: bool,
@@ -69,6 +69,22 @@ pub struct KindTraits {
     /// Annotations that stand for members of upstream's internal type: what only shows metadata is made of that type, and has
     /// none of them.
     pub hidden_annotations: &'static [&'static str],
+    /// Rejects a well-formed body at decoding, for example if an annotation that encodes a field is malformed.
+    pub refuse_document: fn(&Value) -> Option<String>,
+    /// Returns warnings about a new object as it was sent, whether or not it is accepted.
+    pub early_warnings: fn(&Value) -> Vec<String>,
+    /// Returns warnings about a status update.
+    pub warnings_on_status_update: fn(&Value) -> Vec<String>,
+    /// Returns the reason why an object cannot be deleted by name. Deleting a collection bypasses it.
+    pub refuse_delete: fn(&str) -> Option<&'static str>,
+    /// Returns the grace period in seconds, given the requested one. `None` deletes immediately.
+    pub grace_period: fn(&Value, Option<i64>) -> Option<i64>,
+    /// Returns whether a terminating object without finalizers can be removed (namespaces wait for their content).
+    pub may_finish_deletion: fn(&Value) -> bool,
+    /// Makes the kind's own changes when a deletion begins, such as a namespace's phase.
+    pub mark_deletion: fn(&mut Value),
+    /// Converts an object stored in a version that no row serves to the storage version. The caller sets apiVersion.
+    pub upgrade: fn(&mut Value),
 }
 
 impl KindTraits {
@@ -90,6 +106,14 @@ impl KindTraits {
         returns_deleted_object: false,
         expires: false,
         hidden_annotations: &[],
+        refuse_document: |_| None,
+        early_warnings: |_| Vec::new(),
+        warnings_on_status_update: |_| Vec::new(),
+        refuse_delete: |_| None,
+        grace_period: |_, _| None,
+        may_finish_deletion: |_| true,
+        mark_deletion: |_| {},
+        upgrade: |_| {},
     };
 
     /// Whether the kind has a generation.

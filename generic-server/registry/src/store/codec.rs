@@ -236,7 +236,7 @@ impl StoredForm {
         }
         match self.conversions.iter().find(|(version, _)| *version == found) {
             Some((_, conversion)) => *object = conversion.to_storage(std::mem::take(object)),
-            None => self.strategy.upgrade(object),
+            None => (self.strategy.traits().upgrade)(object),
         }
         object.make_object().insert("apiVersion", &self.api_version);
     }

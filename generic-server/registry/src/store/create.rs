@@ -118,7 +118,7 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
         // Some kinds write their uid and name elsewhere in the object (jobs), so that both come first.
-        write.warnings.extend(strategy.early_warnings(&object));
+        write.warnings.extend((strategy.traits().early_warnings)(&object));
         strategy.prepare_create(&write.context(&self.settings), &mut object);
         if strategy.traits().has_generation() {
             metadata::metadata_mut(&mut object).insert("generation", 1);
@@ -133,7 +133,7 @@ impl Registry {
         if !errors.is_empty() {
             return Err(Status::invalid(&self.group_kind(), &name, errors));
         }
-        write.warnings.extend(strategy.warnings_on_create(&object));
+        write.warnings.extend(strategy.warnings(&object, None));
         if let Some(change) = change {
             change.may_create().await?;
         }

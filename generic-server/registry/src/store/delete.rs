@@ -130,10 +130,10 @@ impl Registry {
     fn is_settled(&self, object: &Value, options: &DeleteOptions) -> bool {
         let strategy = &self.row.strategy;
         if strategy.traits().marks_deletion {
-            return metadata::is_deleting(object) && !strategy.may_finish_deletion(object);
+            return metadata::is_deleting(object) && !(strategy.traits().may_finish_deletion)(object);
         }
-        let running =
-            running_grace(object).filter(|_| strategy.grace_period(object, options.grace_period_seconds).is_some());
+        let running = running_grace(object)
+            .filter(|_| (strategy.traits().grace_period)(object, options.grace_period_seconds).is_some());
         running.is_some_and(|running| asked_grace(options).is_none_or(|asked| asked >= running))
     }
 
@@ -148,7 +148,7 @@ impl Registry {
         // Of an object that is deleted by its name, admission sees the grace period that it is given.
         let mut shown = options.clone();
         if !asked_name.is_empty() {
-            let grace = self.row.strategy.grace_period(old, options.grace_period_seconds);
+            let grace = (self.row.strategy.traits().grace_period)(old, options.grace_period_seconds);
             shown.grace_period_seconds = grace.or(shown.grace_period_seconds);
         }
         let attributes = Attributes {
@@ -205,7 +205,7 @@ impl Registry {
         options: &DeleteOptions,
     ) -> Result<Attempt<Deleted>, Status> {
         let strategy = &self.row.strategy;
-        let grace = strategy.grace_period(&object, options.grace_period_seconds);
+        let grace = (strategy.traits().grace_period)(&object, options.grace_period_seconds);
         // One that is running is shortened.
         let grace =
             grace.and_then(|given| if running_grace(&object).is_some() { asked_grace(options) } else { Some(given) });
@@ -214,11 +214,11 @@ impl Registry {
         if begins {
             let now = Str::from(Timestamp::now().text(TimeForm::Seconds));
             metadata::metadata_mut(&mut marked).insert("deletionTimestamp", now);
-            strategy.mark_deletion(&mut marked);
+            (strategy.traits().mark_deletion)(&mut marked);
         } else {
             self.set_finalizers(&mut marked, options);
         }
-        let waits = metadata::has_finalizers(&marked) || !strategy.may_finish_deletion(&marked);
+        let waits = metadata::has_finalizers(&marked) || !(strategy.traits().may_finish_deletion)(&marked);
         if begins || waits || grace.is_some_and(|seconds| seconds > 0) {
             if !begins {
                 self.mark(&mut marked, grace.unwrap_or(0));
@@ -347,6 +347,6 @@ impl Registry {
         if generation > 0 && counted {
             metadata.insert("generation", generation + 1);
         }
-        self.row.strategy.mark_deletion(object);
+        (self.row.strategy.traits().mark_deletion)(object);
     }
 }

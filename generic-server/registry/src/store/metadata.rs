@@ -122,18 +122,26 @@ pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mu
 pub(super) fn asked_version(object: &Value) -> Result<u64, String> {
     match text(object, "resourceVersion") {
         "" => Ok(0),
-        version => parse_version(version),
+        version => parse_version(version).map_err(|why| why.to_string()),
     }
 }
 
-/// Parses a resourceVersion as a number. Errors match those of Go's strconv.
-pub fn parse_version(text: &str) -> Result<u64, String> {
+/// A resourceVersion that is not a number. Messages match those of Go's strconv.
+#[derive(Debug, thiserror::Error)]
+pub enum ResourceVersionError {
+    /// It is not a sequence of digits.
+    #[error("strconv.ParseUint: parsing {}: invalid syntax", go_text::quote(.0))]
+    Syntax(String),
+    /// It does not fit in 64 bits.
+    #[error("strconv.ParseUint: parsing {}: value out of range", go_text::quote(.0))]
+    Range(String),
+}
+
+/// Parses a resourceVersion as a number.
+pub fn parse_version(text: &str) -> Result<u64, ResourceVersionError> {
     let digits = if text.starts_with('+') { "" } else { text };
-    digits.parse().map_err(|e: std::num::ParseIntError| {
-        let why = match e.kind() {
-            std::num::IntErrorKind::PosOverflow => "value out of range",
-            _ => "invalid syntax",
-        };
-        format!("strconv.ParseUint: parsing {}: {why}", go_text::quote(text))
+    digits.parse().map_err(|error: std::num::ParseIntError| match error.kind() {
+        std::num::IntErrorKind::PosOverflow => ResourceVersionError::Range(text.to_owned()),
+        _ => ResourceVersionError::Syntax(text.to_owned()),
     })
 }

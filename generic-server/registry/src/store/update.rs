@@ -309,8 +309,8 @@ impl Registry {
             return Err(Status::invalid(&self.group_kind(), name, errors));
         }
         match write.subresource {
-            "" => write.warnings.extend(strategy.warnings_on_update(new, old)),
-            "status" => write.warnings.extend(strategy.warnings_on_status_update(new)),
+            "" => write.warnings.extend(strategy.warnings(new, Some(old))),
+            "status" => write.warnings.extend((strategy.traits().warnings_on_status_update)(new)),
             _ => {}
         }
         let attributes = write.attributes(Operation::Update, name, Some(old));
@@ -355,7 +355,7 @@ impl Registry {
     /// Whether nothing is left to do for an object in deletion: its grace period is zero.
     fn finishes_deletion(&self, object: &Value) -> bool {
         object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64).unwrap_or(0) == 0
-            && self.row.strategy.may_finish_deletion(object)
+            && (self.row.strategy.traits().may_finish_deletion)(object)
     }
 
     /// The update took the last finalizer of an object in deletion: it goes.

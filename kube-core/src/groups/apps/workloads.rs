@@ -224,7 +224,7 @@ mod tests {
             object
         };
         let check = |text: &str, expect: Option<&str>| {
-            let found = (DAEMON_SETS.refuse)(&annotated(&TEMPLATE_GENERATION, text));
+            let found = (DAEMON_SETS.traits.refuse_document)(&annotated(&TEMPLATE_GENERATION, text));
             assert_eq!(found.as_deref(), expect);
         };
         check("5", None);
@@ -237,7 +237,7 @@ mod tests {
         let read = |text: &str| {
             let mut object = annotated(&ROLLBACK_TO, text);
             deployment(&mut object);
-            match (DEPLOYMENTS.refuse)(&object) {
+            match (DEPLOYMENTS.traits.refuse_document)(&object) {
                 None => object.str_at(&ROLLBACK_TO).unwrap_or_default().to_owned(),
                 Some(why) => why,
             }

@@ -17,8 +17,6 @@ pub(super) const RULES: Rules = Rules {
     defaults,
     create,
     update,
-    may_finish,
-    deleting,
     validate,
     revalidate: Some(|cx, new, _, errors| validate(cx, new, errors)),
     validate_status,
@@ -30,6 +28,8 @@ pub(super) const RULES: Rules = Rules {
     resets: &[("finalize", &[&["status"]])],
     traits: KindTraits {
         marks_deletion: true,
+        mark_deletion: deleting,
+        may_finish_deletion: may_finish,
         ..Rules::STATUS.returns_deleted().names(names::name_is_dns_label).traits
     },
     ..Rules::PLAIN

@@ -3,7 +3,7 @@
 mod groups;
 mod validation;
 
-use registry::resource::Resource;
+use registry::resource::{KindTraits, Resource};
 
 use crate::{
     printer,
@@ -15,7 +15,7 @@ const V1: GroupVersion = GroupVersion("scheduling.k8s.io", "v1");
 const V1ALPHA2: GroupVersion = GroupVersion("scheduling.k8s.io", "v1alpha2");
 
 /// A class has a generation, and nothing of it that may change counts.
-const RULES: Rules = Rules { refuse_delete, ..CLASSES };
+const RULES: Rules = Rules { traits: KindTraits { refuse_delete, ..CLASSES.traits }, ..CLASSES };
 
 const CLASSES: Rules = Rules::PLAIN
     .counts(&[])

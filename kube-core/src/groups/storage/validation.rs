@@ -216,8 +216,6 @@ pub(super) fn node(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors
 /// the gate MutableCSINodeAllocatableCount) for how much it can take.
 pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     node(cx, new, errors);
-    let drivers =
-        |object: &Value| object.at(&["spec", "drivers"]).and_then(Value::as_array).unwrap_or_default().to_vec();
     let may_take_more = errors.has("MutableCSINodeAllocatableCount");
     let fixed = |driver: &Value| {
         let mut fixed = driver.clone();
@@ -227,14 +225,17 @@ pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_
         fixed
     };
     let spec = new.at("spec");
-    let now = drivers(new.value());
-    for before in drivers(old.value()) {
-        for driver in now.iter().filter(|driver| driver.get("name") == before.get("name")) {
-            let driver = fixed(driver);
-            if !driver.semantic_eq(&fixed(&before)) {
-                let shown = internal::shown("CSINodeDriver", &driver);
-                spec.at("drivers").invalid_as(shown, "field is immutable", errors);
-            }
+    let [now, before] =
+        [new, old].map(|node| node.value().at(&["spec", "drivers"]).and_then(Value::as_array).unwrap_or_default());
+    let mut by_name: HashMap<Option<&str>, Vec<&Value>> = HashMap::new();
+    for driver in now {
+        by_name.entry(driver.str_at(&["name"])).or_default().push(driver);
+    }
+    for before in before {
+        let namesakes = by_name.remove(&before.str_at(&["name"])).unwrap_or_default();
+        let before = fixed(before);
+        for driver in namesakes.into_iter().map(fixed).filter(|driver| !driver.semantic_eq(&before)) {
+            spec.at("drivers").invalid_as(internal::shown("CSINodeDriver", &driver), "field is immutable", errors);
         }
     }
 }

@@ -5,7 +5,7 @@ use apimachinery::{
     meta::{TimeForm, Timestamp},
     object,
 };
-use registry::resource::WriteContext;
+use registry::resource::{KindTraits, WriteContext};
 
 use super::{
     affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
@@ -23,13 +23,16 @@ pub(crate) const RULES: Rules = Rules {
     validate_update: Some(validation::validate_update),
     validate_status: validation::validate_status,
     warn: warnings::pod,
-    warn_status: warnings::status_addresses,
-    warn_early: warnings::annotated_armor,
-    grace,
     subresources: &[ephemeral_containers::EPHEMERAL_CONTAINERS, resize::RESIZE],
     status_leaves: &[&["spec"], &["metadata", "deletionTimestamp"], &["metadata", "ownerReferences"]],
     keeps_status: true,
-    ..Rules::WORKLOAD.returns_deleted()
+    traits: KindTraits {
+        warnings_on_status_update: warnings::status_addresses,
+        early_warnings: warnings::annotated_armor,
+        grace_period: grace,
+        ..Rules::WORKLOAD.returns_deleted().traits
+    },
+    ..Rules::PLAIN
 };
 
 fn create(cx: &WriteContext<'_>, pod: &mut Value) {

@@ -29,8 +29,11 @@ const STRICTLY_NAMED: Rules = Rules {
     validate_update: Some(validation::update),
     validate_status: validation::status,
     warn: warnings::warnings,
-    warn_status: balancer_warnings,
-    ..Rules::STATUS.create_on_update().returns_deleted().names(names::name_is_dns1035_label)
+    ..Rules::STATUS
+        .warn_status(balancer_warnings)
+        .create_on_update()
+        .returns_deleted()
+        .names(names::name_is_dns1035_label)
 };
 
 /// The rules of endpoints.
