@@ -281,7 +281,7 @@ impl Labels {
 pub(crate) fn verb_of(request: &Request) -> &'static str {
     let info = &request.info;
     match info.verb {
-        Verb::Patch if request.header("content-type") == Some("application/apply-patch+yaml") => "APPLY",
+        Verb::Patch if request.header(http::header::CONTENT_TYPE) == Some("application/apply-patch+yaml") => "APPLY",
         Verb::DeleteCollection => "DELETE",
         _ if matches!(info.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy") => "CONNECT",
         known => verb(known),
@@ -395,7 +395,7 @@ pub struct MetricsEndpoint(pub Arc<Metrics>, pub MetricsFilter);
 #[async_trait]
 impl Endpoint for MetricsEndpoint {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let format = MetricsFormat::of(request.header("accept").unwrap_or_default());
+        let format = MetricsFormat::of(request.header(http::header::ACCEPT).unwrap_or_default());
         let (families, natives) = self.1.apply(self.0.registry.gather());
         let out = if format.protobuf {
             protobuf::encode(&families, &natives)

@@ -128,7 +128,9 @@ impl Offer {
     /// parameters, and of wildcards it knows but one. None at all accepts everything.
     pub fn has_media(&self, accept: &str) -> bool {
         let mut names = accept.split(',').map(|clause| clause.split(';').next().unwrap_or("").trim());
-        accept.is_empty() || names.any(|name| name == "*/*" || self.routed_names().any(|known| known == name))
+        accept.is_empty()
+            || usual_choice(accept, self).is_some()
+            || names.any(|name| name == "*/*" || self.routed_names().any(|known| known == name))
     }
 }
 
@@ -189,6 +191,7 @@ impl Accepted {
 pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>, offer: &Offer) -> Option<Accepted> {
     let (media, form, asked_pretty) = match accept.unwrap_or("") {
         "" => (offer.media[0], Form::Whole, false),
+        accept if let Some(media) = usual_choice(accept, offer) => (media, Form::Whole, false),
         accept => {
             let clauses = clauses(accept);
             // Where there is an aggregated form, whoever names it anywhere gets it.
@@ -205,6 +208,21 @@ pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>
             Some(flag) => matches!(flag, "1" | "t" | "T" | "true" | "TRUE" | "True"),
         };
     Some(Accepted { media, form, pretty: pretty && media == Media::Json })
+}
+
+/// The Accept headers of common clients, each with the media type that it prefers (`None` for any).
+const USUAL: [(&str, Option<Media>); 5] = [
+    ("*/*", None),
+    ("application/json", Some(Media::Json)),
+    ("application/json, */*", Some(Media::Json)),
+    ("application/vnd.kubernetes.protobuf, */*", Some(Media::Protobuf)),
+    ("application/vnd.kubernetes.protobuf,application/json", Some(Media::Protobuf)),
+];
+
+/// Negotiates without parsing if the header is a common one and its first choice is offered.
+fn usual_choice(accept: &str, offer: &Offer) -> Option<Media> {
+    let media = USUAL.iter().find(|(header, _)| *header == accept)?.1.unwrap_or(offer.media[0]);
+    offer.whole.contains(&media).then_some(media)
 }
 
 /// The first clause that can be met, with the encoding and the form, and whether it asks for indented text.

@@ -106,7 +106,7 @@ impl Request {
     }
 
     /// A header's value as text; the first one if it is repeated.
-    pub fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
         std::str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
     }
 
@@ -123,7 +123,7 @@ impl Request {
 
 /// Has the values of headers be UTF-8, so that all of them can be read.
 pub(crate) fn mend_headers(headers: &mut HeaderMap) {
-    for value in headers.values_mut() {
+    for value in headers.values_mut().filter(|value| !value.as_bytes().is_ascii()) {
         if let Cow::Owned(mended) = String::from_utf8_lossy(value.as_bytes())
             && let Ok(mended) = HeaderValue::from_bytes(mended.as_bytes())
         {

@@ -24,6 +24,9 @@ pub type Response = HttpResponse<Body>;
 /// What every answer says to caches, unless it has more to say.
 pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache, private");
 
+/// The number of headers in a typical response, including those that the pipeline and hyper add.
+const USUAL_HEADERS: usize = 8;
+
 /// Builds a plain-text response in the format of Go's `http.Error` and the health handlers.
 pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
     let mut response = HttpResponse::new(Body::full(body));
@@ -43,6 +46,7 @@ pub fn page_not_found() -> Response {
 pub fn bytes(code: StatusCode, content_type: &str, body: Body) -> Response {
     let mut response = HttpResponse::new(body);
     *response.status_mut() = code;
+    response.headers_mut().reserve(USUAL_HEADERS);
     if let Ok(value) = HeaderValue::from_str(content_type) {
         response.headers_mut().insert(header::CONTENT_TYPE, value);
     }
@@ -141,9 +145,9 @@ pub(crate) fn negotiated_early(request: &Request) -> Option<Accepted> {
 }
 
 fn negotiated_of(request: &Request, offer: Offer) -> Option<Accepted> {
-    let accept = request.header("accept");
+    let accept = request.header(header::ACCEPT);
     let offer = offered(request, accept, &offer);
-    negotiate(accept, request.query.get("pretty"), request.header("user-agent"), &offer)
+    negotiate(accept, request.query.get("pretty"), request.header(header::USER_AGENT), &offer)
 }
 
 /// What is offered to the request. CBOR is only had by its name, so that nobody else need be asked whether it is there.
@@ -178,13 +182,14 @@ pub fn content_type(accepted: Accepted) -> &'static str {
 
 /// Negotiates a format from the offer, or fails with a 406 that lists the supported ones.
 pub fn accepted(request: &Request, whole: &Offer) -> Result<Accepted, Status> {
-    let accept = request.header("accept");
+    let accept = request.header(header::ACCEPT);
     let may_stream = request.info.is_resource && matches!(request.info.verb, Verb::List | Verb::Watch);
     let offer = &offered(request, accept, whole);
     let named = accept.unwrap_or("");
     let routed = !offer.routed || offer.has_media(named) || (may_stream && offer.has_sequence(named));
-    let agreed =
-        routed.then(|| negotiate(accept, request.query.get("pretty"), request.header("user-agent"), offer)).flatten();
+    let agreed = routed
+        .then(|| negotiate(accept, request.query.get("pretty"), request.header(header::USER_AGENT), offer))
+        .flatten();
     agreed.ok_or_else(|| not_acceptable(&whole.to(&request.extensions), may_stream, routed))
 }
 

@@ -1,7 +1,7 @@
 //! Formats fields in text logs. Many contain client input, so control characters are escaped and anything but a plain
 //! word is quoted, which prevents forged lines and fields.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use tracing::field::{Field, Visit};
 use tracing_subscriber::{
@@ -13,20 +13,22 @@ use tracing_subscriber::{
 pub(super) struct TextFields;
 
 impl<'writer> FormatFields<'writer> for TextFields {
-    fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> fmt::Result {
-        let mut line = Line { writer, is_empty: true, result: Ok(()) };
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> fmt::Result {
+        // Every request formats its span. One write spares the destination from growing field by field.
+        let mut line = Line { writer: String::with_capacity(256), is_empty: true, result: Ok(()) };
         fields.record(&mut line);
-        line.result
+        line.result?;
+        writer.write_str(&line.writer)
     }
 }
 
-struct Line<'writer> {
-    writer: Writer<'writer>,
+struct Line {
+    writer: String,
     is_empty: bool,
     result: fmt::Result,
 }
 
-impl Line<'_> {
+impl Line {
     fn write(&mut self, field: &Field, value: &str) -> fmt::Result {
         if !std::mem::take(&mut self.is_empty) {
             self.writer.write_char(' ')?;
@@ -45,7 +47,7 @@ impl Line<'_> {
     }
 }
 
-impl Visit for Line<'_> {
+impl Visit for Line {
     fn record_str(&mut self, field: &Field, value: &str) {
         if self.result.is_ok() {
             self.result = self.write(field, value);

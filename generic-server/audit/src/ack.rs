@@ -1,26 +1,25 @@
 //! Acknowledgments for callers that wait until the backends have processed an event.
 
-use std::time::Instant;
+use std::{future::poll_fn, task::Poll, time::Instant};
 
 use tokio::{sync::oneshot, task::JoinHandle};
 
 /// The delivery outcome of an event. Callers that do not need it can drop it.
-#[derive(Debug)]
 pub struct Ack(State);
 
-#[derive(Debug)]
 enum State {
-    /// Whether all backends that must take the event have; those that are waited for say it later.
+    /// Whether the backends that have finished accepted the event, and the backends that have not finished.
     Handed(bool, Vec<Waited>),
     Encoding(JoinHandle<Ack>),
 }
 
-/// A backend that is waited for.
-#[derive(Debug)]
+/// A backend that the caller waits for.
 struct Waited {
     taken: oneshot::Receiver<bool>,
-    /// Whether it must take the event.
+    /// Whether it must accept the event.
     must: bool,
+    /// Starts the write when dropped.
+    flush: Option<Box<dyn Send + Sync>>,
 }
 
 impl Ack {
@@ -29,26 +28,25 @@ impl Ack {
     }
 
     pub(crate) fn waiting(taken: oneshot::Receiver<bool>) -> Self {
-        Ack(State::Handed(true, vec![Waited { taken, must: true }]))
+        Ack(State::Handed(true, vec![Waited { taken, must: true, flush: None }]))
+    }
+
+    /// Waits for a write that dropping `flush` starts.
+    pub(crate) fn flushing(taken: oneshot::Receiver<bool>, flush: impl Send + Sync + 'static) -> Self {
+        Ack(State::Handed(true, vec![Waited { taken, must: true, flush: Some(Box::new(flush)) }]))
     }
 
     pub(crate) fn encoding(task: JoinHandle<Ack>) -> Self {
         Ack(State::Encoding(task))
     }
 
-    /// Of several backends.
-    pub(crate) fn all(acks: Vec<Ack>) -> Self {
-        let (mut all, mut waited) = (true, Vec::new());
-        for ack in acks {
-            match ack.0 {
-                State::Handed(taken, more) => {
-                    all &= taken;
-                    waited.extend(more);
-                }
-                State::Encoding(_) => unreachable!("backends are handed what is encoded"),
-            }
-        }
-        Ack(State::Handed(all, waited))
+    /// Combines the acknowledgments of two backends.
+    pub(crate) fn and(self, other: Ack) -> Self {
+        let (State::Handed(taken, mut waited), State::Handed(also, more)) = (self.0, other.0) else {
+            unreachable!("backends receive encoded events")
+        };
+        waited.extend(more);
+        Ack(State::Handed(taken && also, waited))
     }
 
     /// Of a backend that may fail.
@@ -69,17 +67,39 @@ impl Ack {
 
     /// Waits for the backends that the mode waits for, at most until a moment; whether all have taken the event that must.
     pub async fn wait_until(self, deadline: Instant) -> bool {
-        let (mut all, waited) = match self.0 {
+        let (mut all, mut waited) = match self.0 {
             State::Handed(all, waited) => (all, waited),
             State::Encoding(task) => match tokio::time::timeout_at(deadline.into(), task).await {
                 Ok(Ok(Ack(State::Handed(all, waited)))) => (all, waited),
                 _ => return false,
             },
         };
-        for Waited { taken, must } in waited {
-            let taken = tokio::time::timeout_at(deadline.into(), taken).await;
-            all &= matches!(taken, Ok(Ok(true))) || !must;
+        if waited.iter().any(|waited| waited.flush.is_some()) {
+            // Group commit: other runnable requests add their events first, and one write takes them all.
+            yield_once().await;
+            waited.iter_mut().for_each(|waited| waited.flush = None);
+        }
+        for Waited { mut taken, must, .. } in waited {
+            all &= match taken.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => {
+                    tokio::time::timeout_at(deadline.into(), taken).await == Ok(Ok(true))
+                }
+                done => done == Ok(true),
+            } || !must;
         }
         all
     }
+}
+
+/// Yields to the executor. Unlike tokio's `yield_now`, it wakes the task during the poll, which is how the executor of
+/// an HTTP/2 connection recognizes a yield.
+fn yield_once() -> impl Future<Output = ()> {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
 }

@@ -56,7 +56,7 @@ impl Auditor {
             legacy: self.backends.iter().any(Backend::takes_text).then(|| event.legacy().into()),
             line,
         };
-        let acks = self.backends.iter().map(|backend| backend.push(&prepared, &self.metrics)).collect();
-        Ack::all(acks)
+        let acks = self.backends.iter().map(|backend| backend.push(&prepared, &self.metrics));
+        acks.reduce(Ack::and).unwrap_or(Ack::taken(true))
     }
 }

@@ -158,7 +158,10 @@ impl Level {
         let arrival = set.arrive(now, ticket, request.work, request.hash, grants);
         let answer = match arrival {
             Arrival::Execute(execution) => {
-                inner.begin(ticket, request.clone(), SystemTime::now(), execution.queue());
+                if !inner.set.is_exempt() {
+                    request.metrics.waited(Duration::ZERO, true);
+                }
+                inner.begin(now, ticket, request.clone(), None, execution.queue());
                 Ok(Seat { level: self.clone(), ticket, execution: Some(execution), waited: Duration::ZERO })
             }
             Arrival::Wait(queue) => {
@@ -189,7 +192,7 @@ impl Level {
     fn finish(self: &Arc<Self>, ticket: Ticket, execution: Execution) {
         let now = timing::now();
         let mut inner = self.lock();
-        inner.end(ticket, now.saturating_sub(execution.started()));
+        inner.end(now, ticket, now.saturating_sub(execution.started()));
         let Inner { set, grants, .. } = &mut *inner;
         set.finish(now, execution, grants);
         self.settle(inner, now);
@@ -203,14 +206,14 @@ impl Level {
                 Some(waiter) => {
                     waiter.request.metrics.queued(-1, &waiter.request.work, 0);
                     inner.metrics.waiting(waiter.request.mutating, -1);
-                    inner.begin(ticket, waiter.request, waiter.arrived, queue);
+                    inner.begin(now, ticket, waiter.request, Some(waiter.arrived), queue);
                     waiter.wake.send(execution).err()
                 }
                 None => Some(execution),
             };
             // Whoever has given up meanwhile has its seats free for others.
             if let Some(execution) = gone {
-                inner.end(ticket, 0);
+                inner.end(now, ticket, 0);
                 let Inner { set, grants, .. } = &mut *inner;
                 set.finish(now, execution, grants);
             }
@@ -277,17 +280,25 @@ enum Refusal {
 }
 
 impl Inner {
-    fn begin(&mut self, ticket: Ticket, request: Arriving, arrived: SystemTime, queue: Option<usize>) {
+    fn begin(
+        &mut self,
+        now: Nanos,
+        ticket: Ticket,
+        request: Arriving,
+        arrived: Option<SystemTime>,
+        queue: Option<usize>,
+    ) {
         request.metrics.began(&request.work);
-        self.metrics.executing(request.mutating, 1);
-        self.running.insert(ticket, Running { request, arrived, started: SystemTime::now(), queue });
+        self.metrics.executing(now, request.mutating, 1);
+        let started = SystemTime::now();
+        self.running.insert(ticket, Running { request, arrived: arrived.unwrap_or(started), started, queue });
     }
 
-    fn end(&mut self, ticket: Ticket, took: Nanos) {
+    fn end(&mut self, now: Nanos, ticket: Ticket, took: Nanos) {
         if let Some(running) = self.running.remove(&ticket) {
             let Arriving { metrics, work, mutating, watch, .. } = &running.request;
             metrics.ended(work, *watch, Duration::from_nanos(took));
-            self.metrics.executing(*mutating, -1);
+            self.metrics.executing(now, *mutating, -1);
         }
     }
 }

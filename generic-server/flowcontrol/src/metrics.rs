@@ -327,8 +327,8 @@ impl LevelMetrics {
         self.kinds[0][usize::from(mutating)].add(crate::timing::now(), change as f64);
     }
 
-    pub(crate) fn executing(&self, mutating: bool, change: i64) {
-        self.kinds[1][usize::from(mutating)].add(crate::timing::now(), change as f64);
+    pub(crate) fn executing(&self, now: Nanos, mutating: bool, change: i64) {
+        self.kinds[1][usize::from(mutating)].add(now, change as f64);
     }
 
     /// What the level looks like now.

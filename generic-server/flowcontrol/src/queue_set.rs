@@ -271,6 +271,11 @@ impl QueueSet {
         first.filter(|_| self.waiting > 0)
     }
 
+    /// Returns whether the level admits every request.
+    pub(crate) fn is_exempt(&self) -> bool {
+        self.response == LimitResponse::Exempt
+    }
+
     /// Whether nothing waits or runs.
     pub fn is_idle(&self) -> bool {
         self.waiting == 0 && self.executing == 0 && self.lingering.is_empty()

@@ -44,7 +44,7 @@ pub(super) async fn read_ahead(request: &mut Request) {
 pub(super) fn values_ahead(request: &Request) -> usize {
     match request.extensions.get() {
         Some(ReadAhead(Ok(bytes))) => {
-            let is_cbor = request.header("content-type").is_some_and(|media| media.contains("cbor"));
+            let is_cbor = request.header(http::header::CONTENT_TYPE).is_some_and(|media| media.contains("cbor"));
             if is_cbor { bytes.len() / 2 } else { values(bytes) }
         }
         _ => 0,
@@ -71,7 +71,7 @@ pub async fn read_body(request: &mut Request) -> Result<Bytes, Status> {
 async fn receive(request: &mut Request) -> Result<Bytes, Status> {
     let Some(mut body) = request.body.take() else { return Ok(Bytes::new()) };
     let too_large = || Status::request_entity_too_large(format!("limit is {LIMIT}"));
-    let announced = request.header("content-length").and_then(|l| l.parse::<usize>().ok()).unwrap_or(0);
+    let announced = request.header(http::header::CONTENT_LENGTH).and_then(|l| l.parse::<usize>().ok()).unwrap_or(0);
     if announced > LIMIT {
         drain(&mut body).await;
         return Err(too_large());
@@ -124,7 +124,7 @@ pub(super) fn record_patch(request: &Request, bytes: &Bytes, kind: PatchType) {
 /// The encoding of a request's body.
 pub(super) fn media_of(request: &Request) -> Result<Media, Status> {
     let readable = readable_media(&request.extensions);
-    request_media(request.header("content-type"), readable)
+    request_media(request.header(http::header::CONTENT_TYPE), readable)
         .ok_or_else(|| Status::unsupported_media_type(&readable.iter().map(|m| m.name()).collect::<Vec<_>>()))
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     if object.bytes().len() <= offload::INLINE {
         return shown.await;
     }
-    offload::run(&target.request.user.name, pin!(shown)).await?
+    Box::pin(async { offload::run(&target.request.user.name, pin!(shown)).await }).await?
 }
 
 /// The state that a resourceVersion asks for.

@@ -92,7 +92,17 @@ impl Target {
 }
 
 /// Serves a request for a resource that has a row. Requests involving large objects are handled off the reactor.
-pub async fn serve(mut request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
+pub async fn serve(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
+    // Rare branches are boxed here and below: every request allocates and copies the largest inline one.
+    if is_write(&request, &entry) {
+        Box::pin(serve_by_size(request, entry)).await
+    } else {
+        answer(request, entry).await
+    }
+}
+
+/// Serves a write, off the reactor if it is large.
+async fn serve_by_size(mut request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     let is_large = is_large(&request, &entry);
     if is_large || brings_more(&request, &entry, offload::VALUES) {
         body::read_ahead(&mut request).await;
@@ -178,12 +188,12 @@ async fn dispatch(request: Request, entry: Arc<TableEntry>) -> Result<Response, 
     let Some(registry) = entry.registry.clone() else { return Err(Status::method_not_allowed()) };
     if !registry.cache().is_live() {
         // Whoever watches from what is written now is to find it in the cache; but nobody is refused because it is not there.
-        registry.cache().ready_in_time().await;
+        Box::pin(registry.cache().ready_in_time()).await;
     }
     let target = Target { request, registry, entry: entry.clone() };
     if let Some(kind) = entry.row.subresource(&subresource).map(|s| &s.kind) {
         return match kind {
-            SubresourceKind::Scale { .. } => scale::serve(target).await,
+            SubresourceKind::Scale { .. } => Box::pin(scale::serve(target)).await,
             _ => serve_object(target).await,
         };
     }

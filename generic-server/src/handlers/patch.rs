@@ -44,7 +44,7 @@ impl PatchType {
     ];
 
     pub(super) fn read(request: &Request, row: &Resource) -> Result<Self, Status> {
-        let content_type = request.header("content-type");
+        let content_type = request.header(http::header::CONTENT_TYPE);
         let essence = content_type.unwrap_or("").split(';').next().unwrap_or("").trim();
         match essence {
             "application/json-patch+json" => Ok(PatchType::Json),

@@ -37,9 +37,9 @@ pub(super) fn of_handler(request: &Request, row: &Resource) -> Span {
     }
     traces::span(name, |a| {
         let info = &request.info;
-        let agent = request.header(header::USER_AGENT.as_str()).filter(|agent| !agent.is_empty());
+        let agent = request.header(header::USER_AGENT).filter(|agent| !agent.is_empty());
         let agent = agent.unwrap_or("unknown");
-        a.text("accept", request.header(header::ACCEPT.as_str()).unwrap_or_default());
+        a.text("accept", request.header(header::ACCEPT).unwrap_or_default());
         a.text("audit-id", audit_id_cut(&request.audit_id));
         a.text("client", client_address(request));
         a.text("api-group", &info.group);

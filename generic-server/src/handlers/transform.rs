@@ -157,7 +157,7 @@ impl View {
     /// The JSON of a cached object in the version asked for.
     pub async fn fetch(&self, lister: &Lister, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &self.version {
-            Some(version) => lister.in_version(version, object).await,
+            Some(version) => Box::pin(lister.in_version(version, object)).await,
             None => Ok(object.bytes().clone()),
         }
     }
@@ -182,7 +182,7 @@ impl View {
 
     /// One cached object.
     pub async fn object(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {
-        self.audit.timed(Layer::Transform, self.shown(code, lister, object)).await
+        self.audit.timed(Layer::Transform, std::pin::pin!(self.shown(code, lister, object))).await
     }
 
     async fn shown(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {

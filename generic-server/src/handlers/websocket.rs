@@ -35,7 +35,7 @@ const LENGTH: usize = 4;
 fn handshake(request: &Request) -> Result<Handshake, Refusal> {
     let handshake = Handshake::read(&request.method, &request.headers)?;
     let refuse = |status| Err(Refusal { status, text: "" });
-    if request.header(header::ORIGIN.as_str()).is_none_or(|origin| GoUrl::parse_request_uri(origin).is_err()) {
+    if request.header(header::ORIGIN).is_none_or(|origin| GoUrl::parse_request_uri(origin).is_err()) {
         return refuse(StatusCode::FORBIDDEN);
     }
     if asked_protocols(&request.headers).count() > 1 {

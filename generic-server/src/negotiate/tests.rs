@@ -165,3 +165,22 @@ fn content_types_name_encodings() {
     check("text/yaml", None);
     check("application/vnd.kubernetes.protobuf", Some(Media::Protobuf));
 }
+
+#[test]
+fn common_headers_negotiate_as_if_they_were_parsed() {
+    for offer in [Offer::OBJECTS, Offer::CUSTOM, Offer::STREAM, Offer::PLAIN, Offer::DISCOVERY, Offer::JSON] {
+        for (usual, _) in USUAL {
+            let parsed = format!("{usual} ");
+            assert_eq!(negotiate(Some(usual), None, None, &offer), negotiate(Some(&parsed), None, None, &offer));
+            assert_eq!(offer.has_media(usual), offer.has_media(&parsed), "{usual}");
+        }
+    }
+}
+
+#[test]
+fn a_content_type_may_fill_a_header_with_parameters() {
+    let params: String = (0..100_000).map(|i| format!(";p{i}=a")).collect();
+    let media = |last: &str| request_media(Some(&format!("application/json{params};{last}")), BASE_MEDIA);
+    assert_eq!(media("p0=a"), Some(Media::Json));
+    assert_eq!(media("p0=b"), None);
+}

@@ -207,7 +207,7 @@ impl Discovery {
                 let offer = if *aggregates { self.offer } else { Offer { routed: false, ..Offer::WITHOUT_CBOR } };
                 let accepted = response::accepted(request, &offer)?;
                 if let Form::Aggregated { beta } = accepted.form {
-                    let accept = request.header("accept").unwrap_or_default();
+                    let accept = request.header(header::ACCEPT).unwrap_or_default();
                     if accept.contains("nopeer") && asks_for_one_server(accept) {
                         count(Event::Alone);
                     } else if let Some(whole) = self.whole.as_ref().filter(|_| !beta) {

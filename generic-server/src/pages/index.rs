@@ -141,7 +141,7 @@ impl Endpoint for Version {
             return Err(Status::method_not_allowed());
         }
         // A router looks at the media type, and nobody at its parameters.
-        if !Offer::JSON.has_media(request.header("accept").unwrap_or("")) {
+        if !Offer::JSON.has_media(request.header(http::header::ACCEPT).unwrap_or("")) {
             response::accepted(&request, &Offer::JSON)?;
         }
         // Meant for people, whoever asks.

@@ -101,7 +101,7 @@ fn page(
     document: impl FnOnce() -> Value,
 ) -> Result<Response, Status> {
     let serves_cbor = request.serves_cbor();
-    match wanted(request.header("accept").unwrap_or(""), kind, serves_cbor) {
+    match wanted(request.header(http::header::ACCEPT).unwrap_or(""), kind, serves_cbor) {
         None => {
             let known = ["application/json", "application/yaml", "text/plain", "application/cbor"];
             Err(Status::not_acceptable(&known[..if serves_cbor { 4 } else { 3 }]))

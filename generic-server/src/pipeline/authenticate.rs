@@ -127,7 +127,7 @@ impl Authentication {
                 Err(why) => objection = Some(why.into()),
             }
         }
-        if let Some(token) = request.header(AUTHORIZATION.as_str()).and_then(bearer_token) {
+        if let Some(token) = request.header(AUTHORIZATION).and_then(bearer_token) {
             if !self.loopback_token.is_empty() && constant_time_eq(token.as_bytes(), self.loopback_token.as_bytes()) {
                 return Ok(Some(Arc::new(User::loopback())));
             }
@@ -195,7 +195,7 @@ fn bearer_token(header: &str) -> Option<&str> {
 
 /// Whether there is a second space before the token, which is not read then.
 pub(super) fn has_extra_space(request: &Request) -> bool {
-    request.header(AUTHORIZATION.as_str()).and_then(bearer) == Some("")
+    request.header(AUTHORIZATION).and_then(bearer) == Some("")
 }
 
 /// Compares secrets without telling by its time how much of them agrees.

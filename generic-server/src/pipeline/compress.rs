@@ -14,7 +14,7 @@ pub(super) fn allowed(request: &Request) -> bool {
     let info = &request.info;
     let ours = info.is_resource
         || ["/api", "/apis", "/openapi/v2", "/metrics"].iter().any(|root| info.path.trim_end_matches('/') == *root);
-    ours && info.verb != Verb::Watch && takes_gzip(request.header("accept-encoding").unwrap_or(""))
+    ours && info.verb != Verb::Watch && takes_gzip(request.header(header::ACCEPT_ENCODING).unwrap_or(""))
 }
 
 /// As upstream reads the header: gzip stands in it, and without parameters.

@@ -24,7 +24,7 @@ impl Cors {
 
     /// The answer to a preflight request.
     pub(super) fn preflight(&self, request: &Request) -> Option<Response> {
-        let origin = request.header("origin")?;
+        let origin = request.header(header::ORIGIN)?;
         if request.method != Method::OPTIONS || !self.0.is_match(origin) {
             return None;
         }

@@ -155,7 +155,7 @@ impl Pipeline {
         let is_resource = request.info.is_resource;
         let label = self.metrics.start(&request);
         let (audit_id, audit) = (request.audit_id.clone(), request.audit.clone());
-        let origin = request.header("origin").map(str::to_owned);
+        let origin = request.header(http::header::ORIGIN).map(str::to_owned);
         let compress = self.compress && compress::allowed(&request);
         let extra_space = authenticate::has_extra_space(&request);
         // Pinned here and passed by reference, as below: a future that is passed by value is held twice by its caller, and

@@ -214,7 +214,7 @@ fn describe(request: &Request, a: &mut Attributes) {
         a.text("network.peer.address", &remote);
         a.int("network.peer.port", peer.port());
     }
-    a.text_if("user_agent.original", request.header(header::USER_AGENT.as_str()).unwrap_or_default());
+    a.text_if("user_agent.original", request.header(header::USER_AGENT).unwrap_or_default());
     let before = request.header("x-forwarded-for").and_then(|list| list.split(',').next()).map(str::trim);
     a.text_if("client.address", before.filter(|first| !first.is_empty()).unwrap_or(&remote));
     a.text_if("url.path", &request.info.path);

@@ -1,19 +1,19 @@
 //! The executor for the requests of one HTTP/2 connection.
 //!
-//! Most requests are answered from memory, without waiting for anything. Such a one is answered where it was read, in the
-//! task of its connection: there is no task to be made, scheduled and woken for it, and the answers to requests that came
-//! together leave together (`gather`). What has to wait becomes a task of its own, and so does
-//! whatever comes when a turn of the connection has lasted for long: the requests of one client can use every core.
+//! Most requests are served from memory without waiting. They run inline, in the connection's task, so no task is
+//! spawned and responses that are ready together are sent together (`gather`). A request that yields is polled once
+//! more after the others of its turn, so that they share one write to the audit log. A request that has to wait gets its
+//! own task, and so does every request once a turn is used up: one client can use every core.
 
 use std::{
     future::poll_fn,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
-    task::{Context, Poll, Waker},
+    task::{Context, Poll, Wake, Waker},
     time::{Duration, Instant},
 };
 
@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::gather::Gather;
 
 /// So much time of a turn goes to requests at most, but for the last one that is begun.
-const TURN: Duration = Duration::from_micros(500);
+const TURN: Duration = Duration::from_millis(1);
 
 /// The executor of one connection. Clones share the turn.
 #[derive(Clone, Default)]
@@ -33,6 +33,21 @@ pub(super) struct Turns(Arc<Turn>);
 struct Turn {
     /// What requests have taken of this turn, in nanoseconds.
     spent: AtomicU64,
+    woken: Arc<Woken>,
+    /// The requests that yielded in this turn.
+    yielded: Mutex<Vec<Running>>,
+}
+
+type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// The waker of inline polls. It only records the wake, because a pending request is always polled again.
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Relaxed);
+    }
 }
 
 impl Turns {
@@ -44,11 +59,41 @@ impl Turns {
     {
         poll_fn(|cx| {
             self.0.spent.store(0, Relaxed);
-            let polled = connection.as_mut().poll(cx);
+            let mut polled = connection.as_mut().poll(cx);
+            // This ends when the turn is used up, at the latest: nothing runs inline after that.
+            while self.resume() && polled.is_pending() {
+                polled = connection.as_mut().poll(cx);
+            }
             stream.send(cx);
             polled
         })
         .await
+    }
+
+    /// Polls the requests that yielded, and returns whether there were any.
+    fn resume(&self) -> bool {
+        let yielded = std::mem::take(&mut *self.yielded());
+        let any = !yielded.is_empty();
+        for request in yielded.into_iter().filter_map(|request| self.poll_inline(request)) {
+            tokio::spawn(request);
+        }
+        any
+    }
+
+    /// Polls a request if the turn has time left, and returns it unless it has finished.
+    fn poll_inline(&self, mut request: Running) -> Option<Running> {
+        if self.is_over() {
+            return Some(request);
+        }
+        let (begun, waker) = (Instant::now(), Waker::from(self.0.woken.clone()));
+        // A panic must not end the connection.
+        let polled = catch_unwind(AssertUnwindSafe(|| request.as_mut().poll(&mut Context::from_waker(&waker))));
+        self.spend(begun.elapsed());
+        matches!(polled, Ok(Poll::Pending)).then_some(request)
+    }
+
+    fn yielded(&self) -> MutexGuard<'_, Vec<Running>> {
+        self.0.yielded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn is_over(&self) -> bool {
@@ -65,24 +110,19 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, request: F) {
-        let mut request = Box::pin(request);
-        if !self.is_over() {
-            let begun = Instant::now();
-            // Whoever is to be woken is known when it is polled again, as a task. A panic is the request's alone.
-            let mut nobody = Context::from_waker(Waker::noop());
-            let polled = catch_unwind(AssertUnwindSafe(|| request.as_mut().poll(&mut nobody)));
-            self.spend(begun.elapsed());
-            if !matches!(polled, Ok(Poll::Pending)) {
-                return;
-            }
+        self.0.woken.0.store(false, Relaxed);
+        let Some(request) = self.poll_inline(Box::pin(request)) else { return };
+        if self.0.woken.0.load(Relaxed) && !self.is_over() {
+            self.yielded().push(request);
+        } else {
+            tokio::spawn(request);
         }
-        tokio::spawn(request);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{pin::pin, sync::Mutex, thread};
+    use std::{pin::pin, thread};
 
     use tokio::sync::oneshot;
 
@@ -111,6 +151,31 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert_eq!(done_now(), ["ready", "waits"]);
+    }
+
+    #[tokio::test]
+    async fn requests_that_yield_finish_even_if_the_connection_ends() {
+        let turns = Turns::default();
+        let (done, mut finished) = tokio::sync::mpsc::channel(3);
+        let connection = async {
+            for yields in 1..=3 {
+                let (done, mut left) = (done.clone(), yields);
+                turns.execute(poll_fn(move |cx| {
+                    if left == 0 {
+                        done.try_send(yields).expect("the channel has room");
+                        return Poll::Ready(());
+                    }
+                    left -= 1;
+                    cx.waker().wake_by_ref();
+                    Poll::Pending
+                }));
+            }
+        };
+        turns.within(pin!(connection), &Gather::new(tokio::io::empty())).await;
+        assert!(turns.yielded().is_empty());
+        let mut all = [finished.recv().await, finished.recv().await, finished.recv().await];
+        all.sort_unstable();
+        assert_eq!(all, [1, 2, 3].map(Some));
     }
 
     #[tokio::test]

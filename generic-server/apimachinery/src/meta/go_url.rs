@@ -145,7 +145,7 @@ impl<'a> GoUrl<'a> {
         if self.is_opaque {
             return String::new();
         }
-        let is_escaped = |b: u8| is_plain(b) || b"!$&'()*+,;=:@[]/%".contains(&b);
+        let is_escaped = |b: u8| b == b'/' || is_plain(b) || b"!$&'()*+,;=:@[]%".contains(&b);
         if self.path == "*" || self.path.bytes().all(is_escaped) {
             return self.path.to_owned();
         }

@@ -86,26 +86,24 @@ impl Timestamp {
             return format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z");
         }
         // By hand: every object has a few times.
-        let mut text = String::with_capacity(27);
-        put_digits(&mut text, year, 4);
-        for (mark, number) in [('-', month), ('-', day), ('T', hour), (':', minute), (':', second)] {
-            text.push(mark);
-            put_digits(&mut text, number, 2);
+        let mut text = *b"0000-00-00T00:00:00.000000Z";
+        put_digits(&mut text[..4], year);
+        for (at, number) in [(5, month), (8, day), (11, hour), (14, minute), (17, second)] {
+            put_digits(&mut text[at..at + 2], number);
         }
-        if form == TimeForm::Micros {
-            text.push('.');
-            put_digits(&mut text, i64::from(self.nanos / 1000), 6);
-        }
-        text.push('Z');
-        text
+        put_digits(&mut text[20..26], i64::from(self.nanos / 1000));
+        let zone = if form == TimeForm::Micros { 26 } else { 19 };
+        text[zone] = b'Z';
+        String::from_utf8(text[..=zone].to_vec()).expect("digits are ASCII")
     }
 }
 
-/// Appends the last `count` decimal digits of a number that is not negative.
-fn put_digits(text: &mut String, number: i64, count: u32) {
-    for place in (0..count).rev() {
-        let digit = number / 10i64.pow(place) % 10;
-        text.push(char::from(b'0' + digit as u8));
+/// Fills `place` with the last decimal digits of a number.
+fn put_digits(place: &mut [u8], number: i64) {
+    let mut number = number.unsigned_abs();
+    for digit in place.iter_mut().rev() {
+        *digit = b'0' + (number % 10) as u8;
+        number /= 10;
     }
 }
 

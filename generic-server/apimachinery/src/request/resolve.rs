@@ -14,7 +14,8 @@ pub fn resolve(method: &str, path: &str, query: &Query) -> RequestInfo {
     let mut info =
         RequestInfo { path: path.into(), method: Str::from(method.to_ascii_lowercase()), ..RequestInfo::default() };
     let trimmed = path.trim_matches('/');
-    let mut parts: Vec<&str> = if trimmed.is_empty() { Vec::new() } else { trimmed.split('/').collect() };
+    let mut parts = Vec::with_capacity(8); // up to a subresource of a namespaced object
+    parts.extend(trimmed.split(['/']));
     // A path with a doubled slash at its start is not an API path, though RBAC sees it as one.
     let (prefix, group_parts) = match parts.first() {
         Some(&"api") => ("api", 1),

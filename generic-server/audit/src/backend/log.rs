@@ -74,6 +74,8 @@ const SLOW_FOR: Duration = Duration::from_secs(2);
 #[derive(Default)]
 struct State {
     pending: Vec<Entry>,
+    /// The number of writes that have started. Each takes all pending entries.
+    writes: u64,
     bytes: usize,
     /// Somebody waits for one of those.
     is_urgent: bool,
@@ -174,27 +176,15 @@ impl Log {
             return Ack::taken(false);
         }
         state.bytes += size;
-        if waits && state.can_write_at_once() {
-            state.pending.push(Entry { lines, done: None });
-            return Ack::taken(self.shared.write_at_once(state));
+        if waits {
+            let (done, taken) = oneshot::channel();
+            state.pending.push(Entry { lines, done: Some(done) });
+            return Ack::flushing(taken, Flush { shared: self.shared.clone(), writes: state.writes });
         }
-        let (done, ack) = match waits {
-            true => {
-                let (sender, receiver) = oneshot::channel();
-                (Some(sender), Ack::waiting(receiver))
-            }
-            false => (None, Ack::taken(true)),
-        };
-        state.pending.push(Entry { lines, done });
-        state.is_urgent |= waits;
-        let wakes = match state.rest {
-            Rest::No => false,
-            // Whoever writes now looks for what others have brought meanwhile.
-            Rest::Gathers => waits && !state.is_writing,
-            Rest::Sleeps => true,
-        };
+        state.pending.push(Entry { lines, done: None });
+        let wakes = state.rest == Rest::Sleeps;
         self.shared.let_go(state, wakes);
-        ack
+        Ack::taken(true)
     }
 
     /// Waits until all lines are written.
@@ -214,6 +204,29 @@ impl Sink for Log {
     }
 }
 
+/// A guard that gets an entry written when it is dropped: inline if that is quick, or else by the log's thread.
+struct Flush {
+    shared: Arc<Shared>,
+    /// The value of `State::writes` when the entry was added.
+    writes: u64,
+}
+
+impl Drop for Flush {
+    fn drop(&mut self) {
+        let mut state = lock(&self.shared);
+        if state.writes != self.writes {
+            return; // another request's write included the entry
+        }
+        if state.can_write_at_once() {
+            return self.shared.write_at_once(state);
+        }
+        state.is_urgent = true;
+        // A write in progress checks for urgent entries when it ends.
+        let wakes = !state.is_writing && state.rest != Rest::No;
+        self.shared.let_go(state, wakes);
+    }
+}
+
 impl Shared {
     /// Lets the state go, and wakes the thread.
     fn let_go(&self, mut state: MutexGuard<'_, State>, wakes: bool) {
@@ -226,14 +239,11 @@ impl Shared {
         }
     }
 
-    /// Writes what waits; whether the last of it was taken. Then what others wait for by then, but not for ever.
-    fn write_at_once<'a>(&'a self, mut state: MutexGuard<'a, State>) -> bool {
+    /// Writes pending entries on the calling thread, and leaves what remains after a few rounds to the log's thread.
+    fn write_at_once<'a>(&'a self, mut state: MutexGuard<'a, State>) {
         let begun = Instant::now();
-        let mut own = None;
         for _ in 0..ROUNDS {
-            state = self.write_pending(state, |taken| {
-                own.get_or_insert(taken);
-            });
+            state = self.write_pending(state);
             if !(state.is_urgent && state.can_write_at_once()) {
                 break;
             }
@@ -244,20 +254,19 @@ impl Shared {
         }
         let wakes = state.is_urgent && state.rest != Rest::No;
         self.let_go(state, wakes);
-        own.unwrap_or(true)
     }
 
-    /// Writes what waits. Is told of the last of it whether it was taken.
-    fn write_pending<'a>(&'a self, mut state: MutexGuard<'a, State>, last: impl FnOnce(bool)) -> MutexGuard<'a, State> {
+    /// Writes all pending entries, without holding the state lock during the write.
+    fn write_pending<'a>(&'a self, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
         state.is_writing = true;
+        state.writes += 1;
         state.is_urgent = false;
         let entries = mem::take(&mut state.pending);
         drop(state);
         let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let (size, taken) = writer.write(entries);
+        let size = writer.write(entries);
         let room = writer.room();
         drop(writer);
-        last(taken);
         let mut state = lock(self);
         state.bytes -= size;
         state.room = room;
@@ -268,7 +277,7 @@ impl Shared {
     /// The thread: writes what nobody else does.
     fn run(&self) {
         while let Some(state) = self.next() {
-            drop(self.write_pending(state, |_| ()));
+            drop(self.write_pending(state));
         }
     }
 
@@ -323,8 +332,8 @@ impl Writer {
         }
     }
 
-    /// Writes entries; how much that was in bytes, and whether the last one was taken.
-    fn write(&mut self, entries: Vec<Entry>) -> (usize, bool) {
+    /// Writes entries, notifies their waiters, and returns their size in bytes.
+    fn write(&mut self, entries: Vec<Entry>) -> usize {
         let mut written = 0;
         // What fits into the file together is written together.
         let lines: Vec<&Bytes> = entries.iter().flat_map(|entry| &entry.lines).collect();
@@ -339,11 +348,11 @@ impl Writer {
         }
         drop(lines);
         let (mut number, mut failures) = (0, failures.into_iter().peekable());
-        let (mut size, mut taken) = (0, true);
+        let mut size = 0;
         for entry in entries {
             number += entry.lines.len();
             size += entry.lines.iter().map(Bytes::len).sum::<usize>();
-            taken = true;
+            let mut taken = true;
             while failures.next_if(|failed| *failed < number).is_some() {
                 taken = false;
             }
@@ -351,7 +360,7 @@ impl Writer {
                 let _ = done.send(taken); // whoever waited may have gone
             }
         }
-        (size, taken)
+        size
     }
 
     /// Writes some of these lines; how many, and what came of it.
@@ -415,17 +424,35 @@ mod tests {
             let folder = tempfile::tempdir().expect("a folder");
             let log = log(folder.path(), max_bytes);
             // A file that is set aside one day is opened by the thread.
-            let opened = log.push(line("first".to_owned()), true);
-            while !opened.is_ready() && fs_text(folder.path()).is_empty() {
+            drop(log.push(line("first".to_owned()), true));
+            while fs_text(folder.path()).is_empty() {
                 thread::yield_now();
             }
             while lock(&log.shared).is_writing {
                 thread::yield_now();
             }
             assert!(log.push(line("begun".to_owned()), false).is_ready());
-            assert!(log.push(line("done".to_owned()), true).is_ready(), "it is not waited for");
+            drop(log.push(line("done".to_owned()), true));
+            while lock(&log.shared).is_writing || lock(&log.shared).is_urgent {
+                thread::yield_now(); // the thread got there first
+            }
             assert_eq!(fs_text(folder.path()), "first\nbegun\ndone\n");
         }
+    }
+
+    #[tokio::test]
+    async fn concurrent_waiters_share_a_write() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let log = log(folder.path(), None);
+        while lock(&log.shared).rest != Rest::Sleeps {
+            thread::yield_now();
+        }
+        let write = async |text: &str| {
+            assert!(log.push(line(text.to_owned()), true).wait_until(far()).await);
+            assert_eq!(fs_text(folder.path()), "a\nb\nc\n");
+        };
+        tokio::join!(write("a"), write("b"), write("c"));
+        assert_eq!(lock(&log.shared).writes, 1);
     }
 
     fn fs_text(folder: &std::path::Path) -> String {

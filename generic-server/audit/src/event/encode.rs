@@ -180,8 +180,15 @@ impl Members {
     }
 
     fn addresses(&mut self, addresses: &[IpAddr]) {
-        self.list("sourceIPs", addresses, |this, address| {
-            write!(this.out, "\"{address}\"").expect("a vector takes everything");
+        self.list("sourceIPs", addresses, |this, address| match address {
+            IpAddr::V4(address) => {
+                for (separator, octet) in b"\"...".iter().zip(address.octets()) {
+                    this.out.push(*separator);
+                    this.out.extend_from_slice(itoa::Buffer::new().format(octet).as_bytes());
+                }
+                this.out.push(b'"');
+            }
+            IpAddr::V6(address) => write!(this.out, "\"{address}\"").expect("writing to a vector cannot fail"),
         });
     }
 

@@ -129,16 +129,16 @@ impl Lister {
 
     /// What the keys of a namespace's objects start with.
     pub fn namespace_prefix(&self, namespace: &str) -> String {
-        if namespace.is_empty() || !self.row.namespaced {
-            self.prefix.to_string()
-        } else {
-            format!("{}{namespace}/", self.prefix)
-        }
+        self.key(namespace, "")
     }
 
     /// The key of an object.
     pub fn key(&self, namespace: &str, name: &str) -> String {
-        self.namespace_prefix(namespace) + name
+        if namespace.is_empty() || !self.row.namespaced {
+            [&*self.prefix, name].concat()
+        } else {
+            [&*self.prefix, namespace, "/", name].concat()
+        }
     }
 
     /// The resource's name in errors.

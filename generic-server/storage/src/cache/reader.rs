@@ -226,10 +226,10 @@ impl Cache {
             ReadAt::Latest if self.delivered().is_none() => 0,
             ReadAt::Any if self.phase() == Phase::Starting => 0,
             ReadAt::NotOlderThan(revision) if self.phase() == Phase::Starting => revision,
-            ReadAt::Exact(revision) => return self.get_exact(key, revision).await,
+            ReadAt::Exact(revision) => return Box::pin(self.get_exact(key, revision)).await,
             _ => match self.at_once(at)? {
                 Some(snapshot) => return Ok(snapshot.get(key).cloned()),
-                None => return Ok(self.in_time(at, &mut false).await?.get(key).cloned()),
+                None => return Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
             },
         };
         let latest = async {
@@ -242,9 +242,9 @@ impl Cache {
         if self.phase() == Phase::Stopped {
             return Err(CacheError::Stopped);
         }
-        match tokio::time::timeout(self.shared.options.patience, latest).await {
+        match tokio::time::timeout(self.shared.options.patience, Box::pin(latest)).await {
             Ok(Ok((entry, revision))) if revision >= least => Ok(entry),
-            Ok(Ok(_)) => Ok(self.in_time(at, &mut false).await?.get(key).cloned()),
+            Ok(Ok(_)) => Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
             Ok(Err(error)) => Err(CacheError::Store(error)),
             Err(_) => Err(CacheError::Store(Error::Timeout(format!("reading {key}")))),
         }
