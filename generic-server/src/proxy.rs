@@ -114,6 +114,13 @@ pub async fn forward_at(
     Ok(response.map(Body::wrap))
 }
 
+/// Adds upstream's default User-Agent if there is none. Upstream sends it with upgrades and with its own requests, but
+/// not with other proxied requests.
+pub fn with_user_agent(mut headers: HeaderMap) -> HeaderMap {
+    headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static("Go-http-client/1.1"));
+    headers
+}
+
 /// Sends a request to another server.
 async fn send(
     client: &HttpsClient,
@@ -127,7 +134,7 @@ async fn send(
     *outgoing.method_mut() = method;
     *outgoing.uri_mut() = target;
     *outgoing.version_mut() = Version::HTTP_11;
-    *outgoing.headers_mut() = headers;
+    *outgoing.headers_mut() = if headers.contains_key(header::UPGRADE) { with_user_agent(headers) } else { headers };
     let unreachable = |error| ForwardError::Unreachable(transport(&error, &host, &address));
     client.request(outgoing).await.map_err(unreachable)
 }
@@ -266,5 +273,11 @@ mod tests {
         check(true, 302, "", Err("invalid upgrade response: status code 302"));
         check(false, 200, "", Ok(()));
         check(false, 101, "websocket", Err("backend tried to switch protocol \"websocket\" when \"\" was requested"));
+    }
+
+    #[test]
+    fn the_default_user_agent_does_not_replace_the_clients() {
+        assert_eq!(with_user_agent(headers(&[]))[header::USER_AGENT], "Go-http-client/1.1");
+        assert_eq!(with_user_agent(headers(&[("user-agent", "kubectl")]))[header::USER_AGENT], "kubectl");
     }
 }

@@ -83,7 +83,11 @@ fn issuers(
         algorithms: providers.algorithms.clone(),
         audiences: texts(&own.audiences).into(),
         own_issuers: texts(&own.issuers),
-        metrics: OidcMetrics::new(metrics.registry(), server),
+        metrics: OidcMetrics::new(
+            metrics.registry(),
+            server,
+            config.features.is_on("StructuredAuthenticationConfigurationJWKSMetrics"),
+        ),
         egress: egress.clone(),
     };
     let rules = IdentityProviders::rules(options.own_issuers.clone(), &config.features);

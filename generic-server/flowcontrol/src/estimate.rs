@@ -9,6 +9,8 @@ const BYTES_PER_SEAT: u64 = 100_000;
 /// A list from the cache is streamed: it never holds more than this.
 const STREAMED_BYTES: u64 = 1_000_000;
 const MAX_LIST_SEATS: u64 = 100;
+const OBJECTS_PER_SEAT: u64 = 100;
+const MAX_COUNTED_LIST_SEATS: u64 = 10;
 const MAX_MUTATION_SEATS: u64 = 10;
 const WATCHERS_PER_SEAT: u64 = 10;
 /// How long the event of a mutation keeps one seat for each [`WATCHERS_PER_SEAT`].
@@ -30,6 +32,8 @@ pub struct ListRequest {
     pub single: bool,
     /// The page's size; 0: all.
     pub limit: u64,
+    /// Whether to estimate by object count instead of size (SizeBasedListCostEstimate is off). The limit is then ignored.
+    pub by_count: bool,
 }
 
 /// Estimates the work of a list or of a watch's initial events. This server always serves lists from the cache.
@@ -37,6 +41,9 @@ pub struct ListRequest {
 pub fn estimate_list(request: ListRequest, stored: Option<Stored>, max_seats: u64) -> Work {
     let Some(stored) = stored.filter(|stored| stored.objects > 0) else { return Work::seats(1) };
     let all = if request.single { 1 } else { stored.objects };
+    if request.by_count {
+        return Work::seats(all.div_ceil(OBJECTS_PER_SEAT).min(bounded(max_seats, MAX_COUNTED_LIST_SEATS)));
+    }
     let objects = if request.limit > 0 { all.min(request.limit) } else { all };
     let average = stored.bytes.div_ceil(stored.objects);
     let bytes = objects.saturating_mul(average).min(STREAMED_BYTES);
@@ -93,5 +100,18 @@ mod tests {
         check(25, 0, 3, 5);
         check(1_000, 0, 10, 50);
         check(1_000, 2, 2, 250);
+    }
+
+    #[test]
+    fn lists_can_take_seats_by_object_count() {
+        let check = |single: bool, objects: u64, max: u64, seats: u64| {
+            let request = ListRequest { single, limit: 5, by_count: true };
+            assert_eq!(estimate_list(request, Some(Stored { objects, bytes: 1 << 30 }), max), Work::seats(seats));
+        };
+        check(false, 100, 0, 1);
+        check(false, 101, 0, 2);
+        check(false, 5_000, 0, 10);
+        check(false, 5_000, 3, 3);
+        check(true, 5_000, 0, 1);
     }
 }

@@ -121,8 +121,11 @@ impl Flow {
                     return Work::seats(1);
                 }
                 let limit = request.query.get("limit").and_then(|limit| limit.parse().ok()).unwrap_or(0);
-                let list = ListRequest { single: !info.name.is_empty(), limit };
-                estimate_list(list, registry().map(|registry| registry.stored()), self.max_seats)
+                let registry = registry();
+                let by_count =
+                    registry.as_ref().is_some_and(|r| !r.settings().features.is_on("SizeBasedListCostEstimate"));
+                let list = ListRequest { single: !info.name.is_empty(), limit, by_count };
+                estimate_list(list, registry.map(|registry| registry.stored()), self.max_seats)
             }
             Verb::Create | Verb::Update | Verb::Patch | Verb::Delete if info.is_resource => {
                 if info.resource == "serviceaccounts" && info.subresource == "token" {

@@ -27,6 +27,8 @@ struct Family {
     /// The labels beside [`LABELS`].
     labels: &'static [&'static str],
     read: Read,
+    /// The feature gate that must be on for it to be exported.
+    gate: Option<&'static str>,
 }
 
 /// How it is read of a cache.
@@ -47,7 +49,7 @@ type Labelled = Vec<(Vec<String>, u64)>;
 const LABELS: [&str; 2] = ["group", "resource"];
 
 const fn family(name: &'static str, help: &'static str, kind: MetricType, read: Read) -> Family {
-    Family { name, help, kind, labels: &[], read }
+    Family { name, help, kind, labels: &[], read, gate: None }
 }
 
 const fn counter(name: &'static str, help: &'static str, read: fn(&Metrics) -> u64) -> Family {
@@ -64,7 +66,10 @@ const fn of_few(name: &'static str, help: &'static str, read: fn(&Metrics) -> u6
 
 const FAMILIES: [Family; 19] = [
     gauge("apiserver_resource_objects", "Stored objects by resource.", |m| m.objects),
-    gauge("apiserver_resource_size_estimate_bytes", "Bytes of the JSON of stored objects.", |m| m.object_bytes),
+    Family {
+        gate: Some("SizeBasedListCostEstimate"),
+        ..gauge("apiserver_resource_size_estimate_bytes", "Bytes of the JSON of stored objects.", |m| m.object_bytes)
+    },
     gauge("apiserver_watch_cache_resource_version", "The resource version of a watch cache.", |m| {
         m.revision % 1_000_000_000_000_000
     }),
@@ -195,6 +200,9 @@ impl Collector for CacheMetrics {
 impl Family {
     /// What it says of one cache.
     fn series(&self, lister: &Lister, seen: &Metrics) -> Vec<Metric> {
+        if self.gate.is_some_and(|gate| !lister.settings().features.is_on(gate)) {
+            return Vec::new();
+        }
         let number =
             |others: &[String], value: u64| families::number(self.labels(lister, others), self.kind, value as f64);
         match self.read {

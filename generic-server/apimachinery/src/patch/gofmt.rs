@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::{Value, value::write_float};
+use crate::{Value, go_text};
 
 /// Formats a value as `map[a:1 b:[x y] c:<nil>]`, with sorted keys. The output is for humans and stops growing at `MAX`
 /// bytes.
@@ -36,7 +36,7 @@ fn write(out: &mut String, value: &Value) {
         Value::Int(i) => {
             let _ = write!(out, "{i}"); // a String takes everything
         }
-        Value::Float(f) => out.push_str(&format_float(*f)),
+        Value::Float(f) => out.push_str(&go_text::float(*f)),
         Value::String(s) => out.push_str(s),
         Value::Array(items) => {
             out.push('[');
@@ -63,19 +63,6 @@ fn write(out: &mut String, value: &Value) {
     }
 }
 
-/// Go's `%v` of a float64 is `%g` with the exponent from 21 digits on, and below 1e-4.
-fn format_float(f: f64) -> String {
-    let size = f.abs();
-    if size != 0.0 && size < 1e-4 {
-        let text = format!("{f:e}");
-        let (digits, exponent) = text.split_once("e-").expect("a small number has a negative exponent");
-        return format!("{digits}e-{exponent:0>2}");
-    }
-    let mut out = Vec::new();
-    write_float(&mut out, f);
-    String::from_utf8(out).expect("digits are ASCII")
-}
-
 #[cfg(test)]
 mod tests {
     use crate::{Value, array, object};
@@ -89,6 +76,8 @@ mod tests {
         );
         check(Value::Float(2.5), "2.5");
         check(Value::Float(0.00001), "1e-05");
+        check(Value::Float(999_999.5), "999999.5");
+        check(Value::Float(1_234_567.5), "1.2345675e+06");
         check(Value::Float(1e21), "1e+21");
         check(object! {}, "map[]");
     }

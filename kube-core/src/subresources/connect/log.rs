@@ -59,7 +59,8 @@ impl Endpoint for Logs {
         };
         let target = url.parse().map_err(Status::internal_error)?;
         request.body = None;
-        let answer = generic_server::proxy::forward(client, &mut request, target, HeaderMap::new()).await;
+        let headers = generic_server::proxy::with_user_agent(HeaderMap::new());
+        let answer = generic_server::proxy::forward(client, &mut request, target, headers).await;
         let answer = answer.map_err(|why| Status::unknown_error(format!("Get {url:?}: {why}")))?;
         if !(200..=206).contains(&answer.status().as_u16()) {
             return Err(refusal(answer, &name).await);

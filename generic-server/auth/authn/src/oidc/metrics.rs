@@ -17,8 +17,8 @@ pub struct OidcMetrics {
 }
 
 impl OidcMetrics {
-    /// Metrics of the server with this identity.
-    pub fn new(registry: &Registry, server: &str) -> Self {
+    /// Metrics of the server with this identity. Key set metrics are exported only if `jwks` is true.
+    pub fn new(registry: &Registry, server: &str, jwks: bool) -> Self {
         let name = |name: &str| format!("apiserver_authentication_jwt_authenticator_{name}");
         let latency = HistogramOpts::new(name("latency_seconds"), "Time to the verdict on a token that is not cached.");
         let fetched = Opts::new(name("jwks_fetch_last_timestamp_seconds"), "When keys were fetched last.");
@@ -31,11 +31,12 @@ impl OidcMetrics {
             key_sets: IntGaugeVec::new(key_sets, &[issuer[0], issuer[1], "hash"]).expect("valid names"),
             server: hash(server.as_bytes()),
         };
-        for collector in [
-            Box::new(metrics.latency.clone()) as Box<dyn prometheus::core::Collector>,
-            Box::new(metrics.fetched.clone()),
-            Box::new(metrics.key_sets.clone()),
-        ] {
+        let mut collectors: Vec<Box<dyn prometheus::core::Collector>> = vec![Box::new(metrics.latency.clone())];
+        if jwks {
+            collectors.push(Box::new(metrics.fetched.clone()));
+            collectors.push(Box::new(metrics.key_sets.clone()));
+        }
+        for collector in collectors {
             registry.register(collector).expect("there is one set of identity providers");
         }
         metrics
@@ -91,6 +92,22 @@ impl IssuerMetrics {
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);
         for result in ["success", "failure"] {
             let _ = self.all.fetched.remove_label_values(&[result, &self.issuer, &self.all.server]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn key_set_metrics_can_be_disabled() {
+        for (jwks, families) in [(true, 3), (false, 1)] {
+            let registry = Registry::new();
+            let metrics = OidcMetrics::new(&registry, "server", jwks).of("issuer");
+            metrics.judged(true, Duration::ZERO);
+            metrics.keys_fetched(b"{}");
+            assert_eq!(registry.gather().len(), families);
         }
     }
 }

@@ -202,7 +202,7 @@ pub(crate) fn issuers(config: AuthenticationConfiguration) -> (Arc<Issuers>, Reg
         algorithms: Algorithm::ALL.to_vec(),
         audiences: Arc::from(["api".into()]),
         own_issuers: vec!["https://own".into()],
-        metrics: OidcMetrics::new(&registry, "server"),
+        metrics: OidcMetrics::new(&registry, "server", true),
     };
     let compiled = validate(&config, &IssuerRules::default()).expect("it is valid");
     (Issuers::new(options, config.jwt, compiled).expect("it can be used"), registry)

@@ -23,7 +23,8 @@ pub(in crate::groups::resource) fn class_update(
 fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let config = spec.at("config");
     let stored = old.is_some_and(|old| old.at("config").same(&config));
-    requests::selectors(&spec.at("selectors"), errors);
+    let selectors = spec.at("selectors");
+    requests::selectors(&selectors, old.is_some_and(|old| old.at("selectors").same(&selectors)), errors);
     list(&config, config::MAX_ITEMS, |config, errors| config::opaque(&config, stored, errors), errors);
     let name = spec.at("extendedResourceName");
     if name.is_set() && !is_extended_resource(name.text()) {

@@ -90,7 +90,7 @@ fn request(request: &Field<'_>, errors: &mut Errors) {
 /// Which devices, and how many.
 fn choice(choice: &Field<'_>, errors: &mut Errors) {
     choice.at("deviceClassName").check_given(apimachinery::meta::names::dns1123_subdomain, errors);
-    selectors(&choice.at("selectors"), errors);
+    selectors(&choice.at("selectors"), false, errors);
     let (mode, count) = (choice.at("allocationMode"), choice.at("count"));
     match mode.text() {
         "All" if count.int_or_zero() != 0 => {
@@ -105,13 +105,13 @@ fn choice(choice: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Expressions that devices have to meet.
-pub(super) fn selectors(selectors: &Field<'_>, errors: &mut Errors) {
+pub(super) fn selectors(selectors: &Field<'_>, stored: bool, errors: &mut Errors) {
     let selector = |selector: Field<'_>, errors: &mut Errors| {
         let cel = selector.at("cel");
         if !cel.is_set() {
             return cel.required("", errors);
         }
-        selector::expression(&cel.at("expression"), errors);
+        selector::expression(&cel.at("expression"), stored, errors);
     };
     list(selectors, MAX_SELECTORS, selector, errors);
 }

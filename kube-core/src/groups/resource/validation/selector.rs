@@ -20,19 +20,29 @@ const DEVICE: &str = r#"{"type":"object","properties":{
         "type":"object","maxProperties":32,"additionalProperties":{"x-kubernetes-int-or-string":true,"maxLength":64}}},
     "allowMultipleAllocations":{"type":"boolean"}}}"#;
 
-static SHAPE: LazyLock<Arc<Decl>> = LazyLock::new(|| {
-    let schema = structural::parse(&json::decode(DEVICE.as_bytes()).expect("a constant"));
+static SHAPE: LazyLock<Arc<Decl>> = LazyLock::new(|| shape(true));
+static SHAPE_WITHOUT_CONSUMABLE_CAPACITY: LazyLock<Arc<Decl>> = LazyLock::new(|| shape(false));
+
+fn shape(consumable_capacity: bool) -> Arc<Decl> {
+    let mut device = json::decode(DEVICE.as_bytes()).expect("a constant");
+    if !consumable_capacity {
+        device.remove_at(&["properties", "allowMultipleAllocations"]);
+    }
+    let schema = structural::parse(&device);
     Arc::new(Decl::of_schema(&schema, false, "kubernetes.DRADevice").expect("an object"))
-});
+}
 
 /// The expression is not too long, compiles to a truth value, and cannot cost too much.
-pub(super) fn expression(expression: &Field<'_>, errors: &mut Errors) {
+/// A `stored` expression may use features that have since been disabled.
+pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Errors) {
     let text = expression.text();
     if text.len() > MAX_EXPRESSION {
         return errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
     }
-    let env = Env::new().with_bindings().variable_with("device", &SHAPE);
-    let env = if errors.has("DRAListTypeAttributes") { env.with_includes() } else { env };
+    let device: &Arc<Decl> =
+        if stored || errors.has("DRAConsumableCapacity") { &SHAPE } else { &SHAPE_WITHOUT_CONSUMABLE_CAPACITY };
+    let env = Env::new().with_bindings().variable_with("device", device);
+    let env = if stored || errors.has("DRAListTypeAttributes") { env.with_includes() } else { env };
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
         Ok(program) if !matches!(program.result(), Type::Bool | Type::Dyn) => {
@@ -55,7 +65,7 @@ mod tests {
     fn check(text: &str, expect: &[&str]) {
         let value = Value::from(text);
         let mut errors = Errors::default();
-        expression(&Field::root(&value), &mut errors);
+        expression(&Field::root(&value), false, &mut errors);
         let found: Vec<String> = errors.into_vec().iter().map(|error| error.detail.clone()).collect();
         assert_eq!(found, expect, "{text}");
     }
@@ -73,5 +83,17 @@ mod tests {
         let sum = "device.attributes.all(a, device.attributes.all(b, device.attributes.all(c, device.attributes.all(d, \
                    device.attributes.all(e, a + b + c + d + e != '')))))";
         check(sum, &["too complex, exceeds cost limit"]);
+    }
+
+    #[test]
+    fn only_stored_expressions_may_use_disabled_features() {
+        let text = "device.allowMultipleAllocations";
+        check(text, &[]);
+        let value = Value::from(text);
+        let mut errors = Errors::with(&std::iter::empty::<&str>().collect());
+        expression(&Field::root(&value), true, &mut errors);
+        assert_eq!(errors.len(), 0);
+        expression(&Field::root(&value), false, &mut errors);
+        assert!(errors.into_vec()[0].detail.contains("1:7: undefined field 'allowMultipleAllocations'"));
     }
 }
