@@ -80,3 +80,32 @@ async fn roles_that_come_and_go_leave_nothing_behind() {
         assert_eq!(granted.list("pods").await, Decision::no_opinion(""), "{round}");
     }
 }
+
+#[tokio::test]
+async fn a_binding_counts_once_however_many_of_its_subjects_match() {
+    let name = "r".repeat(300);
+    let groups: Vec<Str> = (0..10_000).map(|i| Str::from(format!("g{}", i % 100))).collect();
+    let subjects = groups.iter().map(|group| apimachinery::object! { "kind" => "Group", "name" => group.as_str() });
+    let mut granting = binding(Some("n"), "b", &format!("Role/{name}"), "Group/g0");
+    granting.set(&["subjects"], subjects.collect::<Vec<_>>());
+    let granted = Granted::start(&[role(Some("n"), &name, &["list"], "", &["pods"]), granting]).await;
+    let user = User { name: "alice".into(), groups, ..User::default() };
+    assert_eq!(granted.rbac.rules_of(&user, "n").await.resource.len(), 1);
+
+    let allowed = format!("RBAC: allowed by RoleBinding \"b/n\" of Role {name:?} to Group \"g0\"");
+    for (group, expect) in [("", Decision::allow(allowed)), ("other", Decision::no_opinion(""))] {
+        let info = RequestInfo { namespace: "n".into(), ..resource_info("list", GvrRef::new(group, "v1", "pods")) };
+        assert_eq!(granted.rbac.authorize(&Attributes { user: &user, info: &info }).await, expect);
+    }
+}
+
+#[tokio::test]
+async fn a_huge_role_is_not_listed_for_every_binding() {
+    for (length, listed) in [(1, 10), (600_000, 2)] {
+        let mut objects = vec![role(Some("n"), "r", &["list"], "", &["r".repeat(length).as_str()])];
+        objects.extend((0..10).map(|i| binding(Some("n"), &format!("b{i}"), "Role/r", "User/alice")));
+        let granted = Granted::start(&objects).await;
+        let user = User { name: "alice".into(), ..User::default() };
+        assert_eq!(granted.rbac.rules_of(&user, "n").await.resource.len(), listed);
+    }
+}

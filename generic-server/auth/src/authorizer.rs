@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, request::RequestInfo};
+use apimachinery::{Str, request::RequestInfo, value::Seen};
 use async_trait::async_trait;
 
 use super::User;
@@ -202,12 +202,8 @@ impl Authorizer for SystemMasters {
 
 /// Joins errors into one message in upstream's format, without duplicates.
 pub fn aggregate<T: AsRef<str>>(errors: &[T]) -> Option<String> {
-    let mut told: Vec<&str> = Vec::new();
-    for error in errors.iter().map(AsRef::as_ref) {
-        if !told.contains(&error) {
-            told.push(error);
-        }
-    }
+    let mut seen: Seen<&str> = Seen::default();
+    let told: Vec<&str> = errors.iter().map(AsRef::<str>::as_ref).filter(|error| seen.insert(*error)).collect();
     match told.as_slice() {
         [] => None,
         [one] => Some((*one).to_owned()),
@@ -263,5 +259,11 @@ mod tests {
         assert!(!decide(Mode::AlwaysDeny, &stranger, "/healthz").await);
         assert!(decide(Mode::AlwaysDeny, &master, "/api/v1/pods").await);
         assert!(decide(Mode::AlwaysAllow, &stranger, "/api/v1/pods").await);
+    }
+
+    #[test]
+    fn many_errors_are_each_reported_once() {
+        let errors: Vec<String> = (0..100_000).map(|i| (i % 50_000).to_string()).collect();
+        assert_eq!(aggregate(&errors), Some(format!("[{}]", errors[..50_000].join(", "))));
     }
 }

@@ -28,7 +28,13 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
-use super::{Lifecycle, Listener, Tls, gather::Gather, head::Heads, refuse::refuse, turn::Turns};
+use super::{
+    Lifecycle, Listener, Tls,
+    gather::Gather,
+    head::Heads,
+    refuse::{MAX_HEADERS, refuse, too_many_headers},
+    turn::Turns,
+};
 use crate::{
     Body,
     activity::{Activity, InUse},
@@ -52,8 +58,6 @@ const SEND_BUFFER: usize = 128 * 1024;
 const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
 /// HTTP/2 counts 32 bytes a header; upstream has room for ten.
 const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
-/// Upstream knows no limit; the parser needs one.
-const MAX_HEADERS: usize = 4096;
 
 /// Connection settings from the serving flags.
 #[derive(Clone, Debug)]
@@ -391,6 +395,8 @@ where
     let head = request.method() == Method::HEAD;
     let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_health(request.uri().path()) {
         try_elsewhere()
+    } else if let Some(refusal) = too_many_headers(request.headers()) {
+        refusal
     } else {
         let _guard = server.lifecycle.track_request();
         request.extensions_mut().insert(peer);

@@ -1,10 +1,24 @@
 //! Rejects the HTTP/1.1 requests that Go's server rejects before dispatch, with the same messages: a missing,
 //! duplicate, or malformed Host, transfer codings other than chunked, and expectations other than 100-continue.
+//! Also limits the number of headers in every protocol version.
 
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use hyper::ext::ReasonPhrase;
 
 use crate::Body;
+
+/// Upstream knows no limit; the parser needs one.
+pub(super) const MAX_HEADERS: usize = 4096;
+
+/// Rejects a request with too many distinct header names. The HTTP/2 parser accepts enough of them to fill a
+/// `HeaderMap`, which then panics when a proxy adds a header.
+pub(super) fn too_many_headers(headers: &HeaderMap) -> Option<Response<Body>> {
+    (headers.keys_len() > MAX_HEADERS).then(|| {
+        let mut response = Response::new(Body::empty());
+        *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+        response
+    })
+}
 
 /// The refusal, if there is anything to refuse.
 pub(super) fn refuse<B>(request: &Request<B>) -> Option<Response<Body>> {
@@ -103,5 +117,16 @@ mod tests {
         }
         assert_eq!(check(Version::HTTP_10, &[]), None);
         assert_eq!(check(Version::HTTP_2, &[]), None);
+    }
+
+    #[test]
+    fn the_number_of_header_names_is_limited() {
+        let status = |count: usize| {
+            let request = (0..count).fold(Request::builder(), |request, i| request.header(format!("h{i}"), ""));
+            let request = request.body(()).expect("a request");
+            too_many_headers(request.headers()).map(|response| response.status().as_u16())
+        };
+        assert_eq!(status(MAX_HEADERS), None);
+        assert_eq!(status(MAX_HEADERS + 1), Some(431));
     }
 }

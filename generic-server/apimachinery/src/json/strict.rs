@@ -10,6 +10,9 @@ const MAX_FINDINGS: usize = 100;
 /// Differs: upstream looks at repetitions of one finding without end; their paths may be long.
 const MAX_LOOKS: usize = 1000;
 
+/// A path counts as one more look for each multiple of this length, which bounds the total size of all paths.
+const BYTES_PER_LOOK: usize = 1024;
+
 /// A strict decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Finding {
@@ -108,10 +111,26 @@ impl<'s> Strict<'s> {
         if self.findings.len() >= MAX_FINDINGS || self.looks >= MAX_LOOKS {
             return;
         }
-        self.looks += 1;
-        let finding = finding(path());
+        let path = path();
+        self.looks += 1 + path.len() / BYTES_PER_LOOK;
+        let finding = finding(path);
         if self.noted.insert(finding.clone()) {
             self.findings.push(finding);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_total_size_of_paths_is_bounded() {
+        let mut strict = Strict::new(None);
+        strict.enter(None);
+        for i in 0..50 {
+            strict.member(&Str::from("a"), || "k".repeat(600_000 + i));
+        }
+        assert_eq!(strict.findings.len(), 2);
     }
 }

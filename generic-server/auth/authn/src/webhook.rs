@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, codec::json, meta::GvkRef, object, schema, schema::builtin};
+use apimachinery::{Str, Value, codec::json, meta::GvkRef, object, schema, schema::builtin, value::Seen};
 use async_trait::async_trait;
 use auth::User;
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
@@ -108,7 +108,8 @@ fn owner(review: &Value, wanted: &[Str], own: &[Str]) -> Result<Option<TokenOwne
         // A webhook that does not know of audiences speaks for those of this server.
         let named = texts(&["status", "audiences"]);
         let named = if named.is_empty() { own.to_vec() } else { named };
-        audiences = named.into_iter().filter(|audience| wanted.contains(audience)).collect();
+        let wanted: Seen<&Str> = wanted.iter().collect();
+        audiences = named.iter().filter(|audience| wanted.contains(audience)).cloned().collect();
         if audiences.is_empty() {
             return Ok(None);
         }
@@ -188,5 +189,14 @@ mod tests {
             check_version("v2").expect_err("another version").to_string(),
             "unsupported authentication webhook version \"v2\", supported versions are \"v1\", \"v1beta1\""
         );
+    }
+
+    #[test]
+    fn many_audiences_are_intersected() {
+        let all: Vec<Str> = (0..100_000).map(|i| Str::from(i.to_string())).collect();
+        let status = object! { "authenticated" => true, "user" => object! { "username" => "u" } };
+        let review = object! { "status" => status };
+        let found = owner(&review, &all[..50_001], &all[50_000..]).expect("valid").expect("authenticated");
+        assert_eq!(found.audiences.to_vec(), ["50000"]);
     }
 }

@@ -1,5 +1,7 @@
 //! Detects a document's type as Go's decoder does before decoding the rest.
 
+use std::collections::HashMap;
+
 use apimachinery::{Value, codec::json::scan, meta::go_text::json_type_name};
 
 /// The reason why a document's apiVersion and kind cannot be read.
@@ -35,7 +37,9 @@ pub fn type_text(document: &Value, key: &'static str, text: Option<&[u8]>) -> Re
     let mut named: Vec<(&str, &Value)> = named.collect();
     if let (2.., Some(text)) = (named.len(), text) {
         let order = scan::names(text);
-        named.sort_by_cached_key(|(name, _)| order.iter().rposition(|written| written == name));
+        let spellings = order.iter().enumerate().filter(|(_, name)| is_called(name, key));
+        let last: HashMap<&str, usize> = spellings.map(|(at, name)| (&**name, at)).collect();
+        named.sort_by_key(|(name, _)| last.get(*name).copied());
     }
     let mut found = "";
     for (_, value) in named {
@@ -83,5 +87,18 @@ mod tests {
     fn a_kind_is_a_string() {
         let why = "couldn't get version/kind; json parse error: json: cannot unmarshal number into Go struct field .kind of type string";
         check(r#"{"kind":"A","Kind":5}"#, why, why);
+    }
+
+    #[test]
+    fn the_last_of_all_spellings_is_found_among_many_fields() {
+        let spell = |bits: usize| -> String {
+            let letters = "apiversion".char_indices();
+            letters.map(|(i, c)| if bits & (1 << i) == 0 { c } else { c.to_ascii_uppercase() }).collect()
+        };
+        let names = (0..1024).map(spell).chain((0..100_000).map(|i| format!("{i:010}")));
+        let fields: Vec<String> = names.map(|name| format!("{name:?}:{name:?}")).collect();
+        let text = format!("{{{}}}", fields.join(","));
+        let document = json::decode(text.as_bytes()).expect("valid JSON");
+        assert_eq!(type_text(&document, "apiVersion", Some(text.as_bytes())).expect("a string"), "APIVERSION");
     }
 }

@@ -1,6 +1,6 @@
 //! Reads the impersonation headers.
 
-use std::fmt::Write;
+use std::{collections::BTreeMap, fmt::Write};
 
 use apimachinery::{
     Str,
@@ -32,6 +32,8 @@ pub(super) fn take(headers: &mut HeaderMap, form: Form) -> Result<Option<User>, 
         return Ok(None);
     }
     let mut user = User::default();
+    // Two spellings of a key are one key.
+    let mut extra: BTreeMap<Str, Vec<Str>> = BTreeMap::new();
     for name in names {
         let values: Vec<Str> = headers.get_all(&name).iter().map(|value| text(value.as_bytes())).collect();
         headers.remove(&name);
@@ -39,10 +41,10 @@ pub(super) fn take(headers: &mut HeaderMap, form: Form) -> Result<Option<User>, 
             USER => user.name = values.into_iter().next().unwrap_or_default(),
             UID => user.uid = values.into_iter().next().unwrap_or_default(),
             GROUP => user.groups = values,
-            other => add(&mut user.extra, extra_key(&other[EXTRA.len()..]), values),
+            other => extra.entry(extra_key(&other[EXTRA.len()..])).or_default().extend(values),
         }
     }
-    user.extra.sort();
+    user.extra = extra.into_iter().collect();
     if !user.name.is_empty() {
         return Ok(Some(user));
     }
@@ -63,14 +65,6 @@ fn text(value: &[u8]) -> Str {
 
 fn extra_key(encoded: &str) -> Str {
     strict_percent_decode(encoded).map_or_else(|| encoded.into(), |key| text(&key))
-}
-
-/// Two spellings of a key are one key.
-fn add(extra: &mut Vec<(Str, Vec<Str>)>, key: Str, values: Vec<Str>) {
-    match extra.iter_mut().find(|(known, _)| *known == key) {
-        Some((_, known)) => known.extend(values),
-        None => extra.push((key, values)),
-    }
 }
 
 /// A user as Go prints the struct (`%#v`).
@@ -160,5 +154,15 @@ mod tests {
             r#"requested &user.DefaultInfo{Name:"", UID:"7", Groups:[]string(nil), Extra:map[string][]string{"x/y":[]string{"z"}}} without impersonating a user name"#,
             "requested [{UserExtra  z  authentication.k8s.io/v1  x/y} {UID  7  authentication.k8s.io/v1  }] without impersonating a user",
         );
+    }
+
+    #[test]
+    fn many_extra_keys_are_sorted() {
+        let names: Vec<String> = (0..18_000).rev().map(|i| format!("{EXTRA}{i}")).collect();
+        let pairs: Vec<_> =
+            names.iter().map(String::as_str).chain([USER]).map(|name| (name, b"v".as_slice())).collect();
+        let user = take(&mut headers(&pairs), Form::Constrained).expect("well-formed").expect("there");
+        assert_eq!(user.extra.len(), names.len());
+        assert!(user.extra.is_sorted());
     }
 }

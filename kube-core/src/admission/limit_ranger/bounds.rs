@@ -8,6 +8,9 @@ use crate::groups::core::pods::{Amounts, amounts_in, pod_limits, pod_requests};
 /// Above this, thousandths do not fit an integer of 64 bits, and whole numbers are compared.
 const MAX_MILLI: i64 = i64::MAX / 1000;
 
+/// No further containers are checked after this many violations. Every container can violate every bound.
+const MAX_VIOLATIONS: usize = 10_000;
+
 /// What somebody asks for and may use.
 struct Asked {
     requests: Amounts,
@@ -23,6 +26,9 @@ pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<String> {
             "Container" => {
                 for list in ["containers", "initContainers"] {
                     for container in spec.get(list).and_then(Value::as_array).unwrap_or_default() {
+                        if found.len() >= MAX_VIOLATIONS {
+                            return found;
+                        }
                         let amounts = |list| amounts_in(container.at(&["resources", list]));
                         check(item, &Asked { requests: amounts("requests"), limits: amounts("limits") }, &mut found);
                     }
@@ -182,5 +188,12 @@ mod tests {
                 "maximum storage usage per PersistentVolumeClaim is 2Gi.  No request is specified",
             ],
         );
+    }
+
+    #[test]
+    fn the_number_of_violations_is_bounded() {
+        let mut pod = value("{}");
+        pod.set(&["spec", "containers"], vec![value("{}"); 2 * MAX_VIOLATIONS]);
+        assert_eq!(of_pod(&range(r#"[{"type":"Container","min":{"cpu":"1"}}]"#), &pod).len(), MAX_VIOLATIONS);
     }
 }

@@ -20,6 +20,10 @@ use crate::groups::core::pods::{Amounts, amounts_in};
 /// Tells which amounts come from here.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
+/// The most bytes of defaults added to one pod, which is the size of the largest request body. Every container gets every
+/// default, so a small pod could otherwise grow to gigabytes.
+const MAX_DEFAULTS: usize = 3 << 20;
+
 /// The plugin.
 pub(super) struct LimitRanger {
     ranges: Parsed<Vec<Item>>,
@@ -87,7 +91,10 @@ impl Admission for LimitRanger {
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if let Some((Bounded::Pod, ranges)) = self.ranges(a).await? {
-            ranges.iter().for_each(|range| fill(range, object));
+            let left = ranges.iter().try_fold(MAX_DEFAULTS, |budget, range| fill(range, object, budget));
+            if left.is_none() {
+                return Err(a.forbidden(object, format!("LimitRange defaults exceed {MAX_DEFAULTS} bytes")));
+            }
         }
         Ok(())
     }
@@ -108,7 +115,8 @@ impl Admission for LimitRanger {
 }
 
 /// Gives a pod's containers what a limit range has for those that name no amounts.
-fn fill(range: &[Item], pod: &mut Value) {
+/// Returns what is left of `budget`, in bytes, or `None` if the defaults exceed it.
+fn fill(range: &[Item], pod: &mut Value, mut budget: usize) -> Option<usize> {
     let (mut requests, mut limits) = (Amounts::new(), Amounts::new());
     for item in range.iter().filter(|item| item.kind == "Container") {
         requests.extend(item.default_request.clone());
@@ -127,11 +135,13 @@ fn fill(range: &[Item], pod: &mut Value) {
                     continue;
                 }
                 let names: Vec<&str> = missing.iter().map(|name| name.as_str()).collect();
+                budget = budget.checked_sub(names.iter().map(|name| name.len() + r#""":"0","#.len()).sum())?;
                 let of = container.str_at(&["name"]).unwrap_or_default();
                 set.push(format!("{} {word} for {what} {of}", names.join(", ")));
-                for name in missing {
-                    container.set(&["resources", list, name], &amounts[name]);
-                }
+                let mut all =
+                    container.at(&["resources", list]).and_then(Value::as_object).cloned().unwrap_or_default();
+                all.extend(missing.into_iter().map(|name| (name.clone(), Value::from(&amounts[name]))));
+                container.set(&["resources", list], Value::Object(all));
             }
         }
         if set.len() > before {
@@ -142,6 +152,7 @@ fn fill(range: &[Item], pod: &mut Value) {
         let text = format!("LimitRanger plugin set: {}", set.join("; "));
         MetaMut::of(pod).set_annotation(ANNOTATION, text);
     }
+    Some(budget)
 }
 
 #[cfg(test)]
@@ -158,7 +169,8 @@ mod tests {
     fn containers_that_name_no_amount_get_the_default_and_the_pod_says_so() {
         let check = |range: &str, spec: &str, expect: &str, annotation: Option<&str>| {
             let mut pod = value(&format!(r#"{{"metadata":{{}},"spec":{spec}}}"#));
-            fill(&Item::all_of(&value(&format!(r#"{{"spec":{{"limits":{range}}}}}"#))), &mut pod);
+            fill(&Item::all_of(&value(&format!(r#"{{"spec":{{"limits":{range}}}}}"#))), &mut pod, MAX_DEFAULTS)
+                .expect("within the budget");
             assert_eq!(pod.get("spec"), Some(&value(expect)));
             assert_eq!(Meta::of(&pod).annotation(ANNOTATION), annotation);
         };
@@ -178,5 +190,15 @@ mod tests {
             "resources":{"limits":{"cpu":"2","memory":"1"},"requests":{"cpu":"1"}}}]}"#;
         check(range, full, full, None);
         check(r#"[{"type":"Pod","max":{"cpu":"1"}}]"#, r#"{"containers":[{}]}"#, r#"{"containers":[{}]}"#, None);
+    }
+
+    #[test]
+    fn defaults_cannot_grow_a_pod_without_bound() {
+        let defaults: Vec<String> = (0..2000).map(|i| format!(r#""a.b/{i:060}":"1""#)).collect();
+        let item = format!(r#"{{"type":"Container","default":{{{}}}}}"#, defaults.join(","));
+        let range = Item::all_of(&value(&format!(r#"{{"spec":{{"limits":[{item}]}}}}"#)));
+        let mut pod = value("{}");
+        pod.set(&["spec", "containers"], vec![value("{}"); 2000]);
+        assert_eq!(fill(&range, &mut pod, MAX_DEFAULTS), None);
     }
 }

@@ -56,12 +56,13 @@ pub(super) fn check_named(bounded: &BTreeSet<&Str>, pod: &Value) -> Result<(), S
     if says_itself("requests") || says_itself("limits") {
         return Ok(());
     }
+    let required: Vec<&Str> = bounded.iter().copied().filter(|name| REQUIRED.contains(&name.as_str())).collect();
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for list in ["containers", "initContainers"] {
         for container in spec.get(list).and_then(Value::as_array).unwrap_or_default() {
             let amounts = |list| amounts_in(container.at(&["resources", list]));
             let usage = usage_of(&amounts("requests"), &amounts("limits"));
-            for name in bounded.iter().filter(|name| REQUIRED.contains(&name.as_str())) {
+            for name in &required {
                 if !usage.contains_key(*name) {
                     missing.entry(name).or_default().insert(container.str_at(&["name"]).unwrap_or_default());
                 }
@@ -89,7 +90,9 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     let overhead = amounts_in(spec.get("overhead"));
     let given = if resizes { given(pod) } else { HashMap::new() };
-    let of = |container: &Value, kind| of_container(pod, container, given.get(&container.str_at(&["name"])), kind);
+    let infeasible = is_infeasible(pod);
+    let of =
+        |container: &Value, kind| of_container(infeasible, container, given.get(&container.str_at(&["name"])), kind);
     let mut requests = pod_amounts(spec, "requests", &|container| of(container, "requests"));
     add(&mut requests, &overhead);
     let mut limits = pod_amounts(spec, "limits", &|container| of(container, "limits"));
@@ -103,7 +106,7 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
 
 /// What a container is counted with: the most of what it asks for and what its node has given it, which differ while it is
 /// resized. What its node cannot give is not counted.
-fn of_container(pod: &Value, container: &Value, status: Option<&&Value>, kind: &str) -> Amounts {
+fn of_container(infeasible: bool, container: &Value, status: Option<&&Value>, kind: &str) -> Amounts {
     let asked = amounts_in(container.at(&["resources", kind]));
     let Some(status) = status else { return asked };
     if status.get("resources").is_none_or(Value::is_null) {
@@ -113,7 +116,7 @@ fn of_container(pod: &Value, container: &Value, status: Option<&&Value>, kind: &
     if kind == "requests" {
         raise(&mut given, &amounts_in(status.get("allocatedResources")));
     }
-    if !is_infeasible(pod) {
+    if !infeasible {
         raise(&mut given, &asked);
     }
     given
@@ -217,5 +220,14 @@ mod tests {
         ] {
             assert_eq!(counts(name), expect, "{name}");
         }
+    }
+
+    #[test]
+    fn many_containers_are_checked_against_many_entries() {
+        let names: Vec<Str> =
+            (0..20_000).map(|i| Str::from(format!("requests.a.b/{i}"))).chain([Str::from("cpu")]).collect();
+        let mut pod = apimachinery::object! {};
+        pod.set(&["spec", "containers"], vec![apimachinery::object! { "name" => "c" }; 20_000]);
+        assert_eq!(check_named(&names.iter().collect(), &pod), Err("must specify cpu for: c".to_owned()));
     }
 }

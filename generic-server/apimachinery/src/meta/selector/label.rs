@@ -12,6 +12,9 @@ use crate::{
     value::Path,
 };
 
+/// The most bytes of errors reported for the values of one requirement. Each error repeats the key, which may be huge.
+const MAX_VALUE_ERRORS: usize = 64 * 1024;
+
 /// The operator of a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operator {
@@ -86,10 +89,16 @@ impl Requirement {
             }
             _ => {}
         }
+        let mut reported = 0;
         for (i, value) in values.iter().enumerate() {
+            if reported > MAX_VALUE_ERRORS {
+                break;
+            }
             let messages = names::label_value(value);
             if !messages.is_empty() {
-                errors.push(FieldError::invalid(path.index(i).key(&key), value, messages.join("; ")));
+                let detail = messages.join("; ");
+                reported += key.len() + detail.len();
+                errors.push(FieldError::invalid(path.index(i).key(&key), value, detail));
             }
         }
         if errors.is_empty() { Ok(Self { key, operator, values, bound }) } else { Err(errors) }
@@ -313,5 +322,13 @@ mod tests {
             [exact("a"), exact("b"), exact("c"), exact("d"), exact("e"), exact("f")],
             [Some("1"), Some("2"), None, None, None, None]
         );
+    }
+
+    #[test]
+    fn a_huge_key_is_not_repeated_for_every_invalid_value() {
+        let count =
+            |key: &str| Requirement::new(key, Operator::In, vec![Str::from("-"); 50]).expect_err("invalid").len();
+        assert_eq!(count("k"), 50);
+        assert_eq!(count(&"k".repeat(100_000)), 2);
     }
 }

@@ -90,14 +90,21 @@ fn aggregate(spec: &Value, of_container: &dyn Fn(&Value) -> Amounts) -> Amounts 
         if is_sidecar(container) {
             add(&mut running, &own);
             add(&mut sidecars, &own);
-            own = sidecars.clone();
+            own = restricted(&sidecars, &own);
         } else {
-            add(&mut own, &sidecars);
+            let beside = restricted(&sidecars, &own);
+            add(&mut own, &beside);
         }
+        // For resources that this container does not name, `worst` already includes the sidecars.
         raise(&mut worst, &own);
     }
     raise(&mut running, &worst);
     running
+}
+
+/// The amounts in `all` of the resources that `named` has.
+fn restricted(all: &Amounts, named: &Amounts) -> Amounts {
+    named.keys().filter_map(|name| Some((name.clone(), all.get(name)?.clone()))).collect()
 }
 
 /// Resources that may be asked for at the level of the pod.
@@ -202,5 +209,18 @@ mod tests {
         )
         .expect("valid JSON");
         assert_eq!(container_requests(&spec)["cpu"].text(), "6");
+    }
+
+    #[test]
+    fn many_sidecars_with_distinct_resources_are_summed() {
+        let sidecar = |i: usize| {
+            let mut container = apimachinery::object! { "restartPolicy" => "Always" };
+            container.set(&["resources", "requests", "cpu"], "1");
+            container.set(&["resources", "requests", format!("a.b/{i}").as_str()], "1");
+            container
+        };
+        let sidecars: Vec<Value> = (0..12_345).map(sidecar).collect();
+        let sum = container_requests(&apimachinery::object! { "initContainers" => sidecars });
+        assert_eq!((sum.len(), sum["cpu"].value(), sum["a.b/0"].value()), (12_346, 12_345, 1));
     }
 }

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use auth::{Authorizer, User};
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
-use super::{Rbac, RoleRef, Rule, rule::Texts};
+use super::{Coverage, Rbac, RoleRef, Rule, rule::Texts};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -21,6 +21,9 @@ const MAX_PARTS: usize = 100_000;
 
 /// How many rules that are not held a refusal names.
 const MAX_NAMED: usize = 1_000;
+
+/// A refusal names no further rules once it has this many bytes. Every part of a rule repeats its strings.
+const MAX_NAMED_BYTES: usize = 1 << 20;
 
 /// The check.
 pub(crate) struct NoEscalation {
@@ -117,21 +120,27 @@ impl NoEscalation {
 
 /// The parts of rules that are not held; none if all are.
 fn uncovered(held: &[Rule], rules: &[Rule]) -> Option<Vec<Rule>> {
+    let held = Coverage::new(held);
     let mut missing = Vec::new();
-    let mut looked_at = 0;
+    let (mut looked_at, mut bytes) = (0, 0);
     for rule in rules {
         let plain = rule.paths.is_empty() || rule.resources.is_empty();
-        if plain && held.iter().any(|own| own.covers(rule)) {
+        if plain && held.covers(rule) {
             continue;
         }
-        if rule.count() > MAX_PARTS - looked_at {
-            missing.push(rule.clone());
-            missing.truncate(MAX_NAMED);
-            continue;
+        let parts = if rule.count() > MAX_PARTS - looked_at {
+            vec![rule.clone()]
+        } else {
+            looked_at += rule.count();
+            rule.parts().into_iter().filter(|part| !held.covers(part)).collect()
+        };
+        for part in parts {
+            bytes += part.size();
+            missing.push(part);
+            if missing.len() >= MAX_NAMED || bytes >= MAX_NAMED_BYTES {
+                return Some(missing);
+            }
         }
-        looked_at += rule.count();
-        missing.extend(rule.parts().into_iter().filter(|part| !held.iter().any(|own| own.covers(part))));
-        missing.truncate(MAX_NAMED);
     }
     (!missing.is_empty()).then_some(missing)
 }
@@ -141,11 +150,13 @@ fn merge_verbs(rules: Vec<Rule>) -> Vec<Rule> {
     let mut merged: Vec<Rule> = Vec::new();
     for rule in rules {
         match merged.iter_mut().find(|other| other.differs_in_verbs_only(&rule)) {
-            Some(other) => {
-                other.verbs.extend(rule.verbs.into_iter().filter(|v| !other.verbs.contains(v)).collect::<Vec<_>>())
-            }
+            Some(other) => other.verbs.extend(rule.verbs),
             None => merged.push(rule),
         }
+    }
+    for rule in &mut merged {
+        let mut seen = BTreeSet::new();
+        rule.verbs.retain(|verb| seen.insert(verb.clone()));
     }
     merged
 }
@@ -221,5 +232,20 @@ mod tests {
         let bomb = rule(&many, &many, &many);
         assert_eq!(uncovered(&[], std::slice::from_ref(&bomb)).map(|missing| missing.len()), Some(1));
         assert!(uncovered(&[rule(&["*"], &["*"], &["*"])], &[bomb]).is_none());
+    }
+
+    #[test]
+    fn a_huge_name_is_not_repeated_for_every_part() {
+        let huge = Rule { names: vec!["n".repeat(600_000).into()], ..rule(&["get"], &[""], &["pods"; 1000]) };
+        assert_eq!(uncovered(&[], &[huge]).map(|missing| missing.len()), Some(2));
+    }
+
+    #[test]
+    fn long_lists_of_verbs_are_merged_without_duplicates() {
+        let with = |verbs: std::ops::Range<u32>| Rule {
+            verbs: verbs.map(|i| i.to_string().into()).collect(),
+            ..rule(&[], &[""], &["pods"])
+        };
+        assert_eq!(merge_verbs(vec![with(0..60_000), with(40_000..100_000)]), [with(0..100_000)]);
     }
 }

@@ -3,6 +3,7 @@
 //! It reads the same caches as every request, so that a binding counts for the next request after the one that made it. The
 //! index over them is mended by the first request that finds another state.
 
+mod coverage;
 mod escalation;
 mod policy;
 mod rule;
@@ -12,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules, aggregate};
+pub(crate) use coverage::Coverage;
 pub(crate) use escalation::{NoEscalation, same_but_for_owners};
 pub(crate) use policy::RoleRef;
 use policy::{Policy, States};
@@ -64,8 +66,8 @@ impl Rbac {
     pub(crate) fn held(&self, user: &User, namespace: &str) -> Held {
         let mut held = Held { rules: Vec::new(), errors: Vec::new() };
         let policy = self.policy();
-        for grant in policy.grants(user, namespace) {
-            match policy.rules(grant) {
+        for rules in policy.bound_rules(user, namespace) {
+            match rules {
                 Ok(rules) => held.rules.extend_from_slice(rules),
                 Err(missing) => held.errors.push(missing),
             }
@@ -81,7 +83,7 @@ impl Rbac {
     fn decide(&self, attributes: &Attributes<'_>) -> Decision {
         let policy = self.policy();
         match policy.decide(attributes.user, attributes.info) {
-            Ok(grant) => Decision::allow(grant.reason.clone()),
+            Ok(grant) => Decision::allow(grant.reason()),
             Err(missing) => {
                 let reason = aggregate(&missing).map(|missing| format!("RBAC: {missing}"));
                 Decision::no_opinion(reason.unwrap_or_default())

@@ -1,7 +1,10 @@
 //! The RBAC policy as an immutable index of all roles and bindings. Updates are incremental: a new index shares
 //! structure with the old one, and only changed objects are parsed again.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+};
 
 use apimachinery::{Str, Value, request::RequestInfo};
 use auth::User;
@@ -17,8 +20,38 @@ pub(crate) struct Grant {
     /// The binding's key: a subject's grants are in the order of these.
     binding: Arc<str>,
     role: RoleId,
+    /// The start of the reason if it is too long to copy for every subject, and otherwise empty.
+    shared_reason: Str,
+    /// The rest of the reason.
+    own_reason: Str,
+}
+
+/// The longest start of a reason that is copied for every subject, so that decisions need not allocate.
+const MAX_COPIED_REASON: usize = 256;
+
+/// Duplicates among a user's first groups are not worth detecting.
+const FEW_GROUPS: usize = 16;
+
+/// A role is listed once per binding, as upstream does, until the list has this many bytes.
+const MAX_REPEATED_BYTES: usize = 1 << 20;
+
+impl Grant {
+    /// `start` is the part of the reason that precedes the subject.
+    fn new(binding: Arc<str>, role: RoleId, start: &Str, subject: &str) -> Self {
+        let (shared_reason, own_reason) = match start.len() > MAX_COPIED_REASON {
+            true => (start.clone(), Str::from(subject)),
+            false => (Str::default(), Str::from(format!("{start}{subject}"))),
+        };
+        Grant { binding, role, shared_reason, own_reason }
+    }
+
     /// Why it allows something, in upstream's words.
-    pub(crate) reason: Str,
+    pub(crate) fn reason(&self) -> Str {
+        match self.shared_reason.is_empty() {
+            true => self.own_reason.clone(),
+            false => format!("{}{}", self.shared_reason, self.own_reason).into(),
+        }
+    }
 }
 
 /// Names a role: a Role of a namespace, or a ClusterRole where the namespace is `None`.
@@ -103,7 +136,7 @@ struct Grants {
 }
 
 /// Who a grant is for.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
     User(Str),
     Group(Str),
@@ -141,7 +174,9 @@ impl Grants {
     /// The grants of a user: its own first, then those of its groups.
     fn held_by<'a, 'u>(&'a self, user: &'u User) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
         let own = find(&self.users, &user.name);
-        own.iter().chain(user.groups.iter().flat_map(|group| find(&self.groups, group)))
+        let mut seen: BTreeSet<&'u Str> = BTreeSet::new();
+        let groups = user.groups.iter().enumerate().filter(move |&(at, group)| at < FEW_GROUPS || seen.insert(group));
+        own.iter().chain(groups.flat_map(|(_, group)| find(&self.groups, group)))
     }
 }
 
@@ -226,16 +261,14 @@ impl Policy {
     fn add_binding(&mut self, key: &Arc<str>, namespace: Option<Str>, binding: &Value) {
         let own = namespace.clone().unwrap_or_default();
         let name = RoleRef::of_binding(binding, &own);
-        let subjects: Vec<(Subject, Str)> = subjects_of(binding, &own)
-            .map(|(subject, shown)| (subject, reason(binding, namespace.as_deref(), &name, &shown)))
-            .collect();
+        let start = reason_start(binding, namespace.as_deref(), &name);
         let role = self.roles.place(name);
         let grants = match namespace {
             None => &mut self.cluster,
             Some(namespace) => self.namespaced.entry(namespace).or_default(),
         };
-        for (subject, reason) in subjects {
-            grants.add(subject, Grant { binding: key.clone(), role, reason });
+        for (subject, shown) in subjects_of(binding, &own) {
+            grants.add(subject, Grant::new(key.clone(), role, &start, &shown));
         }
     }
 
@@ -255,25 +288,28 @@ impl Policy {
     }
 
     /// What the user has been granted in a namespace: what holds everywhere comes first.
-    pub(crate) fn grants<'a, 'u>(
-        &'a self,
-        user: &'u User,
-        namespace: &str,
-    ) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
+    fn grants<'a, 'u>(&'a self, user: &'u User, namespace: &str) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
         let local = self.namespaced.get(namespace).filter(|_| !namespace.is_empty());
         self.cluster.held_by(user).chain(local.into_iter().flat_map(move |grants| grants.held_by(user)))
     }
 
-    /// Whether the role that a grant names allows what is asked, or what is missing.
-    pub(crate) fn allows(&self, grant: &Grant, asked: &Asked<'_>) -> Result<bool, String> {
-        match self.roles.at(grant.role) {
-            Known { role: Some(role), .. } => Ok(role.allows(asked)),
-            Known { name, .. } => Err(name.missing()),
+    /// For each binding that applies to a user in a namespace, its role's rules or the error for a missing role.
+    pub(crate) fn bound_rules(&self, user: &User, namespace: &str) -> Vec<Result<&[Rule], String>> {
+        let (mut bindings, mut roles) = (HashSet::new(), HashSet::new());
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        // The grants of one binding share its key, so the key's address identifies the binding.
+        for grant in self.grants(user, namespace).filter(|grant| bindings.insert(grant.binding.as_ptr())) {
+            if roles.insert(grant.role) || bytes < MAX_REPEATED_BYTES {
+                let rules = self.rules(grant);
+                bytes += rules.as_ref().map_or_else(String::len, |rules| rules.iter().map(Rule::size).sum());
+                found.push(rules);
+            }
         }
+        found
     }
 
     /// The rules of the role that a grant names, or what is missing.
-    pub(crate) fn rules(&self, grant: &Grant) -> Result<&[Rule], String> {
+    fn rules(&self, grant: &Grant) -> Result<&[Rule], String> {
         match self.roles.at(grant.role) {
             Known { role: Some(role), .. } => Ok(role.rules()),
             Known { name, .. } => Err(name.missing()),
@@ -290,21 +326,31 @@ impl Policy {
         let namespace = if info.is_resource { info.namespace.as_str() } else { "" };
         let asked = Asked::new(info);
         let mut missing = Vec::new();
+        // Many grants may name the same role, which is searched only once.
+        let mut searched = BTreeSet::new();
         for grant in self.grants(user, namespace) {
-            match self.allows(grant, &asked) {
-                Ok(true) => return Ok(grant),
-                Ok(false) => {}
-                Err(error) => missing.push(error),
+            let known = self.roles.at(grant.role);
+            match &known.role {
+                Some(role) if !role.may_allow(&asked) => continue,
+                _ if searched.contains(&grant.role) => continue,
+                Some(role) if role.allows(&asked) => return Ok(grant),
+                Some(_) => {}
+                None => missing.push(known.name.missing()),
             }
+            searched.insert(grant.role);
         }
         Err(missing)
     }
 }
 
-/// The subjects of a binding of a namespace, and how reasons show each.
+/// The distinct subjects of a binding of a namespace, and how reasons show each.
 fn subjects_of<'a>(binding: &'a Value, namespace: &'a str) -> impl Iterator<Item = (Subject, String)> + 'a {
     let subjects = binding.get("subjects").and_then(Value::as_array).unwrap_or_default();
-    subjects.iter().filter_map(move |subject| subject_of(subject, namespace))
+    let mut seen: HashSet<Subject> = HashSet::new();
+    subjects
+        .iter()
+        .filter_map(move |subject| subject_of(subject, namespace))
+        .filter(move |(subject, _)| seen.insert(subject.clone()))
 }
 
 /// A subject of a binding, and how reasons show it. A service account is the user that its tokens name.
@@ -324,12 +370,12 @@ fn subject_of(subject: &Value, namespace: &str) -> Option<(Subject, String)> {
     }
 }
 
-fn reason(binding: &Value, namespace: Option<&str>, role: &RoleRef, subject: &str) -> Str {
+fn reason_start(binding: &Value, namespace: Option<&str>, role: &RoleRef) -> Str {
     let name = binding.str_at(&["metadata", "name"]).unwrap_or_default();
     let binding = match namespace {
         None => format!("ClusterRoleBinding {name:?}"),
         Some(namespace) => format!("RoleBinding {:?}", format!("{name}/{namespace}")),
     };
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
-    format!("RBAC: allowed by {binding} of {kind} {:?} to {subject}", role.name.as_str()).into()
+    format!("RBAC: allowed by {binding} of {kind} {:?} to ", role.name.as_str()).into()
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use apimachinery::{Str, Value, request::RequestInfo};
 
 /// Everything: any verb, group, resource or path.
-const ALL: &str = "*";
+pub(super) const ALL: &str = "*";
 
 /// A rule: verbs on resources, or verbs on paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -71,6 +71,9 @@ impl Rule {
             for path in &self.paths {
                 parts.push(Rule { verbs: one(verb), paths: one(path), ..Rule::default() });
             }
+            if self.resources.is_empty() {
+                continue;
+            }
             for group in &self.groups {
                 for resource in &self.resources {
                     let part =
@@ -86,25 +89,10 @@ impl Rule {
         parts
     }
 
-    /// Whether it grants all that a part of another rule does.
-    pub(crate) fn covers(&self, part: &Rule) -> bool {
-        let verbs = self.verbs.iter().any(|v| v == ALL) || part.verbs.iter().all(|v| self.verbs.contains(v));
-        if !part.paths.is_empty() {
-            let covered = |path: &Str| self.paths.iter().any(|own| own == path || path_matches(own, path));
-            return verbs && part.paths.iter().all(covered);
-        }
-        verbs
-            && (self.groups.iter().any(|g| g == ALL) || part.groups.iter().all(|g| self.groups.contains(g)))
-            && part.resources.iter().all(|r| self.covers_resource(r))
-            && (self.names.is_empty() || (!part.names.is_empty() && part.names.iter().all(|n| self.names.contains(n))))
-    }
-
-    fn covers_resource(&self, resource: &str) -> bool {
-        self.resources.iter().any(|own| {
-            own == ALL
-                || own == resource
-                || resource.split_once('/').is_some_and(|(_, sub)| own.strip_prefix("*/") == Some(sub))
-        })
+    /// The approximate length of the rule as text, in bytes.
+    pub(crate) fn size(&self) -> usize {
+        let lists = [&self.verbs, &self.groups, &self.resources, &self.names, &self.paths];
+        lists.into_iter().flatten().map(|text| text.len() + 3).sum()
     }
 
     /// Whether both say the same of the same resources, so that their verbs can stand together.
@@ -166,11 +154,15 @@ impl Role {
 
     /// Whether one of its rules allows what is asked.
     pub(crate) fn allows(&self, asked: &Asked<'_>) -> bool {
-        let is_about = match asked.info.is_resource {
+        self.may_allow(asked) && self.rules.iter().any(|rule| rule.allows(asked.info))
+    }
+
+    /// A constant-time filter: if it returns false, no rule allows the request.
+    pub(crate) fn may_allow(&self, asked: &Asked<'_>) -> bool {
+        match asked.info.is_resource {
             true => self.verbs & asked.verb != 0 && self.resources & asked.resource != 0,
             false => self.paths,
-        };
-        is_about && self.rules.iter().any(|rule| rule.allows(asked.info))
+        }
     }
 }
 
@@ -220,7 +212,7 @@ fn has(list: &[Str], wanted: &str) -> bool {
 }
 
 /// A path, or one that ends in `*` and stands for all that start so.
-fn path_matches(pattern: &str, path: &str) -> bool {
+pub(super) fn path_matches(pattern: &str, path: &str) -> bool {
     pattern == path || pattern.strip_suffix('*').is_some_and(|start| path.starts_with(start))
 }
 
@@ -307,26 +299,17 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_covers_its_parts_and_no_more() {
-        let check = |own: &Rule, other: &Rule, expect: bool| {
-            assert_eq!(other.parts().iter().all(|part| own.covers(part)), expect, "{own} {other}");
-        };
-        let own = rule(&["get", "list"], &["", "apps"], &["pods", "*/status"], &[]);
-        check(&own, &own, true);
-        check(&own, &rule(&["get"], &["apps"], &["pods", "deployments/status"], &["a"]), true);
-        check(&own, &rule(&["*"], &[""], &["pods"], &[]), false);
-        check(&own, &rule(&["get"], &["*"], &["pods"], &[]), false);
-        let named = rule(&["get"], &[""], &["pods"], &["a"]);
-        check(&named, &rule(&["get"], &[""], &["pods"], &[]), false);
-        check(&named, &named, true);
-    }
-
-    #[test]
     fn rules_are_shown_as_refusals_do() {
         let shown = rule(&["get", "list"], &["apps"], &["deployments"], &["a"]).to_string();
         assert_eq!(
             shown,
             r#"{APIGroups:["apps"], Resources:["deployments"], ResourceNames:["a"], Verbs:["get" "list"]}"#
         );
+    }
+
+    #[test]
+    fn a_rule_without_resources_or_paths_has_no_parts() {
+        let many = vec!["a"; 100_000];
+        assert!(rule(&many, &many, &[], &[]).parts().is_empty());
     }
 }

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use generic_server::tasks::{Task, TaskResult};
 use registry::{Registry, features::Features};
 
-use super::authorizer::Rule;
+use super::authorizer::{Coverage, Rule};
 
 const POLICY: &[u8] = include_bytes!("policy.json");
 
@@ -161,7 +161,8 @@ fn append(object: &mut Value, wanted: &Value, path: &[&str], has: impl Fn(&[Valu
 
 fn covers(held: &[Rule], rule: &Value) -> bool {
     let wanted = Rule::all_of(&object! { "rules" => vec![rule.clone()] });
-    wanted.iter().flat_map(Rule::parts).all(|part| held.iter().any(|own| own.covers(&part)))
+    let held = Coverage::new(held);
+    wanted.iter().flat_map(Rule::parts).all(|part| held.covers(&part))
 }
 
 #[cfg(test)]
