@@ -93,7 +93,8 @@ pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<ClusterAuthenticationI
 pub(crate) fn public_address(config: &Config, address: SocketAddr) -> Str {
     let serving = &config.serving;
     if !serving.external_hostname.is_empty() {
-        return Str::from(format!("{}:{}", serving.external_hostname, address.port()));
+        let (host, port) = (&serving.external_hostname, serving.external_port.unwrap_or(address.port()));
+        return Str::from(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") });
     }
     let ip = serving.public_address().unwrap_or(address.ip());
     Str::from(SocketAddr::new(ip, address.port()).to_string())

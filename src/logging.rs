@@ -1,5 +1,6 @@
 //! Logs are lines of text or JSON, from tracing's events and spans. They go to standard error, unless flags split them.
 
+mod json;
 mod stream;
 mod text;
 
@@ -58,9 +59,12 @@ pub(crate) fn start(logging: &Logging) {
             .with_ansi(std::io::stderr().is_terminal() && !logging.split)
             .with_target(false)
             .boxed(),
-        LogFormat::Json => {
-            fmt::layer().json().flatten_event(true).with_writer(streams).log_internal_errors(false).boxed()
-        }
+        LogFormat::Json => fmt::layer()
+            .fmt_fields(fmt::format::JsonFields::new())
+            .event_format(json::JsonLine)
+            .with_writer(streams)
+            .log_internal_errors(false)
+            .boxed(),
     };
     let (filter, handle) = reload::Layer::new(targets(logging));
     // An error says that somebody else's subscriber is there already (a test's).

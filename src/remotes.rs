@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
+use generic_server::transport::CertificateFiles;
 use outbound::egress::{Egress, EgressMetrics, Network};
 use registry::Listers;
 
@@ -23,9 +24,8 @@ pub(crate) fn kubelets(
     metrics: &prometheus::Registry,
 ) -> Result<kube_core::subresources::connect::KubeletSettings> {
     let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let files = &pki.kubelet_client;
     Ok(kube_core::subresources::connect::KubeletSettings {
-        identity: outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)? },
+        identity: reloading_identity(&pki.kubelet_client)?,
         dial: egress.to(Network::Cluster).cloned(),
         authorities: config.kubelet.ca.as_deref().map(read).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
@@ -74,7 +74,12 @@ pub(crate) fn peers<'a>(
 
 /// The certificate that aggregated servers know this one by.
 pub(crate) fn proxy_client(pki: &Pki) -> Result<outbound::Identity> {
+    reloading_identity(&pki.proxy_client)
+}
+
+/// Reads a client certificate that is reloaded when its files change.
+fn reloading_identity(files: &CertificateFiles) -> Result<outbound::Identity> {
     let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let files = &pki.proxy_client;
-    Ok(outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)? })
+    let paths = (files.certificate.clone(), files.key.clone());
+    Ok(outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)?, files: Some(paths) })
 }

@@ -102,6 +102,7 @@ async fn run(config: Config) -> Result<()> {
         () = serve_until_requested(&lifecycle, &chain.tasks) => None,
         error = chain.store.failed() => Some(error),
     };
+    chain.tasks.begin_shutdown();
     lifecycle.shutdown().await;
     let served = serving.await.context("the listener");
     if let Some(auditor) = &chain.auditor {

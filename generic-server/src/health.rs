@@ -139,10 +139,12 @@ impl Health {
         self
     }
 
-    async fn run(&self) -> Vec<(String, Result<(), Unhealthy>)> {
+    /// Runs the `wanted` checks. The others are listed but not awaited, because one of them may hang.
+    async fn run(&self, wanted: impl Fn(&str) -> bool + Send + Sync) -> Vec<(String, Result<(), Unhealthy>)> {
         let mut results = Vec::new();
         for (name, check) in &self.checks {
-            results.push((name.clone(), check.check().await));
+            let result = if wanted(name) { check.check().await } else { Ok(()) };
+            results.push((name.clone(), result));
         }
         for status in self.own() {
             let result = match status.state {
@@ -162,7 +164,10 @@ impl Health {
             of_tasks.for_each(|(_, result)| *result = Ok(()));
         }
         if let Some(slis) = &self.slis {
-            results.iter().for_each(|(name, result)| slis.note(self.path, name, result.is_ok()));
+            results
+                .iter()
+                .filter(|(name, _)| wanted(name))
+                .for_each(|(name, result)| slis.note(self.path, name, result.is_ok()));
         }
         results
     }
@@ -170,7 +175,7 @@ impl Health {
     async fn all(&self, request: &Request) -> Response {
         let excluded: Vec<&str> = request.query.all("exclude").collect();
         let (mut report, mut failed) = (String::new(), Vec::new());
-        for (name, result) in self.run().await {
+        for (name, result) in self.run(|name| !excluded.contains(&name)).await {
             if excluded.contains(&name.as_str()) {
                 report.push_str(&format!("[+]{name} excluded: ok\n"));
                 continue;
@@ -194,7 +199,7 @@ impl Health {
     }
 
     async fn one(&self, name: &str) -> Response {
-        match self.run().await.into_iter().find(|(known, _)| known == name) {
+        match self.run(|known| known == name).await.into_iter().find(|(known, _)| known == name) {
             None => page_not_found(),
             Some((_, Ok(()))) => text(StatusCode::OK, "ok"),
             Some((_, Err(why))) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n")),

@@ -20,12 +20,20 @@ pub struct Etcd {
     dir: TempDir,
     port: u16,
     peer: u16,
+    arguments: Vec<String>,
 }
 
 impl Etcd {
     /// Starts a fresh one and waits until it serves.
     pub fn start() -> Self {
-        let mut etcd = Etcd { child: None, dir: scratch::folder(), port: free_port(), peer: free_port() };
+        Self::start_with(|_| Vec::new())
+    }
+
+    /// Like [`Etcd::start`], with further arguments, which are computed from the plaintext URL.
+    pub fn start_with(arguments: impl FnOnce(&str) -> Vec<String>) -> Self {
+        let mut etcd =
+            Etcd { child: None, dir: scratch::folder(), port: free_port(), peer: free_port(), arguments: Vec::new() };
+        etcd.arguments = arguments(&etcd.url());
         etcd.run();
         etcd
     }
@@ -43,6 +51,7 @@ impl Etcd {
             .arg(format!("--listen-peer-urls={peer}"))
             .arg(format!("--initial-advertise-peer-urls={peer}"))
             .arg(format!("--initial-cluster=m0={peer}"))
+            .args(&self.arguments)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()

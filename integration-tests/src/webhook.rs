@@ -14,6 +14,11 @@ use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+    server::WebPkiClientVerifier,
+};
 use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime, sync::oneshot};
 use tokio_rustls::TlsAcceptor;
@@ -59,6 +64,25 @@ impl Webhook {
     /// The same, with a certificate of nothing but a common name.
     pub fn serve_nameless(name: &str, answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static) -> Self {
         Self::with(identity_of(name, &[]), answer)
+    }
+
+    /// A server that accepts only clients with a certificate from `clients`.
+    pub fn serve_mutual(
+        names: &[&str],
+        clients: &Authority,
+        answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static,
+    ) -> Self {
+        let (bundle, open) = identity(names);
+        let provider = open.crypto_provider();
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_slice(clients.pem().as_bytes()).expect("PEM")).expect("a CA");
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+        let tls = rustls::ServerConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .expect("the provider has suites")
+            .with_client_cert_verifier(verifier.build().expect("a verifier"))
+            .with_cert_resolver(open.cert_resolver.clone());
+        Self::with((bundle, tls), answer)
     }
 
     fn with(

@@ -235,8 +235,11 @@ fn tls(tls: &Value) -> Result<ProxyTls, String> {
     };
     let (certificate, key) = (said(tls, &["clientCert"]), said(tls, &["clientKey"]));
     let unread = |why: String| format!("failed to read key pair {certificate} & {key}, got {why}");
-    let identity =
-        Identity { certificate: read("clientCert").map_err(unread)?, key: read("clientKey").map_err(unread)? };
+    let identity = Identity {
+        certificate: read("clientCert").map_err(unread)?,
+        key: read("clientKey").map_err(unread)?,
+        files: None,
+    };
     let bundle = match said(tls, &["caBundle"]) {
         "" => Vec::new(),
         path => read("caBundle").map_err(|why| format!("failed to read cert file {path}, got {why}"))?,

@@ -63,6 +63,8 @@ pub struct Serving {
     pub advertise_address: Option<IpAddr>,
     /// `--external-hostname`, empty when unset.
     pub external_hostname: String,
+    /// The port in `--external-hostname`, if it has one.
+    pub external_port: Option<u16>,
 }
 
 impl Serving {
@@ -74,6 +76,7 @@ impl Serving {
     }
 
     pub(super) fn from_flags(flags: &Parsed, requests: &Requests, findings: &mut Findings) -> Self {
+        let (external_hostname, external_port) = split_port(&flags.text("external-hostname"));
         Self {
             bind: bind(flags, findings),
             certificate: findings.pair(flags, "tls-cert-file", "tls-private-key-file"),
@@ -91,9 +94,18 @@ impl Serving {
                 retry_after: flags.bool("shutdown-send-retry-after"),
             },
             advertise_address: advertise_address(flags, findings),
-            external_hostname: flags.text("external-hostname"),
+            external_hostname,
+            external_port,
         }
     }
+}
+
+/// Splits `host`, `host:port` or `[host]:port`. A bare IPv6 address has no port.
+fn split_port(text: &str) -> (String, Option<u16>) {
+    let split = text.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !host.contains(':'));
+    let split = split.and_then(|(host, port)| Some((host, Some(port.parse::<u16>().ok()?))));
+    let (host, port) = split.unwrap_or((text, None));
+    (host.trim_matches(['[', ']']).to_owned(), port)
 }
 
 /// The address that this host would send from to the outside. Asking for it sends nothing.

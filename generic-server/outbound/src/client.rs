@@ -1,21 +1,52 @@
 //! HTTPS clients for servers that this one calls: aggregated API servers, webhooks.
 
-use std::{error::Error, time::Duration};
+use std::{error::Error, fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use http::Request;
 use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use hyper_util::{
+    client::legacy::{Client, ResponseFuture},
+    rt::TokioExecutor,
+};
+use rustls::{ClientConfig, pki_types::ServerName};
 use traces::Dial;
 
 use crate::{
     certificates::ServerCertificates,
     connector::Connector,
+    rotation::Rotating,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
 /// A client for one server. It keeps connections open between requests.
-pub type HttpsClient = Client<HttpsConnector<Connector>, OutboundBody>;
+#[derive(Clone)]
+pub struct HttpsClient(Connections);
+
+impl HttpsClient {
+    /// Sends a request.
+    pub fn request(&self, request: Request<OutboundBody>) -> ResponseFuture {
+        match &self.0 {
+            Connections::Fixed(pool) => pool.request(request),
+            Connections::Rotating(rotating) => rotating.current().request(request),
+        }
+    }
+}
+
+impl fmt::Debug for HttpsClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpsClient").finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone)]
+enum Connections {
+    Fixed(Arc<Pool>),
+    Rotating(Arc<Rotating<Pool>>),
+}
+
+type Pool = Client<HttpsConnector<Connector>, OutboundBody>;
 
 /// The type-erased body of an outbound request.
 pub type OutboundBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
@@ -105,14 +136,25 @@ fn build(
     identity: Option<&Identity>,
     Kind { plain, certificates }: Kind<'_>,
 ) -> Result<HttpsClient, ClientError> {
-    let builder = HttpsConnectorBuilder::new().with_tls_config(tls_config(trust, identity, certificates)?);
+    let config = tls_config(trust, identity, certificates)?;
+    let name = name.as_deref().map(server_name).transpose()?;
+    let dial = dial.cloned();
+    let build = move |config: ClientConfig| pool(config, dial.as_ref(), name.clone(), plain);
+    Ok(HttpsClient(match identity.zip(identity.and_then(|own| own.files.clone())) {
+        Some((own, files)) => Connections::Rotating(Arc::new(Rotating::new(own, files, config, build))),
+        None => Connections::Fixed(Arc::new(build(config))),
+    }))
+}
+
+fn pool(config: ClientConfig, dial: Option<&Dial>, name: Option<ServerName<'static>>, plain: bool) -> Pool {
+    let builder = HttpsConnectorBuilder::new().with_tls_config(config);
     let builder = if plain { builder.https_or_http() } else { builder.https_only() };
     let builder = match name {
-        Some(name) => builder.with_server_name_resolver(FixedServerNameResolver::new(server_name(&name)?)),
+        Some(name) => builder.with_server_name_resolver(FixedServerNameResolver::new(name)),
         None => builder,
     };
     // Upgrades (exec, port-forward through an aggregated server) exist in HTTP/1.1 alone, and a connection a request
     // spreads over the endpoints of a service.
     let connector = builder.enable_http1().wrap_connector(Connector::new(dial.cloned(), CONNECT));
-    Ok(Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector))
+    Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector)
 }

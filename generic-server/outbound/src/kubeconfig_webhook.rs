@@ -109,7 +109,15 @@ impl Files {
     pub(crate) fn read(config: &Kubeconfig) -> Result<Self, KubeconfigError> {
         let bundle = config.authorities.as_ref().map(content).transpose()?.unwrap_or_default();
         let identity = match &config.identity {
-            Some((certificate, key)) => Some(Identity { certificate: content(certificate)?, key: content(key)? }),
+            Some((certificate, key)) => {
+                let files = match (certificate, key) {
+                    (ContentSource::File(certificate), ContentSource::File(key)) => {
+                        Some((certificate.clone(), key.clone()))
+                    }
+                    _ => None,
+                };
+                Some(Identity { certificate: content(certificate)?, key: content(key)?, files })
+            }
             None => None,
         };
         let token = match &config.credentials {

@@ -33,6 +33,7 @@ mod kubeconfig_webhook;
 mod metrics;
 mod redirect;
 mod resolve;
+mod rotation;
 mod tls;
 mod webhook;
 mod webhook_users;

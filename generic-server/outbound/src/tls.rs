@@ -1,6 +1,9 @@
 //! TLS for outbound connections: trust roots and client certificates.
 
-use std::sync::{Arc, LazyLock};
+use std::{
+    path::PathBuf,
+    sync::{Arc, LazyLock},
+};
 
 use rustls::{ClientConfig, pki_types::ServerName, sign::SingleCertAndKey};
 use x509::{BundleError, Roots, ServerVerifier};
@@ -25,6 +28,8 @@ pub struct Identity {
     pub certificate: Vec<u8>,
     /// The private key.
     pub key: Vec<u8>,
+    /// The certificate and key files, if clients should reload them when they change.
+    pub files: Option<(PathBuf, PathBuf)>,
 }
 
 /// An error building a client.

@@ -28,6 +28,7 @@ pub struct Task {
     name: String,
     after: Vec<String>,
     restart: Restart,
+    ends_early: bool,
     run: Run,
 }
 
@@ -43,6 +44,7 @@ impl Task {
             name: name.into(),
             after: Vec::new(),
             restart: Restart::OnFailure,
+            ends_early: false,
             run: Box::new(move |context| Box::pin(run(context))),
         }
     }
@@ -51,6 +53,13 @@ impl Task {
     #[must_use]
     pub fn after(mut self, name: impl Into<String>) -> Self {
         self.after.push(name.into());
+        self
+    }
+
+    /// Cancels the task when shutdown begins ([`Tasks::begin_shutdown`]), while requests are still served.
+    #[must_use]
+    pub fn ending_early(mut self) -> Self {
+        self.ends_early = true;
         self
     }
 

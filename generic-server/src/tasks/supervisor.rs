@@ -45,6 +45,8 @@ pub struct Tasks(Arc<Inner>);
 struct Inner {
     states: Vec<(String, watch::Receiver<State>)>,
     cancel: CancellationToken,
+    /// A child of `cancel`, for tasks that end early.
+    early: CancellationToken,
     running: TaskTracker,
 }
 
@@ -56,6 +58,7 @@ impl Tasks {
     pub fn start(tasks: Vec<Task>) -> Result<Self, TasksError> {
         check(&tasks)?;
         let cancel = CancellationToken::new();
+        let early = cancel.child_token();
         let running = TaskTracker::new();
         let mut states = BTreeMap::new();
         let mut senders = Vec::new();
@@ -68,11 +71,12 @@ impl Tasks {
         let shown = tasks.iter().map(|task| (task.name.clone(), states[&task.name].clone())).collect();
         for (task, state) in tasks.into_iter().zip(senders) {
             let after = task.after.iter().map(|name| states[name].clone()).collect();
-            let context = TaskContext { state, cancel: cancel.clone() };
+            let cancel = if task.ends_early { early.clone() } else { cancel.clone() };
+            let context = TaskContext { state, cancel };
             running.spawn(supervise(task, after, context));
         }
         running.close();
-        Ok(Self(Arc::new(Inner { states: shown, cancel, running })))
+        Ok(Self(Arc::new(Inner { states: shown, cancel, early, running })))
     }
 
     /// Where every task stands, in the order of declaration.
@@ -99,6 +103,11 @@ impl Tasks {
         for (_, state) in &self.0.states {
             wait_ready(state.clone()).await;
         }
+    }
+
+    /// Cancels the tasks marked with [`Task::ending_early`]. [`Self::stop`] waits for them.
+    pub fn begin_shutdown(&self) {
+        self.0.early.cancel();
     }
 
     /// Cancels all and waits for them; those that do not end within five seconds are named in the log and left.

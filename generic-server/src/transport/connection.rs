@@ -174,7 +174,7 @@ pub async fn serve<S, F>(
     let stop = lifecycle.stopped_listening();
     while let Some(Some((stream, remote))) = stop.run_until_cancelled(accept()).await {
         let server = Arc::clone(&server);
-        let tls = TlsAcceptor::from(tls.config());
+        let tls = TlsAcceptor::from(tls.config(stream.local_addr().ok().map(|local| local.ip().to_canonical())));
         let guard = lifecycle.track_connection();
         let strangers = Arc::clone(&strangers);
         tokio::spawn(async move {
@@ -393,7 +393,7 @@ where
     F: Future<Output = Response<Body>>,
 {
     let head = request.method() == Method::HEAD;
-    let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_health(request.uri().path()) {
+    let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_probe(request.uri().path()) {
         try_elsewhere()
     } else if let Some(refusal) = too_many_headers(request.headers()) {
         refusal
@@ -423,8 +423,8 @@ fn without_body(mut response: Response<Body>) -> Response<Body> {
 }
 
 /// Probes are answered to the end, or the kubelet would take a slow shutdown for a crash.
-fn is_health(path: &str) -> bool {
-    ["/healthz", "/livez", "/readyz"].iter().any(|probe| path.starts_with(probe))
+fn is_probe(path: &str) -> bool {
+    ["/healthz", "/livez", "/readyz", "/metrics"].iter().any(|probe| path.starts_with(probe))
 }
 
 /// The answer to new requests while those before them drain (`--shutdown-send-retry-after`).

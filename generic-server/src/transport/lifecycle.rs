@@ -23,6 +23,9 @@ use tokio_util::{
 /// How long a connection that is still busy after its streams were told to end may take to say its last words.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
+/// The slowest pace at which streams end (upstream: 200 per second), so that a few do not use the whole grace period.
+const STREAM_INTERVAL: Duration = Duration::from_millis(5);
+
 /// Settings from the `--shutdown-*` flags.
 #[derive(Clone, Debug)]
 pub struct ShutdownOptions {
@@ -114,8 +117,13 @@ impl Lifecycle {
         async move {
             inner.end_streams.cancelled().await;
             if !inner.options.stream_grace.is_zero() {
+                let place = inner.ended.fetch_add(1, Ordering::Relaxed) as f64;
+                let paced = STREAM_INTERVAL.mul_f64(place);
+                if paced < inner.options.stream_grace {
+                    return tokio::time::sleep(paced).await;
+                }
                 // Multiples of the golden ratio fill the interval evenly, however many they come to be.
-                let turn = inner.ended.fetch_add(1, Ordering::Relaxed) as f64 * 0.618_033_988_749_895;
+                let turn = place * 0.618_033_988_749_895;
                 tokio::time::sleep(inner.options.stream_grace.mul_f64(turn.fract())).await;
             }
         }
@@ -252,7 +260,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn streams_end_spread_over_the_grace_period() {
-        let grace = Duration::from_secs(10);
+        let grace = Duration::from_millis(200);
         let lifecycle = Lifecycle::new(ShutdownOptions { stream_grace: grace, ..Default::default() });
         let streams: Vec<_> = (0..100).map(|_| tokio::spawn(lifecycle.stream_end())).collect();
         lifecycle.end_streams().cancel();

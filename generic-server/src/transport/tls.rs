@@ -5,6 +5,7 @@
 
 use std::{
     fmt,
+    net::IpAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -99,7 +100,13 @@ pub struct Tls {
 
 struct Loaded {
     files: Vec<(PathBuf, Vec<u8>)>,
-    config: Arc<ServerConfig>,
+    config: Configs,
+}
+
+struct Configs {
+    default: Arc<ServerConfig>,
+    /// For local addresses that an SNI certificate names. Clients that connect by IP address send no server name.
+    by_address: Vec<(IpAddr, Arc<ServerConfig>)>,
 }
 
 impl fmt::Debug for Tls {
@@ -121,8 +128,10 @@ impl Tls {
     }
 
     /// The configuration for a new connection.
-    pub fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current.load().config)
+    pub fn config(&self, local: Option<IpAddr>) -> Arc<ServerConfig> {
+        let loaded = self.current.load();
+        let named = loaded.config.by_address.iter().find(|(address, _)| Some(*address) == local);
+        Arc::clone(named.map_or(&loaded.config.default, |(_, config)| config))
     }
 
     /// Looks at the files; true when they changed and the new ones are in use. What is wrong with new files is said, and
@@ -171,15 +180,22 @@ fn configure(
     options: &TlsOptions,
     files: &[(PathBuf, Vec<u8>)],
     tickets: Arc<dyn ProducesTickets>,
-) -> Result<Arc<ServerConfig>, TlsError> {
+) -> Result<Configs, TlsError> {
     let provider = Arc::new(provider(options)?);
     let default = certified_key(&options.default, files, &provider)?;
-    let mut by_name = Vec::new();
+    let (mut explicit, mut implicit) = (Vec::new(), Vec::new());
+    let mut covered = entries(own_names(&default), &default);
     for sni in &options.sni {
         let key = certified_key(&sni.files, files, &provider)?;
-        let names = if sni.names.is_empty() { own_names(&key) } else { sni.names.clone() };
-        by_name.extend(names.into_iter().map(|name| (name.to_ascii_lowercase(), Arc::clone(&key))));
+        if sni.names.is_empty() {
+            implicit.extend(entries(own_names(&key).into_iter().chain(common_name(&key)), &key));
+        } else {
+            explicit.extend(entries(sni.names.clone(), &key));
+            covered.extend(entries(own_names(&key), &key));
+        }
     }
+    let by_name = explicit.iter().cloned().chain(implicit).collect();
+    let resolver = ByName { unnamed: Arc::clone(&default), default, by_name, covered };
     let mut hints = Vec::new();
     for path in &options.client_ca_files {
         hints.extend(subjects(path, content(files, path))?);
@@ -194,13 +210,38 @@ fn configure(
         .with_protocol_versions(versions)
         .map_err(|error| TlsError::Options(error.to_string()))?
         .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(ByName { default, by_name }));
+        .with_cert_resolver(Arc::new(resolver.clone()));
     config.alpn_protocols =
         if options.http2 { vec![b"h2".to_vec(), b"http/1.1".to_vec()] } else { vec![b"http/1.1".to_vec()] };
     config.ticketer = tickets;
     // One ticket serves a client that reconnects; every further one costs each new connection a record.
     config.send_tls13_tickets = 1;
-    Ok(Arc::new(config))
+    let mut by_address = Vec::new();
+    for (name, unnamed) in explicit {
+        let Ok(address) = name.parse::<IpAddr>() else { continue };
+        let mut config = config.clone();
+        config.cert_resolver = Arc::new(ByName { unnamed, ..resolver.clone() });
+        by_address.push((address, Arc::new(config)));
+    }
+    Ok(Configs { default: Arc::new(config), by_address })
+}
+
+/// A lowercase server name and its certificate.
+type Entry = (String, Arc<CertifiedKey>);
+
+fn entries(names: impl IntoIterator<Item = String>, key: &Arc<CertifiedKey>) -> Vec<Entry> {
+    names.into_iter().map(|name| (name.to_ascii_lowercase(), Arc::clone(key))).collect()
+}
+
+/// Finds the first exact match, or else the first wildcard match.
+fn lookup<'a>(entries: &'a [Entry], name: &str) -> Option<&'a Arc<CertifiedKey>> {
+    let find = |name: &str| entries.iter().find(|(known, _)| known == name).map(|(_, key)| key);
+    find(name).or_else(|| find(&format!("*.{}", name.split_once('.')?.1)))
+}
+
+fn common_name(key: &CertifiedKey) -> Option<String> {
+    let certificate = Certificate::parse(key.cert.first()?).ok()?;
+    Some(certificate.subject().common_name.clone())
 }
 
 fn content<'a>(files: &'a [(PathBuf, Vec<u8>)], path: &Path) -> &'a [u8] {
@@ -278,19 +319,22 @@ fn own_names(key: &CertifiedKey) -> Vec<String> {
 }
 
 /// Chooses the certificate by the name that the client asks for.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct ByName {
     default: Arc<CertifiedKey>,
-    by_name: Vec<(String, Arc<CertifiedKey>)>,
+    /// For clients that send no server name.
+    unnamed: Arc<CertifiedKey>,
+    /// Names from the command line, then those of certificates that were given without names.
+    by_name: Vec<Entry>,
+    /// The fallback: names that the remaining certificates are valid for.
+    covered: Vec<Entry>,
 }
 
 impl ResolvesServerCert for ByName {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let find = |name: &str| self.by_name.iter().find(|(known, _)| known == name).map(|(_, key)| key);
-        let named = hello.server_name().and_then(|name| {
-            let name = name.to_ascii_lowercase();
-            find(&name).or_else(|| find(&format!("*.{}", name.split_once('.')?.1)))
-        });
+        let Some(name) = hello.server_name() else { return Some(Arc::clone(&self.unnamed)) };
+        let name = name.to_ascii_lowercase();
+        let named = lookup(&self.by_name, &name).or_else(|| lookup(&self.covered, &name));
         Some(Arc::clone(named.unwrap_or(&self.default)))
     }
 }

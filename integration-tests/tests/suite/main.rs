@@ -20,6 +20,7 @@ mod envtest;
 mod etcd;
 mod every_kind;
 mod fairness;
+mod flags;
 mod flow_control;
 mod go_clients;
 mod helm;

@@ -45,7 +45,8 @@ pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSet
             }
         }
     });
-    task.after("start-system-namespaces-controller")
+    // The address must leave the endpoints before the listener closes, so that clients move during the shutdown delay.
+    task.after("start-system-namespaces-controller").ending_early()
 }
 
 impl Published {

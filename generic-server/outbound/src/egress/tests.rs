@@ -165,7 +165,8 @@ async fn tls_proxy(name: &str) -> (String, Identity) {
             tokio::spawn(async move { answer_connect(acceptor.accept(stream).await?, OK).await });
         }
     });
-    let identity = Identity { certificate: certificate.pem().into_bytes(), key: key.serialize_pem().into_bytes() };
+    let identity =
+        Identity { certificate: certificate.pem().into_bytes(), key: key.serialize_pem().into_bytes(), files: None };
     (address, identity)
 }
 

@@ -24,6 +24,8 @@ use tonic::{
 use tower::{BoxError, Service, ServiceExt as _, service_fn, util::BoxCloneSyncService};
 use traces::{Dial, Instrument, Span};
 
+use super::tls::TlsFiles;
+
 /// The part of upstream's server that makes the spans of requests to etcd.
 static GRPC: Instrument = Instrument {
     name: "go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc",
@@ -38,13 +40,19 @@ pub(super) struct Channels {
     pub(super) traced: bool,
     /// The server, if there is just one.
     pub(super) server: Option<Uri>,
+    /// The files of the client certificate, if there is one.
+    pub(super) rotating: Option<TlsFiles>,
 }
 
 impl BalancedChannelBuilder for Channels {
     type Error = tonic::transport::Error;
 
     fn balanced_channel(self, size: usize) -> Result<(Channel, Sender<Change<Uri, Endpoint>>), Self::Error> {
-        let Channels { dial, traced, server } = self;
+        let Channels { dial, traced, server, rotating } = self;
+        let follow = move |endpoints: Sender<Change<Uri, Endpoint>>| match rotating {
+            Some(files) => files.follow(endpoints),
+            None => endpoints,
+        };
         let (service, endpoints) = match dial {
             Some(dial) => {
                 let (dialed, endpoints) = Dialed::new(dial, size);
@@ -53,7 +61,7 @@ impl BalancedChannelBuilder for Channels {
             None => {
                 let (transport, endpoints) = Transport::balance_channel(size);
                 if !traced {
-                    return Ok((Channel::Tonic(transport), endpoints));
+                    return Ok((Channel::Tonic(transport), follow(endpoints)));
                 }
                 (BoxCloneSyncService::new(transport.map_err(BoxError::from)), endpoints)
             }
@@ -62,7 +70,7 @@ impl BalancedChannelBuilder for Channels {
             true => BoxCloneSyncService::new(Traced { service, server: server.map(Arc::new) }),
             false => service,
         };
-        Ok((Channel::Custom(service), endpoints))
+        Ok((Channel::Custom(service), follow(endpoints)))
     }
 }
 
@@ -86,7 +94,10 @@ impl Dialed {
                 let Some(servers) = servers.upgrade() else { return };
                 let mut servers = servers.lock().unwrap_or_else(PoisonError::into_inner);
                 match change {
-                    Change::Insert(uri, endpoint) => servers.push((uri, connected(&endpoint, dial.clone()))),
+                    Change::Insert(uri, endpoint) => {
+                        servers.retain(|(known, _)| *known != uri);
+                        servers.push((uri, connected(&endpoint, dial.clone())));
+                    }
                     Change::Remove(uri) => servers.retain(|(known, _)| *known != uri),
                 }
             }

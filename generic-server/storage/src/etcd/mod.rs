@@ -7,6 +7,7 @@ mod compactor;
 mod convert;
 mod lease;
 mod reach;
+mod tls;
 mod watch;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -14,8 +15,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{
-    Certificate, Client, Compare, CompareOp, ConnectOptions, GetOptions, Identity, KvClient, PutOptions, TlsOptions,
-    Txn, TxnOp, TxnOpResponse,
+    Client, Compare, CompareOp, ConnectOptions, GetOptions, KvClient, PutOptions, Txn, TxnOp, TxnOpResponse,
 };
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -26,6 +26,7 @@ use self::{
     convert::{Failure, failure, key_value, prefix_end, revision_of},
     lease::Leases,
     reach::Reach,
+    tls::TlsFiles,
     watch::{Progress, Prompts},
 };
 use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
@@ -130,29 +131,22 @@ impl Drop for Etcd {
 }
 
 async fn connect(options: &EtcdOptions) -> Result<Client, Error> {
-    let read = |path: &PathBuf| {
-        std::fs::read(path).map_err(|error| Error::Unavailable(format!("cannot read {}: {error}", path.display())))
-    };
+    let mut rotating = None;
     let mut connect = ConnectOptions::new()
         .with_connect_timeout(Duration::from_secs(5))
         .with_keep_alive(Duration::from_secs(10), Duration::from_secs(5))
         .with_require_leader(true);
     if options.ca.is_some() || options.identity.is_some() || options.servers.iter().any(|url| url.starts_with("https:"))
     {
-        let mut tls = TlsOptions::new();
-        if let Some(ca) = &options.ca {
-            tls = tls.ca_certificate(Certificate::from_pem(read(ca)?));
-        }
-        if let Some((certificate, key)) = &options.identity {
-            tls = tls.identity(Identity::from_pem(read(certificate)?, read(key)?));
-        }
-        connect = connect.with_tls(tls);
+        let files = TlsFiles::read(options.ca.as_ref(), options.identity.clone())?;
+        connect = connect.with_tls(files.options());
+        rotating = options.identity.is_some().then_some(files);
     }
     let server = match options.servers.as_slice() {
         [server] => server.parse().ok(),
         _ => None,
     };
-    let channels = Channels { dial: options.dial.clone(), traced: options.traced, server };
+    let channels = Channels { dial: options.dial.clone(), traced: options.traced, server, rotating };
     let connected = Client::connect_with_balanced_channel(&options.servers, Some(connect), channels).await;
     connected.map_err(|error| Error::Unavailable(format!("etcd at {}: {error}", options.servers.join(","))))
 }
