@@ -1,7 +1,7 @@
 //! Decides whether held rules grant everything that another rule does. Clients control the size of both sides, so lists
 //! are sorted for binary search and the total work is bounded.
 
-use std::cell::Cell;
+use std::{cell::Cell, collections::HashSet};
 
 use apimachinery::Str;
 
@@ -13,9 +13,11 @@ const MAX_STEPS: usize = 10_000_000;
 /// Looking up a string costs one step, plus one for each multiple of this length.
 const BYTES_PER_STEP: usize = 64;
 
-/// Held rules, prepared for queries. It fails closed: once the budget is spent, nothing is covered.
+/// Held rules, prepared for queries. It fails closed: once the budget is spent, only exact matches are covered.
 pub(crate) struct Coverage<'a> {
     held: Vec<SortedRule<'a>>,
+    /// Granting a rule exactly as it is held is free, so an aggregated role of any size can be passed on.
+    exact: HashSet<&'a Rule>,
     steps: Cell<usize>,
 }
 
@@ -65,12 +67,12 @@ impl<'a> SortedRule<'a> {
 
 impl<'a> Coverage<'a> {
     pub(crate) fn new(held: &'a [Rule]) -> Self {
-        Coverage { held: held.iter().map(SortedRule::new).collect(), steps: Cell::new(0) }
+        Coverage { held: held.iter().map(SortedRule::new).collect(), exact: held.iter().collect(), steps: Cell::new(0) }
     }
 
     /// Whether a single held rule grants everything in `rule`, which must not have both paths and resources.
     pub(crate) fn covers(&self, rule: &Rule) -> bool {
-        self.held.iter().take_while(|_| self.charge("")).any(|own| self.grants(own, rule))
+        self.exact.contains(rule) || self.held.iter().take_while(|_| self.charge("")).any(|own| self.grants(own, rule))
     }
 
     fn grants(&self, own: &SortedRule<'_>, rule: &Rule) -> bool {
@@ -148,8 +150,10 @@ mod tests {
         let names = (0..100_000).map(|i| Str::from(i.to_string())).collect();
         let held = [Rule { names, ..rule(&["get"], &[""], &["pods"], &[]) }];
         let coverage = Coverage::new(&held);
-        assert!(coverage.covers(&held[0]));
+        let fewer = Rule { names: held[0].names[1..].to_vec(), ..held[0].clone() };
+        assert!(coverage.covers(&fewer));
         coverage.steps.set(MAX_STEPS - 1000);
-        assert!(!coverage.covers(&held[0]));
+        assert!(!coverage.covers(&fewer));
+        assert!(coverage.covers(&held[0]));
     }
 }

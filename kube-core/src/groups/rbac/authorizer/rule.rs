@@ -8,7 +8,7 @@ use apimachinery::{Str, Value, request::RequestInfo};
 pub(super) const ALL: &str = "*";
 
 /// A rule: verbs on resources, or verbs on paths.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rule {
     pub(crate) verbs: Vec<Str>,
     pub(crate) groups: Vec<Str>,
