@@ -1,6 +1,6 @@
-//! Finds out what is being built: the commit, whether the tree differs from it, and when. A packager, whose sources lie in
-//! no checkout, says it in `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`. And it tells the linker of a
-//! release to fold identical functions, how to order functions, and to pack relocations.
+//! Determines the build's commit, tree state and time. Packagers building outside a checkout set these in
+//! `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`. For release builds, also configures the linker to
+//! fold identical functions, order functions and pack relocations.
 
 use std::{
     env,
@@ -8,7 +8,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// What the server is made of: what changes here can make the tree differ from its commit.
+/// The server's sources; changes to them can make the tree dirty.
 const SOURCES: [&str; 13] = [
     "build.rs",
     "Cargo.toml",
@@ -44,23 +44,23 @@ fn main() {
     println!("cargo::rustc-env=BUILD_COMMIT={commit}");
     println!("cargo::rustc-env=BUILD_TREE_STATE={state}");
     println!("cargo::rustc-env=BUILD_SECONDS={}", seconds(&state));
-    // Generic code is compiled once for each type, and much of it is the same then. For this target rustc brings a linker
-    // (lld) that knows the option; Rust promises nobody that functions have different addresses.
+    // Monomorphization produces many identical functions. For this target rustc ships a linker (lld) that
+    // supports the option, and Rust does not guarantee that functions have distinct addresses.
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|it| it == value);
     if is("PROFILE", "release") && is("TARGET", "x86_64-unknown-linux-gnu") {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
-        // What a default server runs lies side by side, so less of the executable is resident (tools/order-functions).
+        // Group the code that a default server runs, so less of the executable is resident (tools/order-functions).
         println!("cargo::rerun-if-changed=tools/startup.ld");
         let root = env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
         println!("cargo::rustc-link-arg-bins=-T{root}/tools/startup.ld");
-        // Relocations as a bitmap: a megabyte less to load at each start. Its loader must know them (glibc 2.36).
+        // Packed relocations save loading a megabyte at each startup. They need loader support (glibc 2.36).
         if glibc().is_some_and(|version| version >= (2, 36)) {
             println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
         }
     }
 }
 
-/// The version of the C library of this machine.
+/// Returns the version of the host's C library.
 fn glibc() -> Option<(u32, u32)> {
     let output = Command::new("getconf").arg("GNU_LIBC_VERSION").output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;
@@ -72,7 +72,7 @@ fn given(name: &str) -> Option<String> {
     env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// When it is built; a clean checkout as of its commit, so that whoever builds it again gets the same.
+/// Returns the build time. A clean checkout uses its commit time, for reproducibility.
 fn seconds(state: &str) -> i64 {
     let given = given("SOURCE_DATE_EPOCH").and_then(|text| text.parse().ok());
     let of_commit = || (state == "clean").then(|| git(&["log", "-1", "--format=%ct"])?.parse().ok()).flatten();
@@ -80,7 +80,7 @@ fn seconds(state: &str) -> i64 {
     given.or_else(of_commit).unwrap_or_else(now)
 }
 
-/// What git says of the checkout, if this is one.
+/// Returns the output of a git command, if this is a checkout.
 fn git(arguments: &[&str]) -> Option<String> {
     let output = Command::new("git").args(arguments).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -1,12 +1,12 @@
 # syntax=docker/dockerfile:1
-# The server in an image with nothing else but glibc and CA certificates.
+# An image containing only the server, glibc and CA certificates.
 #   docker build -f deploy/Dockerfile -t kube-apiserver .
 FROM rust:1.95-slim-bookworm AS build
 # A C compiler and make for the crypto library and the allocator; protoc comes with the workspace.
 RUN apt-get update && apt-get install -y --no-install-recommends gcc g++ libc6-dev make && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-# What was downloaded and built before is kept between builds of the image.
+# Cache downloads and build artifacts between image builds.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     cargo build --release --locked -p kube-apiserver && mkdir -p /out/data && cp target/release/kube-apiserver /out/
 

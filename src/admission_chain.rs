@@ -13,7 +13,7 @@ use registry::{
 
 use crate::config::Config;
 
-/// The admission plugins that the configuration names, in its order. Some write objects themselves, which the whole chain admits.
+/// Builds the configured admission plugins, in order. Some write objects themselves, which go through the whole chain.
 pub(crate) fn chain(
     config: &Config,
     listers: &Listers,
@@ -41,7 +41,7 @@ pub(crate) fn chain(
                     found.or_else(|| kube_core::admission::plugin(name, &surroundings))
                 }
             };
-            // What the table of plugins calls built is built, or nothing starts.
+            // Fail startup if a plugin that the table marks as built is missing.
             found.with_context(|| format!("nobody makes the admission plugin {name:?}"))
         };
         let mut plugins = Vec::new();

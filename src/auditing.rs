@@ -16,11 +16,11 @@ use outbound::{
 
 use crate::config::Config;
 
-/// How long the webhook may take (upstream: the same), and the largest answer that is read.
+/// The webhook timeout (same as upstream) and the maximum response size.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER: usize = 1 << 20;
 
-/// The server that events are posted to. What it answers is of no interest, as long as it is a success.
+/// The webhook that receives events. Only the success of its response matters.
 struct Events(KubeconfigWebhook);
 
 #[async_trait]
@@ -31,7 +31,7 @@ impl Deliver for Events {
     }
 }
 
-/// The auditor, if there is a policy and somewhere for its events to go.
+/// Builds the auditor, if a policy and a backend are configured.
 pub(crate) fn auditor(config: &Config, egress: &Egress, metrics: &Metrics) -> Result<Option<Arc<Auditor>>> {
     let audit = &config.audit;
     let policy = audit.policy_file.as_deref().map(read_policy).transpose()?;

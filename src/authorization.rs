@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 
-/// system:masters first, then those of the configuration in order. Those of a file are made anew when it changes; `server` is
-/// who tells it in metrics. It is followed until `cancel`.
+/// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
+/// reloaded on change until `cancel`. `server` is this server's name in metrics.
 pub(crate) fn authorizer(
     config: &Config,
     rbac: &Arc<Rbac>,
@@ -54,7 +54,7 @@ async fn follow(
     let replace = |content: Vec<u8>| {
         let authorizer = authorizer.clone();
         async move {
-            // Other files are read for it.
+            // Reloading reads other files, so it can block.
             let replaced = tokio::task::spawn_blocking(move || authorizer.replace(&content)).await;
             let replaced = replaced.map_err(|error| error.to_string());
             replaced.and_then(|replaced| replaced.map_err(|why| why.to_string())).map_err(ReloadError::Invalid)

@@ -46,21 +46,21 @@ use crate::{
 pub struct Chain {
     /// The bound port.
     pub listener: Listener,
-    /// The way in.
+    /// The request entry point.
     pub pipeline: Arc<Pipeline>,
-    /// What runs beside the requests.
+    /// Background tasks.
     pub tasks: Tasks,
-    /// Who did what; its backends are emptied when no request is left.
+    /// The auditor. Its backends are flushed after requests drain.
     pub auditor: Option<Arc<Auditor>>,
-    /// Sends traces; ended when no request is left.
+    /// The trace exporter, stopped after requests drain.
     pub exporting: Option<Exporting>,
-    /// Closed last.
+    /// The main store, closed last.
     pub store: Arc<dyn Store>,
-    /// Those of single resources, closed with it.
+    /// Per-resource stores, closed with the main one.
     pub others: Vec<Arc<dyn Store>>,
 }
 
-/// The tables of the three servers: they exist before the servers do, and change while these run.
+/// The three servers' resource tables, created before the servers and updated at runtime.
 #[derive(Clone, Default)]
 struct ServerTables {
     aggregator: Arc<ArcSwap<ResourceTable>>,
@@ -69,7 +69,7 @@ struct ServerTables {
 }
 
 impl ServerTables {
-    /// In the order of the chain.
+    /// Returns the tables in chain order.
     fn all(&self) -> Vec<Arc<ArcSwap<ResourceTable>>> {
         vec![self.aggregator.clone(), self.core.clone(), self.custom.clone()]
     }
@@ -327,7 +327,7 @@ fn listen(bind: &BindOptions) -> Result<Listener> {
     })
 }
 
-/// Is cancelled when all tasks are ready for the first time.
+/// Returns a token that is canceled when all tasks first become ready.
 fn first_ready(tasks: &Tasks) -> CancellationToken {
     let (ready, tasks) = (CancellationToken::new(), tasks.clone());
     let told = ready.clone();
@@ -338,12 +338,12 @@ fn first_ready(tasks: &Tasks) -> CancellationToken {
     ready
 }
 
-/// Whether documents may be CBOR.
+/// Returns whether CBOR is enabled.
 fn serves_cbor(config: &Config) -> bool {
     config.features.is_on("CBORServingAndStorage")
 }
 
-/// Adds what is counted of the store, of caches and of aggregated servers to what the server shows.
+/// Registers metrics for the store, caches and aggregated servers.
 fn observe_storage(
     registry: &prometheus::Registry,
     store: &Arc<dyn Store>,
@@ -360,7 +360,7 @@ fn observe_storage(
     Ok(StorageMetrics::new(registry, store.clone(), tables.all()))
 }
 
-/// Writes which versions this server reads and writes, where that is served.
+/// Publishes the versions that this server reads and writes, if that API is served.
 fn storage_versions(config: &Config, registries: &Registries, tables: &ServerTables) -> Option<Task> {
     let registry = registries.get("internal.apiserver.k8s.io", "storageversions")?;
     let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
@@ -372,7 +372,7 @@ fn request_timeout(config: &Config) -> Duration {
     Some(config.requests.timeout).filter(|timeout| !timeout.is_zero()).unwrap_or(Duration::from_secs(60))
 }
 
-/// Priority levels share the places of both limits.
+/// Builds flow control. Priority levels share the seats of both in-flight limits.
 fn flow_control(config: &Config, metrics: &Metrics) -> Option<Arc<FlowControl>> {
     let requests = &config.requests;
     let total = requests.max_reads.saturating_add(requests.max_writes);
@@ -380,7 +380,7 @@ fn flow_control(config: &Config, metrics: &Metrics) -> Option<Arc<FlowControl>> 
     requests.priority_and_fairness.then(|| Arc::new(FlowControl::new(levels())))
 }
 
-/// How many requests run at once, and which.
+/// Returns the request concurrency policy.
 fn concurrency(
     config: &Config,
     flow_control: Option<Arc<FlowControl>>,
@@ -392,14 +392,14 @@ fn concurrency(
     }
 }
 
-/// What services take their addresses and ports from.
+/// Builds the settings for service address and port allocation.
 fn service_network(config: &Config, port: u16) -> allocators::NetworkSettings {
     let address = config.serving.public_address();
     let ranges = config.services.cluster_ip_ranges.iter();
     allocators::NetworkSettings {
         ranges: ranges.map(|range| Cidr { ip: range.network, prefix: range.prefix }).collect(),
         node_ports: config.services.node_ports,
-        // An address that nobody else could use is not written down as one of the service's.
+        // Do not publish an address that others cannot reach as a service endpoint.
         reconciler: if address.is_some() { config.services.reconciler } else { Reconciler::None },
         address: address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST)),
         port,
@@ -407,7 +407,7 @@ fn service_network(config: &Config, port: u16) -> allocators::NetworkSettings {
     }
 }
 
-/// What flags say of all stored resources.
+/// Builds the settings shared by all stored resources from the flags.
 fn settings(config: &Config, placement: Placement) -> RegistrySettings {
     RegistrySettings {
         event_ttl: config.storage.event_ttl,
@@ -422,14 +422,14 @@ fn settings(config: &Config, placement: Placement) -> RegistrySettings {
     }
 }
 
-/// Is done when the caches are filled, or have had their time (`--storage-initialization-timeout`).
+/// Builds a task that finishes when the caches are synced or `--storage-initialization-timeout` expires.
 fn storage_readiness(caches: Vec<Arc<Cache>>, patience: Duration) -> Task {
     Task::new("storage-readiness", move |_| {
         let caches = caches.clone();
         async move {
             let all = async {
                 for cache in &caches {
-                    // A cache that was stopped has nothing to wait for.
+                    // There is no need to wait for a stopped cache.
                     let _ = cache.ready().await;
                 }
             };

@@ -11,7 +11,7 @@ use registry::{Lister, Listers};
 
 use crate::{config::Config, pki::Pki};
 
-/// The tasks, and where their requests go in: it is opened when the pipeline is built.
+/// Builds the controller tasks and the slot they send requests through, which is filled once the pipeline is built.
 pub(crate) fn controllers(
     config: &Config,
     pki: &Pki,
@@ -42,8 +42,8 @@ pub(crate) fn controllers(
     Ok((tasks, pipeline_slot))
 }
 
-/// Who signs requests for certificates: whom the flags name, else the authority of this server, if it is the one that clients are
-/// known by. One that cannot sign stops the start.
+/// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client
+/// CA. A CA that cannot sign fails startup.
 fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
     let settings = &config.controllers;
     if !settings.selection.has("certificatesigningrequest-signing-controller") {
@@ -66,7 +66,7 @@ fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
     Ok(authorities)
 }
 
-/// The holder of a lease: the host and something that no other process has.
+/// Returns a lease holder identity: the hostname plus a suffix unique to this process.
 fn identity(host: &str) -> Str {
     let start = apimachinery::meta::Timestamp::now();
     format!("{host}_{}_{}{:09}", std::process::id(), start.seconds(), start.nanos()).into()

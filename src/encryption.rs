@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 
-/// Reads how values are encrypted, and follows that until `cancel` if it is asked for. KMS plugins that are not there in a
-/// moment are waited for by readyz. `server` is this server's name in metrics.
+/// Loads the encryption configuration and, if requested, reloads it until `cancel`. KMS plugins that are not promptly
+/// available are awaited by readyz. `server` is this server's name in metrics.
 pub(crate) async fn open(
     config: &Config,
     (server, registry): (&str, &prometheus::Registry),

@@ -11,7 +11,7 @@ use storage::{Store, cache::Cache, encrypt::Encryption};
 
 use crate::config::Config;
 
-/// The hooks that upstream has a check for, in its order, and the tasks that do their work here.
+/// The hooks that upstream has checks for, in its order, and the equivalent tasks here.
 const HOOKS: [(&str, &[&str]); 32] = [
     ("start-apiserver-admission-initializer", &["storage-readiness"]),
     ("generic-apiserver-start-informers", &["storage-readiness"]),
@@ -56,10 +56,10 @@ const HOOKS: [(&str, &[&str]); 32] = [
     ("apiservice-openapiv3-controller", &["start-kube-aggregator-informers"]),
 ];
 
-/// Upstream's check that what is built in has been registered; it stands behind this hook.
+/// The hook that precedes upstream's check that the built-in APIs are registered.
 const AUTOREGISTRATION: &str = "kube-apiserver-autoregistration";
 
-/// What the health paths are made of.
+/// Inputs to the health endpoints.
 pub(crate) struct Healths<'a> {
     pub(crate) config: &'a Config,
     pub(crate) lifecycle: &'a Lifecycle,
@@ -68,17 +68,17 @@ pub(crate) struct Healths<'a> {
     pub(crate) tasks: &'a Tasks,
 }
 
-/// The health paths.
+/// The health endpoints.
 pub(crate) struct Checks {
     pub(crate) healthz: Arc<Health>,
     pub(crate) livez: Arc<Health>,
     pub(crate) readyz: Arc<Health>,
-    /// How the checks went, as metrics.
+    /// Metrics for check results.
     pub(crate) slis: Arc<Slis>,
 }
 
 impl Healths<'_> {
-    /// All of them; `caches` must be filled before the server is ready.
+    /// Builds all health endpoints. `caches` must be synced before the server is ready.
     pub(crate) fn checks(&self, caches: Vec<Arc<Cache>>) -> Checks {
         let slis = Arc::new(Slis::new());
         Checks { healthz: self.healthz(&slis), livez: self.livez(&slis), readyz: self.readyz(&slis, caches), slis }
@@ -114,12 +114,12 @@ impl Healths<'_> {
         health.with("etcd", Arc::new(StoreAnswers(self.store.clone(), self.config.storage.health_timeout)))
     }
 
-    /// A check for each of upstream's hooks, and for each task that is none of them.
+    /// Adds a check for each upstream hook and each task that matches no hook.
     fn hooks(&self, mut health: Health) -> Health {
         for (name, tasks) in HOOKS {
             let running: Vec<_> = tasks.iter().copied().filter(|task| self.tasks.state(task).is_some()).collect();
             if running.is_empty() {
-                continue; // flags have switched it off
+                continue; // disabled by flags
             }
             let check = Arc::new(TasksReady(self.tasks.clone(), running));
             health = health.with(format!("poststarthook/{name}"), check.clone());
@@ -132,7 +132,7 @@ impl Healths<'_> {
     }
 }
 
-/// One check for all KMS providers if they may change or all speak the second protocol, else one for each.
+/// Returns a single check if the KMS providers are reloadable or all use v2, otherwise one per provider.
 fn kms_checks(config: &Config, encryption: Option<&Arc<Encryption>>) -> Vec<(String, Arc<dyn Check>)> {
     let Some(encryption) = encryption else { return Vec::new() };
     let check = |at| Arc::new(KmsProvider(encryption.clone(), at)) as Arc<dyn Check>;

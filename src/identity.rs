@@ -30,7 +30,7 @@ fn texts(list: &[String]) -> Vec<Str> {
     list.iter().map(|text| Str::from(text.as_str())).collect()
 }
 
-/// Certificates, headers of a front proxy, and bearer tokens. The files of authorities are followed until `cancel`.
+/// Builds client certificate, front proxy header and bearer token authentication. CA files are watched until `cancel`.
 pub(crate) fn authentication(
     config: &Config,
     pki: &Pki,
@@ -60,7 +60,7 @@ pub(crate) fn authentication(
     })
 }
 
-/// Those whose certificates are believed, as a file says now and later.
+/// Loads trusted CAs from a file and reloads them on change.
 fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> Result<Arc<authn::ClientCertificates>> {
     let content = read(path)?;
     let found = authn::ClientCertificates::from_pem(&content);
@@ -74,7 +74,7 @@ fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> R
     Ok(found)
 }
 
-/// The same, as aggregated servers are told.
+/// Builds the trust configuration published to aggregated servers.
 pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<ClusterAuthenticationInfo> {
     let bundle = |path: &Path| String::from_utf8(read(path)?).with_context(|| path.display().to_string());
     let header = &pki.request_header;
@@ -89,7 +89,7 @@ pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<ClusterAuthenticationI
     })
 }
 
-/// Where clients reach this server, as host and port: what the flags say, or else where it listens (`address`).
+/// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.
 pub(crate) fn public_address(config: &Config, address: SocketAddr) -> Str {
     let serving = &config.serving;
     if !serving.external_hostname.is_empty() {
@@ -100,8 +100,8 @@ pub(crate) fn public_address(config: &Config, address: SocketAddr) -> Str {
     Str::from(SocketAddr::new(ip, address.port()).to_string())
 }
 
-/// How service account tokens are made and checked. A key of our own that is not there yet is made meanwhile; an external
-/// signer is waited for.
+/// Builds the service account token settings. Generates the server's own key in the background if missing, and waits
+/// for an external signer.
 pub(crate) async fn service_accounts(config: &Config, pki: &Pki, metrics: &Metrics) -> Result<TokenSettings> {
     let given = &config.authentication.service_accounts;
     let endpoint = &given.signing_endpoint;
@@ -139,11 +139,11 @@ pub(crate) async fn service_accounts(config: &Config, pki: &Pki, metrics: &Metri
     Ok(settings)
 }
 
-/// In seconds: for how long tokens are good that pods get, and what they ask for.
+/// The extended and requested lifetimes of pod tokens, in seconds.
 const YEAR: i64 = 365 * 24 * 3600;
 const POD_TOKEN: i64 = 3607;
 
-/// Says which flags are in each other's way.
+/// Warns about conflicting token expiration flags.
 fn warn_of_expiration(settings: &TokenSettings, is_external: bool) {
     let max = settings.max_expiration_seconds;
     if settings.extended_seconds.is_none() || max == 0 {
@@ -175,7 +175,7 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>) -> Result
     let read_keys = move || Keys::read(signing.as_deref(), &checking);
     let own = pki.service_account_signing_key.as_ref().filter(|_| given.signing_key.is_none() && given.keys.is_empty());
     if own.is_none_or(|path| path.exists()) {
-        let _ = keys.set(read_keys()?); // nobody else sets it
+        let _ = keys.set(read_keys()?); // only set here
         return Ok(());
     }
     let config = config.clone();

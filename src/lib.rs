@@ -23,7 +23,7 @@ mod version;
 pub use run::main;
 pub use version::VERSION;
 
-/// What the system said, without the number.
+/// Returns the OS error message without its code.
 fn plain_io_error(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_owned())

@@ -17,7 +17,7 @@ use tracing_subscriber::{
 
 use crate::config::{LogFormat, Logging};
 
-/// Our crates: what `-v` speaks of. Libraries only say what went wrong, until everything is asked for.
+/// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
 const CRATES: [&str; 20] = [
     "kube_apiserver",
     "generic_server",
@@ -41,10 +41,11 @@ const CRATES: [&str; 20] = [
     "streaming",
 ];
 
-/// Libraries that speak with strangers: what one does wrong is no warning, or anybody could fill the log.
+/// Libraries that talk to unauthenticated clients. Client errors are not logged as warnings, or anyone could flood the
+/// log.
 const PROTOCOLS: [&str; 5] = ["h2", "hyper", "hyper_util", "rustls", "tokio_rustls"];
 
-/// What is logged now, and the way to change it.
+/// The current logging configuration and its reload handle.
 static CURRENT: OnceLock<(Logging, reload::Handle<Targets, Registry>)> = OnceLock::new();
 
 /// Starts logging. A second call changes nothing.
@@ -67,19 +68,19 @@ pub(crate) fn start(logging: &Logging) {
             .boxed(),
     };
     let (filter, handle) = reload::Layer::new(targets(logging));
-    // An error says that somebody else's subscriber is there already (a test's).
+    // An error means that another subscriber (a test's) is already installed.
     if tracing_subscriber::registry().with(layer.with_filter(filter)).try_init().is_ok() {
         let _ = CURRENT.set((logging.clone(), handle));
         std::panic::set_hook(Box::new(panicked));
     }
 }
 
-/// Writes what is kept back. Nothing is said after it.
+/// Flushes buffered lines. Nothing is logged afterward.
 pub(crate) fn finish() {
     stream::flush();
 }
 
-/// Logs a panic as everything else is logged: its text may hold what a client has sent.
+/// Logs a panic through the regular logger, because its message may contain client input.
 fn panicked(info: &std::panic::PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let location = info.location().map(ToString::to_string).unwrap_or_default();
@@ -109,7 +110,7 @@ fn targets(logging: &Logging) -> Targets {
         .with_targets(logging.modules.iter().map(|(module, verbosity)| (module.replace('-', "_"), level(*verbosity))))
 }
 
-/// klog's numbers: 0 to 3 tell operators what happens, 4 and 5 how, 6 and more everything.
+/// Maps klog verbosity to a level: 0 to 3 is info, 4 and 5 debug, 6 and above trace.
 fn level(verbosity: i64) -> LevelFilter {
     match verbosity {
         ..=3 => LevelFilter::INFO,

@@ -1,7 +1,7 @@
 //! The kube-apiserver binary.
 
-/// Gives memory back to the system when a load is over: its own threads look after that, whether the server has something to
-/// do or not. The C library's allocator keeps the most that there ever was.
+/// An allocator whose background threads return memory to the system after a load spike, even if the server is idle.
+/// The C library's allocator retains its peak usage.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -19,7 +19,7 @@ use storage::embedded::Embedded;
 
 use crate::{VERSION, config::Config, health::Checks, version};
 
-/// What the pages show.
+/// Data sources for the pages.
 pub(crate) struct Sources<'a> {
     pub(crate) config: &'a Config,
     pub(crate) metrics: &'a Arc<Metrics>,
@@ -33,7 +33,7 @@ pub(crate) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// The front server, with its pages.
+    /// Builds the front server with its pages.
     pub(crate) fn attach(self, front: Builder) -> Arc<GenericServer> {
         front.build_cyclic(|front, server| self.debug(self.plain(front, Arc::new(Index(server.clone())))))
     }
@@ -96,7 +96,7 @@ impl Sources<'_> {
     }
 }
 
-/// Finds the schemas of custom resources where they were written: in their definitions.
+/// Looks up custom resource schemas in their CRDs.
 pub(crate) fn published(definitions: Arc<Lister>) -> Published {
     Arc::new(move |row| {
         let key = definitions.key("", &format!("{}.{}", row.plural, row.group));

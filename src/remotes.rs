@@ -10,13 +10,13 @@ use registry::Listers;
 
 use crate::{config::Config, pki::Pki};
 
-/// Through which proxies connections leave.
+/// Builds the proxy selection for outbound connections.
 pub(crate) fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
     Ok(Egress::new(selections, &EgressMetrics::registered(metrics))?)
 }
 
-/// How kubelets are reached.
+/// Builds the kubelet connection settings.
 pub(crate) fn kubelets(
     config: &Config,
     pki: &Pki,
@@ -42,13 +42,13 @@ pub(crate) fn kubelets(
     })
 }
 
-/// Where other API servers reach this one, if there may be any that can.
+/// Returns the address at which other API servers reach this one, if peering is enabled.
 pub(crate) fn peer_address(config: &Config, port: u16) -> Option<SocketAddr> {
     let public = || config.serving.public_address().map(|address| SocketAddr::new(address, port));
     config.peers.advertised.or_else(public).filter(|_| config.peers.meets)
 }
 
-/// What it takes to know the other API servers. Nobody else has the embedded store.
+/// Builds the options for discovering peer API servers. The embedded store is never shared with peers.
 pub(crate) fn peers<'a>(
     config: &Config,
     listers: &Listers,
@@ -72,7 +72,7 @@ pub(crate) fn peers<'a>(
     }))
 }
 
-/// The certificate that aggregated servers know this one by.
+/// Loads the client certificate presented to aggregated servers.
 pub(crate) fn proxy_client(pki: &Pki) -> Result<outbound::Identity> {
     reloading_identity(&pki.proxy_client)
 }

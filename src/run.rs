@@ -12,11 +12,11 @@ use registry::features::Versions;
 
 use crate::{VERSION, chain, config::Config, flags, pki::Pki, plain_io_error, version};
 
-/// How often certificates of our own are looked at, to be renewed long before they expire.
+/// Interval between checks of generated certificates, so they are renewed well before expiry.
 const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
-/// How long an idle blocking thread lives. They take turns at the files that are polled every second, so with tokio's ten
-/// seconds the thirty threads of a start would never end.
+/// Idle timeout for blocking threads. They take turns polling files every second, so with tokio's ten seconds the
+/// thirty startup threads would never exit.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 
 /// Runs the server until a signal ends it.
@@ -38,7 +38,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             println!("{}", version::build(VERSION, Versions::default()).raw());
             return ExitCode::SUCCESS;
         }
-        // None, or the version to report.
+        // Either unset or the version to report.
         text if text.is_empty() || text.starts_with('v') => {}
         _ => {
             println!("Kubernetes {VERSION}");
@@ -97,7 +97,7 @@ async fn run(config: Config) -> Result<()> {
     }
     tokio::spawn(renew_certificates(config, tls, lifecycle.clone()));
     tracing::info!(version = reported, port, "serving");
-    // A signal must end a server that cannot become ready, too; and a store that cannot go on.
+    // A signal must also stop a server that never becomes ready, and so must a fatal store error.
     let failed = tokio::select! {
         () = serve_until_requested(&lifecycle, &chain.tasks) => None,
         error = chain.store.failed() => Some(error),
@@ -129,12 +129,12 @@ async fn serve_until_requested(lifecycle: &Lifecycle, tasks: &Tasks) {
     lifecycle.requested().cancelled().await;
 }
 
-/// A line for whoever started the server; that nobody reads it any more is no reason to stop.
+/// Prints a line for the operator. A closed standard output is not fatal.
 fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Renews the certificates that this server made, and shows the new ones at once.
+/// Renews generated certificates and serves the new ones immediately.
 async fn renew_certificates(config: Config, tls: Arc<Tls>, lifecycle: Lifecycle) {
     let config = Arc::new(config);
     while lifecycle.requested().run_until_cancelled(tokio::time::sleep(RENEW_INTERVAL)).await.is_some() {

@@ -14,17 +14,17 @@ use storage::{
 
 use crate::config::{self, Config};
 
-/// What is open.
+/// The open stores.
 pub(crate) struct Stores {
-    /// Where everything is that is not elsewhere.
+    /// The default store.
     pub(crate) main: Arc<dyn Store>,
-    /// The same, if it is the embedded one.
+    /// The default store, if it is the embedded one.
     pub(crate) embedded: Option<Arc<Embedded>>,
-    /// Where the rest is, and how objects are written.
+    /// Per-resource stores and the storage encoding.
     pub(crate) placement: Placement,
 }
 
-/// Opens or reaches them.
+/// Opens or connects to the stores.
 pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
     let storage = &config.storage;
     let Some(remote) = &storage.etcd else {
@@ -90,7 +90,7 @@ async fn connect(
 }
 
 impl Stores {
-    /// The stores of single resources, each once.
+    /// Returns the distinct per-resource stores.
     pub(crate) fn others(&self) -> Vec<Arc<dyn Store>> {
         let mut all: Vec<Arc<dyn Store>> = Vec::new();
         for store in self.placement.others.values() {

@@ -10,7 +10,7 @@ use crate::config::{Config, Tracing};
 
 /// Upstream's name for this service.
 const SERVICE: &str = "apiserver";
-/// How long the end of the server waits for the last spans to be sent.
+/// Timeout for exporting the remaining spans at shutdown.
 const LAST: Duration = Duration::from_secs(5);
 
 /// A handle to the background task that exports spans.
@@ -19,7 +19,7 @@ pub struct Exporting {
     task: JoinHandle<()>,
 }
 
-/// The tracer that the configuration asks for, and what sends its spans away.
+/// Builds the configured tracer and its span exporter.
 pub(crate) fn tracer(
     config: &Config,
     server: &str,
@@ -41,7 +41,7 @@ impl Exporting {
         Exporting { ended, task }
     }
 
-    /// Sends what is left, if the collector takes it in a moment.
+    /// Exports the remaining spans, with a short timeout.
     pub(crate) async fn finish(self) {
         self.ended.cancel();
         let _ = tokio::time::timeout(LAST, self.task).await;

@@ -7,7 +7,7 @@ use registry::features::Versions;
 /// The version of this build.
 pub const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
-/// The build, under the version that it reports, and the versions that it behaves by.
+/// Returns the build information, with the reported, emulated and compatibility versions.
 pub(crate) fn build(reported: &str, versions: Versions) -> Build {
     let seconds = env!("BUILD_SECONDS").parse().expect("the build script writes a number");
     Build {
@@ -19,7 +19,7 @@ pub(crate) fn build(reported: &str, versions: Versions) -> Build {
     }
 }
 
-/// Checks a version to report (`--version=v1.36.2-custom`): a semantic one of the same release.
+/// Checks that a version to report (`--version=v1.36.2-custom`) is a semantic version of the same release.
 pub(crate) fn check(text: &str) -> Result<(), String> {
     if text == VERSION {
         return Ok(());
@@ -30,7 +30,7 @@ pub(crate) fn check(text: &str) -> Result<(), String> {
     Err(format!("version {text:?} must match major/minor/patch of default version {VERSION:?}"))
 }
 
-/// The numbers that a version begins with, two at least, in upstream's words where it is none: `1.36`, `v1.36.2-custom`.
+/// Parses the leading numbers (at least two) of a version such as `1.36` or `v1.36.2-custom`. Errors match upstream.
 pub(crate) fn numbers(text: &str) -> Result<Vec<u64>, String> {
     let (numbers, _) = split(text)?;
     let parts: Vec<&str> = numbers.split('.').collect();
@@ -40,7 +40,7 @@ pub(crate) fn numbers(text: &str) -> Result<Vec<u64>, String> {
     parts.into_iter().map(|part| number(part, text)).collect()
 }
 
-/// The text of the numbers, and what comes after them.
+/// Splits a version into its numeric part and the rest.
 fn split(text: &str) -> Result<(&str, &str), String> {
     let trimmed = text.trim_start();
     let rest = trimmed.strip_prefix('v').unwrap_or(trimmed);
@@ -58,7 +58,7 @@ fn number(part: &str, text: &str) -> Result<u64, String> {
     })
 }
 
-/// The numbers of a semantic version, in upstream's words where it is none.
+/// Parses the numbers of a semantic version. Errors match upstream.
 fn parse(text: &str) -> Result<[u64; 3], String> {
     let (numbers, extra) = split(text)?;
     let parts: Vec<&str> = numbers.split('.').collect();
@@ -98,7 +98,7 @@ fn has_leading_zero(part: &str) -> bool {
     part.len() > 1 && part.starts_with('0')
 }
 
-/// Where the numbers end that begin a text: digits, and dots between digits.
+/// Returns the end of a string's numeric prefix: digits, and dots between digits.
 fn numbers_end(text: &str) -> usize {
     let bytes = text.as_bytes();
     let digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);

@@ -1,4 +1,4 @@
-//! The binary as an operator meets it: what it prints, when it exits, and with which code.
+//! Tests the binary as an operator sees it: its output, when it exits, and its exit code.
 
 use std::{
     io::{BufRead as _, BufReader, Read as _},
@@ -21,7 +21,7 @@ fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("text")
 }
 
-/// Starts a server and reads what it prints until it is ready.
+/// Starts a server and reads its output until it is ready.
 fn start(folder: &Path, arguments: &[&str]) -> (Child, Vec<String>) {
     let mut child = server(folder, arguments).spawn().expect("starts");
     let mut lines = Vec::new();
@@ -129,7 +129,7 @@ fn a_server_whose_output_nobody_reads_goes_on_and_ends_in_order() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut child = server(folder.path(), &["--secure-port=0"]).spawn().expect("starts");
     drop((child.stdout.take(), child.stderr.take()));
-    // Written when the server listens for signals already.
+    // Written after the server has installed its signal handlers.
     let kubeconfig = folder.path().join("data/admin.kubeconfig");
     while !kubeconfig.exists() {
         assert!(child.try_wait().expect("a state").is_none(), "the server is gone");

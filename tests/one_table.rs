@@ -1,5 +1,5 @@
-//! Routes, discovery, OpenAPI and what authorizers see are read from one table: what is in it is in all of them, and what is
-//! taken out of it is in none.
+//! Tests that routes, discovery, OpenAPI and authorization attributes derive from one table: a row appears in all of
+//! them or, once removed, in none.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -34,7 +34,7 @@ fn all_of(row: &Resource) -> impl Iterator<Item = (String, Verbs)> {
     own.chain(row.subresources.iter().map(|sub| (format!("{}/{}", row.plural, sub.name), sub.verbs)))
 }
 
-/// What the rows say.
+/// Collects the facts from the rows.
 fn of_rows(rows: &[Resource]) -> Facts {
     let row = |row: &Resource| {
         let version = row.api_version().to_string();
@@ -44,7 +44,7 @@ fn of_rows(rows: &[Resource]) -> Facts {
     rows.iter().flat_map(row).collect()
 }
 
-/// What discovery says.
+/// Collects the facts from discovery.
 fn of_discovery(rows: &[Resource]) -> Facts {
     let documents = Documents::new(&groups_of(rows));
     let versions: BTreeSet<_> = rows.iter().map(|row| (row.group.clone(), row.version.clone())).collect();
@@ -64,7 +64,8 @@ fn of_discovery(rows: &[Resource]) -> Facts {
     facts
 }
 
-/// What the operations of OpenAPI are to a router and an authorizer: each is resolved as a request, and has a row.
+/// Collects the facts from OpenAPI operations as the router and authorizer see them. Each is resolved as a request and
+/// must have a row.
 async fn of_openapi(rows: &[Resource]) -> Facts {
     let entries = rows.iter().map(|row| {
         Arc::new(TableEntry {
@@ -110,7 +111,7 @@ fn fact_of(
     let named = template.ends_with("}") && !template.ends_with("{namespace}");
     assert_eq!(info.namespace == NAMESPACE, row.namespaced && template.contains("{namespace}"), "{path}");
     assert!(!named || info.name == NAME, "{path}");
-    // Who streams or proxies takes methods that are no verbs of discovery's.
+    // Streaming and proxy endpoints accept methods that have no discovery verb.
     if action == "connect" && matches!(method, "head" | "options") {
         return None;
     }

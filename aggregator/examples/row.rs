@@ -1,4 +1,4 @@
-//! The row of APIServices: what routes, discovery, OpenAPI and tables are read from.
+//! The APIService row, from which routes, discovery, OpenAPI and tables are derived.
 
 fn main() {
     let row = aggregator::api_services();

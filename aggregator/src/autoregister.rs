@@ -20,14 +20,14 @@ use storage::cache::{Everything, Followed, Object, Scope, WatchEvent};
 
 use crate::row::GROUP;
 
-/// The label that says who keeps an APIService: `onstart` for what is always there, `true` for what comes and goes.
+/// The label that marks a managed APIService: `onstart` for permanent group versions, `true` for dynamic ones.
 pub(crate) const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 const BUILT_IN: &str = "onstart";
 const CUSTOM: &str = "true";
-/// How often tables are compared with the objects.
+/// The interval at which tables are compared with the objects.
 const TICK: Duration = Duration::from_millis(200);
 
-/// Registers the local group versions and keeps them registered. What changes is looked at, not everything.
+/// Registers the local group versions and keeps them registered, reconciling only what changes.
 pub(crate) fn registration(
     registry: Arc<Registry>,
     core: Arc<ArcSwap<ResourceTable>>,
@@ -66,11 +66,11 @@ pub(crate) fn registration(
             }
         }
     });
-    // Before that the groups of custom resources are not known, and their APIServices would seem stale.
+    // Until then the custom resource groups are unknown, and their APIServices would look stale.
     task.after("crd-informer-synced")
 }
 
-/// The group version of an APIService's name.
+/// Parses an APIService name into its group version.
 fn group_version(name: &str) -> GroupVersion {
     let (version, group) = name.split_once('.').unwrap_or((name, ""));
     GroupVersion::new(group, version)
@@ -78,7 +78,7 @@ fn group_version(name: &str) -> GroupVersion {
 
 struct Local {
     registry: Arc<Registry>,
-    /// The group versions that are always there.
+    /// The group versions that are always served.
     built_in: HashSet<GroupVersion>,
     custom: Arc<ArcSwap<ResourceTable>>,
 }
@@ -89,7 +89,7 @@ impl Local {
         Local { registry, built_in, custom }
     }
 
-    /// Looks at everything: at the beginning, and when changes may have been missed.
+    /// Reconciles everything, at startup and when changes may have been missed.
     async fn settle_all(&self) -> TaskResult {
         let custom: HashSet<GroupVersion> = versions(&self.custom.load()).collect();
         for wanted in self.built_in.iter().chain(custom.difference(&self.built_in)) {
@@ -105,7 +105,7 @@ impl Local {
         Ok(())
     }
 
-    /// Looks at the group versions of what has changed between two tables.
+    /// Reconciles the versions of the groups that differ between two tables.
     async fn follow(&self, before: &ResourceTable, now: &ResourceTable) -> TaskResult {
         for group in now.changed_groups(before) {
             let of = |table: &ResourceTable| -> HashSet<Str> {
@@ -118,7 +118,7 @@ impl Local {
         Ok(())
     }
 
-    /// Makes, mends or removes the APIService of a group version, whichever is due.
+    /// Creates, repairs or deletes the APIService of a group version as needed.
     async fn settle(&self, wanted: &GroupVersion) -> TaskResult {
         let GroupVersion { group, version } = wanted;
         if self.built_in.contains(wanted) {
@@ -136,7 +136,7 @@ impl Local {
         Ok(())
     }
 
-    /// Makes the APIService, or puts back what belongs to us of it.
+    /// Creates the APIService, or restores the fields this controller owns.
     async fn ensure(&self, GroupVersion { group, version }: &GroupVersion, label: &str) -> TaskResult {
         let name = format!("{version}.{group}");
         let priority = priority(group, version);
@@ -148,7 +148,7 @@ impl Local {
         }
         let snapshot = self.registry.cache().latest();
         let found = snapshot.get(&self.registry.key("", &name)).and_then(|e| e.object());
-        // As it should be: told without a look into it.
+        // Detect an up-to-date object without decoding it.
         let as_wanted = |o: &Arc<Object>| scan::field(o.bytes(), &["spec"]) == Some(&json::encode(&spec)[..]);
         if found.is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(label) && as_wanted(o)) {
             return Ok(());
@@ -158,7 +158,7 @@ impl Local {
             return self.make(&name, label, spec).await;
         };
         match found.at(&["metadata", "labels", AUTOMANAGED]).and_then(Value::as_str) {
-            None => return Ok(()), // somebody's own
+            None => return Ok(()), // user-managed
             Some(found) if found != label && label == BUILT_IN => return Ok(()),
             Some(_) => {}
         }
@@ -185,14 +185,14 @@ impl Local {
     }
 }
 
-/// The group versions that have rows.
+/// Returns the group versions that have rows.
 fn versions(table: &ResourceTable) -> impl Iterator<Item = GroupVersion> {
     let rows = table.groups().filter_map(|rows| Some((rows, rows.entries().first()?.row.group.clone())));
     rows.filter(|(_, group)| group != GROUP)
         .flat_map(|(rows, group)| rows.versions().map(move |version| GroupVersion::new(group.clone(), version.clone())))
 }
 
-/// What somebody else did in the meantime is no failure: the next look finds it.
+/// Ignores errors caused by concurrent writes; the next reconciliation picks those up.
 fn done<T>(result: Result<T, Status>) -> TaskResult {
     match result {
         Ok(_) => Ok(()),

@@ -16,14 +16,14 @@ use crate::{
     metrics, remote_discovery,
 };
 
-/// How often caches are looked at.
+/// The cache polling interval.
 const TICK: Duration = Duration::from_millis(200);
-/// After so many ticks everything is checked again.
+/// The number of ticks between full rechecks.
 const PERIOD: u64 = 50;
-/// How long a server may take to answer a check.
+/// The timeout of an availability check.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Keeps the conditions.
+/// Returns the task that maintains the conditions.
 pub(crate) fn control(registry: Arc<Registry>, backends: Arc<Backends>) -> Task {
     Task::new("apiservice-status-remote-available-controller", move |cx| {
         let (registry, backends) = (registry.clone(), backends.clone());
@@ -42,7 +42,7 @@ pub(crate) fn control(registry: Arc<Registry>, backends: Arc<Backends>) -> Task 
                     seen = now;
                     for backend in all {
                         let (registry, backends) = (registry.clone(), backends.clone());
-                        // A server that hangs must not keep the others from being checked.
+                        // A hung server must not block the checks of the others.
                         tokio::spawn(async move { check(&registry, &backends, &backend).await });
                     }
                 }
@@ -77,7 +77,7 @@ async fn check(registry: &Arc<Registry>, backends: &Backends, backend: &Backend)
     write(registry, &backend.name(), condition).await;
 }
 
-/// Asks the server for its group version.
+/// Probes the server by requesting its group version.
 async fn probe(backend: &Backend) -> Result<(), Unavailable> {
     backend.resolver.check(&backend.service)?;
     let failed = |message| Unavailable { reason: "FailedDiscoveryCheck", message };
@@ -101,7 +101,7 @@ fn condition(found: &Result<(), Unavailable>) -> Value {
     object! { "type" => "Available", "status" => status, "reason" => reason, "message" => message }
 }
 
-/// Writes the condition if it says something new.
+/// Writes the condition if it has changed.
 async fn write(registry: &Arc<Registry>, name: &str, condition: Value) {
     let edit = |current: &Value| {
         let mut new = current.clone();
@@ -123,7 +123,7 @@ async fn write(registry: &Arc<Registry>, name: &str, condition: Value) {
     };
     match registry.edit("", name, "status", edit).await {
         Ok(_) => {}
-        Err(status) if status.is_not_found() => {} // deleted meanwhile
+        Err(status) if status.is_not_found() => {} // concurrently deleted
         Err(status) => tracing::warn!(apiservice = name, error = %status, "cannot write the condition"),
     }
 }

@@ -27,19 +27,19 @@ pub(crate) struct Backend {
     pub(crate) service: ServiceRef,
     pub(crate) group_priority: i64,
     pub(crate) version_priority: i64,
-    /// The spec that it was made from.
+    /// The spec it was built from.
     spec: Value,
-    /// None if the caBundle is no bundle: then nothing can be trusted.
+    /// The client, or an error if the caBundle is invalid and nothing can be trusted.
     pub(crate) client: Result<HttpsClient, String>,
-    /// What is wrong with its certificates.
+    /// Problems found in its certificates.
     pub(crate) certificates: ServerCertificates,
     pub(crate) resolver: Arc<Resolver>,
     pub(crate) proxied: Proxied,
-    /// Whether it can be reached, as far as is known; not at first.
+    /// The last known availability; initially unavailable.
     pub(crate) state: ArcSwap<Result<(), Unavailable>>,
-    /// What it said that it serves.
+    /// The resources it advertises.
     pub(crate) resources: ArcSwapOption<Resources>,
-    /// Held while it is being checked, so that a slow one is asked once at a time.
+    /// Held during a check, so that checks of a slow server do not overlap.
     pub(crate) checking: tokio::sync::Mutex<()>,
 }
 
@@ -69,18 +69,18 @@ impl Backend {
         })
     }
 
-    /// The APIService's name.
+    /// Returns the APIService's name.
     pub(crate) fn name(&self) -> String {
         format!("{}.{}", self.version, self.group)
     }
 }
 
-/// How requests are handed on.
+/// Options for proxying requests.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Proxied {
-    /// Answers that send a client elsewhere are errors.
+    /// Whether redirects are treated as errors.
     pub(crate) rejects_redirects: bool,
-    /// Backends are told the UIDs of users (RemoteRequestHeaderUID).
+    /// Whether user UIDs are sent to backends (RemoteRequestHeaderUID).
     pub(crate) sends_uids: bool,
 }
 
@@ -90,12 +90,12 @@ pub(crate) struct Backends {
     proxy: Identity,
     proxied: Proxied,
     all: ArcSwap<HashMap<GroupVersion, Arc<Backend>>>,
-    /// What somebody has registered of the chain itself.
+    /// The user-registered local APIServices.
     local: ArcSwap<Vec<LocalVersion>>,
     generation: AtomicU64,
 }
 
-/// A local APIService that is somebody's own: its group version is listed as it says, even if nobody serves it.
+/// A user-managed local APIService. Its group version is listed as specified, even if nothing serves it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LocalVersion {
     pub(crate) group: Str,
@@ -123,28 +123,28 @@ impl Backends {
         Backends { resolver, proxy, proxied, all, local, generation }
     }
 
-    /// Who serves a group version, if it is a remote server.
+    /// Returns the remote server for a group version, if any.
     pub(crate) fn get(&self, group: &str, version: &str) -> Option<Arc<dyn Endpoint>> {
         let all = self.all.load();
         if all.is_empty() {
-            return None; // the usual case, on every request's way
+            return None; // the common case, on every request's path
         }
         all.get(&GroupVersion::new(group, version)).map(|b| b.clone() as Arc<dyn Endpoint>)
     }
 
-    /// All of them.
+    /// Returns all backends.
     pub(crate) fn all(&self) -> Vec<Arc<Backend>> {
         self.all.load().values().cloned().collect()
     }
 
-    /// Whether an APIService of this name was somebody's own when it was last looked at.
+    /// Returns whether the named APIService was user-managed at the last sync.
     fn knows(&self, name: &str) -> bool {
         let (version, group) = name.split_once('.').unwrap_or((name, ""));
         self.all.load().contains_key(&GroupVersion::new(group, version))
             || self.local.load().iter().any(|own| own.group == group && own.version == version)
     }
 
-    /// Group versions of the chain that somebody has registered.
+    /// Returns the user-registered local group versions.
     pub(crate) fn local(&self) -> Arc<Vec<LocalVersion>> {
         self.local.load_full()
     }
@@ -156,17 +156,17 @@ impl Backends {
         }
     }
 
-    /// A number that changes with what discovery says of them.
+    /// Returns a counter that changes with the backends' discovery data.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Discovery has something new to say.
+    /// Signals that the discovery data has changed.
     pub(crate) fn changed(&self) {
         self.generation.fetch_add(1, Ordering::Release);
     }
 
-    /// Brings the backends into step with the APIServices. One whose spec is the same stays, with its connections.
+    /// Syncs the backends with the APIServices. A backend with an unchanged spec is kept, with its connections.
     fn set(&self, services: impl Iterator<Item = Value>) {
         let before = self.all.load_full();
         let mut after = HashMap::new();
@@ -188,7 +188,7 @@ impl Backends {
     }
 }
 
-/// Keeps the backends in step with the APIServices.
+/// Keeps the backends in sync with the APIServices.
 pub(crate) fn follow(registry: Arc<Lister>, backends: Arc<Backends>) -> Task {
     Task::new("start-kube-aggregator-informers", move |cx| {
         let (registry, backends) = (registry.clone(), backends.clone());
@@ -201,7 +201,7 @@ pub(crate) fn follow(registry: Arc<Lister>, backends: Arc<Backends>) -> Task {
                 };
                 match next {
                     None => return Ok(()),
-                    // What we keep ourselves is nothing to be reached, and there may be thousands of them.
+                    // Automanaged APIServices have no backend, and there may be thousands of them.
                     Some(Followed::Event(WatchEvent::Object { object, .. }))
                         if object.labels().get(AUTOMANAGED).is_some() && !backends.knows(object.name()) =>
                     {
@@ -210,7 +210,7 @@ pub(crate) fn follow(registry: Arc<Lister>, backends: Arc<Backends>) -> Task {
                     Some(_) => {}
                 }
                 let snapshot = registry.cache().latest();
-                // Our own, which are most, are told without a look into them.
+                // Skip the automanaged majority without decoding them.
                 let others = snapshot
                     .range(registry.prefix(), None)
                     .filter_map(|e| e.object())
@@ -226,7 +226,7 @@ pub(crate) fn follow(registry: Arc<Lister>, backends: Arc<Backends>) -> Task {
     })
 }
 
-/// A client that trusts what the APIService says, and shows the front proxy's certificate.
+/// Builds a client that uses the APIService's trust settings and presents the front proxy's certificate.
 fn client(
     spec: &Value,
     service: &ServiceRef,

@@ -1,9 +1,9 @@
 //! The aggregator, first in the server chain: APIServices, proxying to aggregated servers, and discovery for the whole
 //! chain.
 //!
-//! `row` and `rules` describe the APIService kind; `local` registers what the chain itself serves; `backends` keeps the
-//! remote ones, `proxy` hands requests on, `availability` tells whether they answer, and
-//! `remote_discovery` what they serve; `peers` are the other API servers on the same store.
+//! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves; `backends`
+//! tracks the remote servers, `proxy` forwards requests to them, `availability` probes them, and `remote_discovery`
+//! fetches what they serve; `peers` covers the other API servers on the same store.
 //!
 //! ```
 //! let row = aggregator::api_services();
@@ -45,11 +45,11 @@ pub use row::api_services;
 
 /// The inputs for building the aggregator.
 pub struct AggregatorOptions<'a> {
-    /// Where its objects are kept.
+    /// The storage for its objects.
     pub backing: &'a Backing,
-    /// Who admits writes.
+    /// The admission chain for writes.
     pub admission: &'a Arc<dyn Admission>,
-    /// Where its rows are put.
+    /// The table that receives its rows.
     pub table: Arc<ArcSwap<ResourceTable>>,
     /// The next server of the chain.
     pub delegate: Arc<GenericServer>,
@@ -57,25 +57,25 @@ pub struct AggregatorOptions<'a> {
     pub core: Arc<ArcSwap<ResourceTable>>,
     /// The table of custom resources.
     pub custom: Arc<ArcSwap<ResourceTable>>,
-    /// Finds services.
+    /// The service resolver.
     pub resolver: Arc<Resolver>,
-    /// The certificate that the front proxy shows to aggregated servers.
+    /// The certificate that the front proxy presents to aggregated servers.
     pub client: Identity,
-    /// Where clients find this server.
+    /// The address at which clients reach this server.
     pub address: Str,
-    /// `--aggregator-reject-forwarding-redirect`: a server that sends a client elsewhere is answered for with an error.
+    /// `--aggregator-reject-forwarding-redirect`: whether a backend's redirect is replaced with an error.
     pub rejects_redirects: bool,
-    /// What it takes to know the other API servers on the same store; `None`: there are none.
+    /// Options for discovering the other API servers on the same store; `None` if there are none.
     pub peers: Option<PeerOptions<'a>>,
 }
 
 /// The aggregator server, without the paths that the binary adds.
 pub struct Aggregator {
-    /// The server in the making.
+    /// The server builder.
     pub builder: Builder,
     /// The APIServices.
     pub registry: Arc<Registry>,
-    /// What runs beside the requests.
+    /// The background tasks.
     pub tasks: Vec<Task>,
     /// Discovery of the whole chain.
     pub discovery: Arc<Discovery>,
@@ -84,7 +84,7 @@ pub struct Aggregator {
 /// Builds the aggregator.
 ///
 /// # Errors
-/// Certificates that cannot be used.
+/// A certificate is unusable.
 pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> {
     let features = &options.backing.settings.features;
     let mut rows = vec![row::api_services()];
@@ -121,7 +121,7 @@ pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> 
     Ok(Aggregator { builder, registry, tasks, discovery })
 }
 
-/// Who serves what beside the chain: registered servers, and peers.
+/// The servers outside the chain: registered backends and peers.
 struct Everybody {
     backends: Arc<Backends>,
     peers: Arc<Peers>,
@@ -129,7 +129,7 @@ struct Everybody {
 
 impl RemoteGroups for Everybody {
     fn generation(&self) -> u64 {
-        self.backends.generation() + self.peers.generation() // both only rise
+        self.backends.generation() + self.peers.generation() // both are monotonic
     }
 
     fn groups(&self) -> Vec<Group> {
@@ -141,7 +141,7 @@ impl RemoteGroups for Everybody {
     }
 }
 
-/// Group versions of remote servers first, then what only peers serve, then discovery of what is ours.
+/// Routes to remote group versions first, then to resources that only peers serve, then to local discovery.
 struct Versions {
     backends: Arc<Backends>,
     peers: Option<Arc<Peers>>,

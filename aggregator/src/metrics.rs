@@ -16,13 +16,13 @@ use storage::cache::Cache;
 const NAME: &str = "aggregator_unavailable_apiservice";
 const HELP: &str = "1 for each APIService that is not available, 0 for the others.";
 
-/// How often an APIService ceased to be available, and why; one in a process.
+/// The process-wide count of APIServices becoming unavailable, by reason.
 static LOST: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let opts = Opts::new("aggregator_unavailable_apiservice_total", "Times that an APIService became unavailable.");
     IntCounterVec::new(opts, &["name", "reason"]).expect("constant names are valid")
 });
 
-/// An APIService is not available any more.
+/// Records that an APIService became unavailable.
 pub(crate) fn lost(name: &str, reason: &str) {
     LOST.with_label_values(&[name, reason]).inc();
 }
@@ -34,14 +34,14 @@ pub struct Availability {
 }
 
 impl Availability {
-    /// Of the APIServices in this cache.
+    /// Creates a collector for the APIServices in this cache.
     pub fn new(services: Arc<Cache>) -> Self {
         let described = Desc::new(NAME.to_owned(), HELP.to_owned(), vec!["name".to_owned()], HashMap::new());
         Availability { services, described: described.expect("constant names are valid") }
     }
 }
 
-/// Whether a service says that it is not available. One of which nothing is known yet is not counted as such.
+/// Returns whether a service is reported unavailable. One that has not been checked yet does not count.
 fn is_unavailable(service: &Value) -> bool {
     let conditions = service.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     let mut available = conditions.iter().filter(|condition| condition.str_at(&["type"]) == Some("Available"));

@@ -31,7 +31,7 @@ impl Endpoint for Backend {
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
         let uri: Uri = format!("https://{host}:{port}{path}").parse().map_err(Status::internal_error)?;
         let mut headers = generic_server::proxy::headers_of(&request);
-        // Upstream names the backend here, not the host that the client has asked for.
+        // Upstream puts the backend here, not the host the client requested.
         if let Ok(backend) = HeaderValue::try_from(format!("{host}:{port}")) {
             headers.insert("x-forwarded-host", backend);
         }
@@ -69,12 +69,12 @@ impl Endpoint for Backend {
     }
 }
 
-/// Whether an answer sends the client to another place.
+/// Returns whether a response is a redirect.
 fn sends_elsewhere(response: &Response) -> bool {
     response.status().is_redirection() && response.headers().get(LOCATION).is_some_and(|to| !to.is_empty())
 }
 
-/// The 502 for a backend that would have the client go elsewhere, with its credentials.
+/// Builds the 502 for a backend that tries to redirect the client, along with its credentials.
 fn redirected() -> Response {
     let mut response =
         Response::new(Body::full("the backend attempted to redirect this request, which is not permitted"));
@@ -82,20 +82,20 @@ fn redirected() -> Response {
     response
 }
 
-/// The 503 for a backend that is known not to be there.
+/// Builds the 503 for a backend known to be unavailable.
 fn unavailable() -> Response {
     text(StatusCode::SERVICE_UNAVAILABLE, "service unavailable\n")
 }
 
-/// The 503 for a backend that should be there.
+/// Builds the 503 for a backend that is unexpectedly unreachable.
 fn unreachable(why: &str) -> Response {
     text(StatusCode::SERVICE_UNAVAILABLE, format!("error trying to reach service: {why}\n"))
 }
 
-/// Says who asks. What the client itself claims to be goes no further.
+/// Sets the user's identity headers, removing any supplied by the client.
 ///
 /// # Errors
-/// A part of the identity that no header can carry: without it, the user would be somebody else.
+/// Part of the identity cannot be sent in a header. Omitting it would identify a different user.
 pub(crate) fn identify(headers: &mut HeaderMap, user: &User, sends_uids: bool) -> Result<(), String> {
     let is_claim =
         |name: &HeaderName| name.as_str().starts_with("x-remote-") || name.as_str().starts_with("impersonate-");
@@ -105,7 +105,7 @@ pub(crate) fn identify(headers: &mut HeaderMap, user: &User, sends_uids: bool) -
     }
     let mut add = |name: HeaderName, shown: &str, value: &str| {
         let invalid = || format!("net/http: invalid header field value for {shown:?}");
-        // Receivers drop spaces around a value, which makes it another one.
+        // Receivers trim surrounding whitespace, which would change the value.
         let value = Some(value).filter(|value| value.trim_matches([' ', '\t']) == *value).ok_or_else(invalid)?;
         let value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| invalid())?;
         headers.try_append(name, value).map(|_| ()).map_err(|_| "net/http: too many headers".to_owned())
@@ -127,7 +127,7 @@ pub(crate) fn identify(headers: &mut HeaderMap, user: &User, sends_uids: bool) -
     Ok(())
 }
 
-/// A key of extra facts as a header may carry it: what is no token character is percent-encoded.
+/// Escapes a user extra key for use in a header by percent-encoding non-token characters.
 fn escape(key: &str) -> String {
     let token = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"!#$&'*+-.^_`|~".contains(&b);
     key.to_ascii_lowercase()

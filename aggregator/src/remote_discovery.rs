@@ -14,12 +14,12 @@ use outbound::{full, root_cause};
 
 use crate::backends::{Backend, Backends};
 
-/// The largest discovery document that is believed, in bytes.
+/// The maximum size of a discovery document, in bytes.
 const LIMIT: usize = 8 << 20;
 const TIMEOUT: Duration = Duration::from_secs(5);
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// A GET as the server itself.
+/// Sends a GET with the server's own identity.
 pub(crate) async fn get(
     backend: &Backend,
     path: &str,
@@ -42,7 +42,7 @@ pub(crate) async fn get(
     }
 }
 
-/// Asks a server for its resources: all groups at once, or else the one group version.
+/// Fetches a server's resources for all groups at once, falling back to the single group version.
 pub(crate) async fn fetch(backend: &Backend) -> Option<Resources> {
     if let Some(document) = document(backend, "/apis", AGGREGATED).await
         && document.str_at(&["kind"]) == Some("APIGroupDiscoveryList")

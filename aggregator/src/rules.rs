@@ -98,7 +98,7 @@ impl Strategy for ApiServiceRules {
     }
 }
 
-/// What the chain itself serves is always there.
+/// Builds the condition of a local APIService, which is always available.
 pub(crate) fn local_condition() -> Value {
     object! {
         "type" => "Available", "status" => "True", "reason" => "Local",
@@ -161,7 +161,7 @@ fn validate(object: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// How many bytes a text of base64 holds.
+/// Returns the decoded length of a base64 string, in bytes.
 fn base64_length(text: &str) -> usize {
     text.trim_end_matches('=').len() * 3 / 4
 }

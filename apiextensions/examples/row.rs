@@ -1,4 +1,4 @@
-//! The row of CustomResourceDefinitions: what routes, discovery, OpenAPI and tables are read from.
+//! The CustomResourceDefinition row, from which routes, discovery, OpenAPI and tables are derived.
 
 fn main() {
     let row = apiextensions::row();

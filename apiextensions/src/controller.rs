@@ -1,8 +1,8 @@
 //! The CRD controller: accepts names, then establishes, serves and finalizes CRDs.
 //!
-//! [`Controller::sync`] brings one definition as far as it can go: one small write after the other, as upstream's
-//! controllers do them, until nothing is left to do. Whoever changes a definition waits for it; a follower of the cache
-//! calls it too, for what others have written and for what was left over when the server started.
+//! [`Controller::sync`] reconciles one CRD through a series of small writes, as upstream's controllers do, until no
+//! work remains. A request that changes a CRD waits for it. A cache follower also calls it, for other writers' changes
+//! and for work left over at startup.
 
 mod cleanup;
 mod establish_on_create;
@@ -34,7 +34,7 @@ use crate::{
     serving::{Dependencies, Served, Tables},
 };
 
-/// How many definitions are looked at at once when the server starts.
+/// The number of CRDs synced concurrently at startup.
 const WORKERS: usize = 32;
 
 /// The controller.
@@ -63,12 +63,12 @@ impl Controller {
         }
     }
 
-    /// Brings the definition `name` as far as it can go.
+    /// Reconciles the CRD `name` as far as possible.
     pub(crate) async fn sync(self: &Arc<Self>, name: &str) {
         let slot = self.slots.get(name);
         let mut slot = slot.lock().await;
         if let Err(status) = self.sync_slot(name, &mut slot).await {
-            // The follower or the next write comes back to it.
+            // The follower or the next write retries.
             tracing::warn!(definition = name, error = status.message, "cannot bring a definition up to date");
         }
         if slot.is_empty() {
@@ -95,7 +95,7 @@ impl Controller {
             if !claim.released.is_empty() {
                 self.reconsider(claim.released);
             }
-            // Served before anybody can read that it is established.
+            // Serve the resource before any client can see it as established.
             offload::once(size, || self.serve(name, slot, &definition, object.revision()));
             match naming::next(&definition, &claim.names) {
                 Step::Write(edit) => self.write(name, &definition, edit).await?,
@@ -109,7 +109,7 @@ impl Controller {
         }
     }
 
-    /// Writes a status that was made from `seen`; if the definition has changed since, it is looked at again.
+    /// Writes a status computed from `seen`. If the CRD has changed since, it is synced again.
     async fn write(&self, name: &str, seen: &Value, edit: naming::Edit) -> Result<(), Status> {
         let version = seen.at(&["metadata", "resourceVersion"]).cloned();
         let change = |current: &Value| {
@@ -156,7 +156,7 @@ impl Controller {
         self.reconsider(self.claims.release(name));
     }
 
-    /// Looks again at definitions that wanted names which have become free.
+    /// Resyncs CRDs whose requested names have become free.
     fn reconsider(self: &Arc<Self>, names: Vec<Str>) {
         for name in names {
             let controller = self.clone();
@@ -169,8 +169,8 @@ impl Controller {
         }
     }
 
-    /// Begins to remove the objects of a definition in deletion, and waits for what can be removed at once. Answers whether
-    /// there was anything to do.
+    /// Starts deleting the objects of a terminating CRD, and waits for those that can be deleted immediately. Returns
+    /// whether there was any work.
     async fn clear_up(&self, name: &str, slot: &mut Slot, definition: &Value) -> bool {
         let finalizers = definition.at(&["metadata", "finalizers"]).and_then(Value::as_array).unwrap_or_default();
         let due = Definition(definition).is_deleting() && finalizers.iter().any(|f| f.as_str() == Some(CLEANUP));
@@ -181,17 +181,17 @@ impl Controller {
         slot.clearing = Some(uid.clone());
         let registry = slot.served.as_ref().map(|served| served.registry().clone());
         let first_pass = cleanup::start(self.definitions.clone(), registry, name.into(), uid);
-        let _ = tokio::time::timeout(cleanup::TIMEOUT, first_pass).await; // it goes on without us
+        let _ = tokio::time::timeout(cleanup::TIMEOUT, first_pass).await; // continues in the background
         true
     }
 
-    /// Brings many definitions as far as they can go: on all cores, since most of it is reading.
+    /// Reconciles many CRDs, on all cores because the work is mostly decoding.
     async fn sync_all(self: &Arc<Self>, names: Vec<Str>) {
         stream::iter(names)
             .for_each_concurrent(WORKERS, |name| {
                 let controller = self.clone();
                 async move {
-                    // A panic is in the log already, and harms this definition alone.
+                    // A panic is already logged and affects only this CRD.
                     let _ = tokio::spawn(async move { controller.sync(&name).await }).await;
                 }
             })
@@ -214,12 +214,12 @@ impl Controller {
                     names.extend(snapshot.range(self.definitions.prefix(), None).map(|e| name_of(e.key())));
                     names.sort_unstable();
                     names.dedup();
-                    // Names that were accepted once are taken before others are looked at.
+                    // Restore previously accepted names before considering new claims.
                     for object in snapshot.range(self.definitions.prefix(), None).filter_map(CacheEntry::object) {
                         self.claims.restore(object);
                     }
                     if std::mem::take(&mut beginning) {
-                        self.tables.hold(); // nobody has been told of a definition yet
+                        self.tables.hold(); // no definition has been published yet
                     }
                     self.sync_all(names).await;
                     self.tables.release();
@@ -236,19 +236,19 @@ fn name_of(key: &str) -> Str {
     Str::from(key.rsplit('/').next().unwrap_or(key))
 }
 
-/// Lets writes of definitions wait for the controller.
+/// Makes CRD writes wait for the controller.
 pub(crate) struct Settle(pub(crate) Arc<Controller>);
 
 #[async_trait]
 impl AfterWrite for Settle {
     async fn written(&self, _namespace: &str, name: &str) {
-        // In a task of its own: it goes on if the client goes away.
+        // Use a separate task so that the sync survives a client disconnect.
         let (controller, name) = (self.0.clone(), Str::from(name));
         let _ = tokio::spawn(async move { controller.sync(&name).await }).await;
     }
 }
 
-/// What runs beside the requests, under the names that readyz shows.
+/// Returns the background tasks, named as in readyz.
 pub(crate) fn tasks(controller: &Arc<Controller>) -> Vec<Task> {
     let (definitions, follower) = (controller.definitions.clone(), controller.clone());
     let informers = Task::new("start-apiextensions-informers", move |context| {

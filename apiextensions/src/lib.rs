@@ -1,8 +1,8 @@
 //! CustomResourceDefinitions and the resources they define.
 //!
-//! A definition is an object like others (`definition`). The `controller` accepts its names, establishes it and clears
-//! up after it; `rules` are its CEL expressions; `serving` turns it into rows of the resource table, one a served version, which share one registry. All
-//! of that is done when the write that changed the definition is answered.
+//! A CRD is an ordinary object (`definition`). The `controller` accepts its names, establishes it and cleans up after
+//! it; `cel_validation` handles its CEL expressions; `serving` turns it into rows of the resource table, one per served
+//! version, sharing one registry. All of this completes before the write that changed the CRD returns.
 //!
 //! ```
 //! let row = apiextensions::row();

@@ -19,13 +19,13 @@ use crate::{
 
 /// The inputs for building the apiextensions server.
 pub struct ExtensionsOptions<'a> {
-    /// Where its objects are kept.
+    /// The storage for its objects.
     pub backing: &'a Backing,
-    /// Who admits writes.
+    /// The admission chain for writes.
     pub admission: &'a Arc<dyn Admission>,
-    /// Where conversion webhooks are found.
+    /// The service resolver for conversion webhooks.
     pub services: &'a Arc<Resolver>,
-    /// Where its rows are put: those of definitions, and of custom resources as they come and go.
+    /// The table that receives the CRD rows, and custom resource rows as they are added and removed.
     pub table: &'a Arc<ArcSwap<ResourceTable>>,
 }
 
@@ -35,9 +35,9 @@ pub struct ApiExtensions {
     pub server: Arc<GenericServer>,
     /// The definitions.
     pub definitions: Arc<Registry>,
-    /// What runs beside the requests.
+    /// The background tasks.
     pub tasks: Vec<Task>,
-    /// What is counted of conversions.
+    /// The conversion metrics.
     pub metrics: Arc<ConversionMetrics>,
 }
 

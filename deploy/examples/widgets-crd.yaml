@@ -1,4 +1,4 @@
-# A custom resource with defaults, limits, a status and a column of its own.
+# A custom resource with defaults, limits, a status and a printer column.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

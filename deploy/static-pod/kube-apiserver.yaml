@@ -1,5 +1,5 @@
-# For /etc/kubernetes/manifests of a control plane node that kubeadm made: the flags and files are kubeadm's, the image is
-# this server's. Put the node's address where 192.0.2.10 stands.
+# For /etc/kubernetes/manifests on a kubeadm control plane node. It uses kubeadm's flags and files with
+# this server's image. Replace 192.0.2.10 with the node's address.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -11,7 +11,7 @@ metadata:
 spec:
   hostNetwork: true
   priorityClassName: system-node-critical
-  # Longer than the drain of requests in flight (--request-timeout).
+  # Longer than it takes to drain in-flight requests (--request-timeout).
   terminationGracePeriodSeconds: 90
   securityContext:
     seccompProfile:

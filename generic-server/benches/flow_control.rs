@@ -1,5 +1,5 @@
-//! What flow control costs a request that finds a seat: sorted into one of thirteen flows, of which the last but one is
-//! its own, estimated, and given its seat.
+//! Benchmarks flow control for a request that gets a seat: classification into the second to last of thirteen flows,
+//! estimation and admission.
 
 use std::{sync::Arc, time::Duration};
 
@@ -44,7 +44,7 @@ fn schema(name: &str, precedence: i64, level: &str, subjects: &[(&str, &str)], r
     (schema, level.to_owned())
 }
 
-/// As many flows as a server has at the beginning, for the same users.
+/// Builds flow control with as many flows as a new server has, for the same users.
 fn flow_control() -> FlowControl {
     let control = FlowControl::new(Levels::new(600, Metrics::new(&prometheus::Registry::new())));
     let queuing = Queuing { queues: 128, hand_size: 6, length_limit: 50 };

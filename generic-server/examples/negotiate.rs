@@ -1,4 +1,4 @@
-//! Shows how one Accept header is answered for built-in and for custom resources.
+//! Shows how one Accept header is negotiated for built-in and custom resources.
 
 use generic_server::negotiate::{Offer, negotiate};
 

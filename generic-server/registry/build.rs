@@ -1,8 +1,8 @@
-//! Gathers the documentation of the built-in types from the sources of the k8s-openapi crate, so that the server can explain
-//! them without a word of it in this repository. Where the sources are not found, types go without.
+//! Extracts the documentation of built-in types from the k8s-openapi crate's sources, so the server can serve it
+//! without a copy in this repository. If the sources are not found, types are left undocumented.
 //!
-//! The result is one text, `docs.txt`: a record per definition and member, sorted by bytes, each `definition US member US
-//! text RS`. The member of a definition's own text is empty.
+//! The output is `docs.txt`, with one record per definition and member, sorted bytewise: `definition US member US text
+//! RS`. The member is empty for a definition's own description.
 
 use std::{
     collections::HashMap,
@@ -11,9 +11,9 @@ use std::{
     process::Command,
 };
 
-/// Ends a record; occurs in no text.
+/// The record terminator, which occurs in no description.
 const RECORD: char = '\u{1e}';
-/// Ends a part of a record.
+/// The separator within a record.
 const UNIT: char = '\u{1f}';
 /// The Kubernetes version whose types are described.
 const VERSION: &str = "v1_36";
@@ -30,7 +30,7 @@ fn main() {
     fs::write(out, records.concat()).expect("OUT_DIR can be written");
 }
 
-/// The folder of the types: in cargo's registry, or wherever else cargo has the crate (vendored, a path).
+/// Finds the directory of the types, in cargo's registry or wherever else the crate is (vendored or a path).
 fn sources() -> Option<PathBuf> {
     let home = env::var_os("CARGO_HOME")
         .map(PathBuf::from)
@@ -49,7 +49,7 @@ fn sources() -> Option<PathBuf> {
     })
 }
 
-/// Where cargo itself says that the crate is.
+/// Queries cargo for the crate's directory.
 fn manifest_folder() -> Option<PathBuf> {
     let output = Command::new(env::var_os("CARGO")?)
         .args(["metadata", "--format-version", "1", "--offline", "--locked"])
@@ -73,7 +73,7 @@ fn read_folder(folder: &Path, records: &mut Vec<String>) {
     }
 }
 
-/// One file has one definition: a comment names it, `pub struct` and its members follow with their documentation.
+/// Parses a file's single definition: a comment names it, followed by the documented `pub struct` and its fields.
 fn read_type(text: &str, records: &mut Vec<String>) {
     let Some(definition) = text.lines().find_map(|line| line.strip_prefix("// Generated from definition ")) else {
         return;
@@ -103,12 +103,12 @@ fn read_type(text: &str, records: &mut Vec<String>) {
         }
         docs.clear();
         if line.starts_with("impl ") {
-            return; // what follows are implementations
+            return; // only implementations follow
         }
     }
 }
 
-/// The text without the backslashes that protect it from being read as Markdown.
+/// Removes Markdown backslash escapes.
 fn plain(text: &str) -> String {
     let (mut out, mut letters) = (String::with_capacity(text.len()), text.chars().peekable());
     while let Some(letter) = letters.next() {
@@ -120,7 +120,7 @@ fn plain(text: &str) -> String {
     out
 }
 
-/// JSON names of members by their Rust names: `"apiVersion" => Field::Key_api_version,`.
+/// Maps Rust field names to JSON names: `"apiVersion" => Field::Key_api_version,`.
 fn json_names(text: &str) -> HashMap<&str, &str> {
     let pairs = text.lines().filter_map(|line| {
         let (json, rust) = line.trim().strip_prefix('"')?.split_once("\" => Field::Key_")?;

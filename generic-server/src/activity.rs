@@ -13,36 +13,36 @@ use tokio::{
 
 use crate::unauthenticated::Guest;
 
-/// From its first byte on, or from the handshake on for the first, a request's head may take so long.
+/// The timeout for a request head, from its first byte or, for the first request, from the handshake.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(32);
-/// A connection without a request is closed after so long. Go's clients keep theirs no longer.
+/// The timeout for idle connections. Go's clients keep theirs no longer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// A client that was told to go and has nothing open is let go after so long.
+/// How long a connection with no open requests lingers after the client is asked to disconnect.
 const LINGER: Duration = Duration::from_secs(1);
-/// Beyond the request timeout, so that requests end by themselves first.
+/// The margin added to the request timeout, so requests time out on their own first.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// The state of one connection.
 pub(crate) struct Activity {
     state: Mutex<State>,
-    /// The last answer that may last has ended: there is a deadline again.
+    /// Notified when the last long-running response ends and a deadline applies again.
     changed: Notify,
     request_timeout: Duration,
     guest: Option<Guest>,
 }
 
 struct State {
-    /// Answers that were not taken whole yet, or are still to come.
+    /// The number of responses that are pending or not fully consumed.
     open: usize,
-    /// Those of them that last as long as they last: watches, streams.
+    /// How many of those are long-running: watches and streams.
     lasting: usize,
-    /// What is awaited while none is open.
+    /// What the connection expects while no response is open.
     waits: Waits,
-    /// The last time that a request began or an answer ended, or the first byte of a head came.
+    /// When a request last began, a response ended, or a head's first byte arrived.
     since: Instant,
-    /// No request was seen since a head began.
+    /// Whether no request has been seen since a head began.
     unseen: bool,
-    /// A request had a body: what comes when it is answered may still be of that, whatever it looks like.
+    /// Whether a request had a body. Bytes after its response may still belong to that body, whatever they look like.
     had_body: bool,
 }
 
@@ -50,22 +50,24 @@ struct State {
 enum Waits {
     /// The rest of a head.
     Head,
-    /// A request, if one comes.
+    /// The next request, if any.
     Request,
-    /// Nothing: another protocol has the connection.
+    /// Nothing: another protocol has taken over the connection.
     Nothing,
 }
 
-/// A request whose answer was not taken whole yet. It ends when this is dropped: an answer's body carries it.
+/// A guard for a request whose response is not fully consumed. The response body holds it, and dropping it ends the
+/// request.
 pub(crate) struct InUse {
     usage: Arc<Activity>,
     lasts: bool,
 }
 
 impl Activity {
-    /// Of a connection whose handshake is done; `guest` is told when it waits and when it is served.
+    /// Starts tracking a connection after its handshake. `guest` is notified when it is idle and when it is being
+    /// served.
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
-        // A client of HTTP/2 may connect before it has anything to ask.
+        // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
         let state = State { open: 0, lasting: 0, waits, since: Instant::now(), unseen: true, had_body: false };
         Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
@@ -75,7 +77,7 @@ impl Activity {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A request has begun: its head is here.
+    /// Records the start of a request whose head has arrived.
     pub(crate) fn begin(self: &Arc<Self>) -> InUse {
         let mut state = self.state();
         state.open += 1;
@@ -86,7 +88,7 @@ impl Activity {
         InUse { usage: self.clone(), lasts: false }
     }
 
-    /// Bytes came. True if they begin a head.
+    /// Records incoming bytes. Returns whether they start a head.
     pub(crate) fn read(&self) -> bool {
         let mut state = self.state();
         let begins = state.open == 0 && state.waits == Waits::Request;
@@ -96,28 +98,28 @@ impl Activity {
         begins
     }
 
-    /// Whether what is read now is a head of which no request was made yet.
+    /// Returns whether the bytes being read are a head that has not yet produced a request.
     pub(crate) fn in_head(&self) -> bool {
         let state = self.state();
         state.open == 0 && state.unseen && state.waits == Waits::Head
     }
 
-    /// The request that begins has a body.
+    /// Records that the new request has a body.
     pub(crate) fn brings_body(&self) {
         self.state().had_body = true;
     }
 
-    /// Whether what is read as a head is certainly one.
+    /// Returns whether the bytes being read as a head are certain to be one.
     pub(crate) fn is_certainly_head(&self) -> bool {
         self.in_head() && !self.state().had_body
     }
 
-    /// Another protocol takes the connection over.
+    /// Hands the connection over to another protocol.
     pub(crate) fn hand_over(&self) {
         self.state().waits = Waits::Nothing;
     }
 
-    /// When the connection is to be closed, as things are. `told`: when the client was told to go.
+    /// Returns the current deadline for closing the connection. `told` is when the client was asked to disconnect.
     fn deadline(&self, told: Option<Instant>) -> Option<Instant> {
         let state = self.state();
         match (state.open, state.waits, told) {
@@ -126,12 +128,12 @@ impl Activity {
             (0, Waits::Head, None) => Some(state.since + HEAD_TIMEOUT),
             (0, Waits::Request, None) => Some(state.since + IDLE_TIMEOUT),
             (_, _, _) if state.lasting > 0 => None,
-            // Nothing moves: the time of the youngest request is over, and the client has not taken its answer.
+            // Stalled: the newest request has timed out, and the client has not consumed its response.
             (_, _, _) => Some(state.since + self.request_timeout + GRACE),
         }
     }
 
-    /// Returns when the connection is to be closed; false if answers are left that nobody takes.
+    /// Waits until the connection should be closed. Returns false if unconsumed responses remain.
     pub(crate) async fn overdue(&self, told: Option<Instant>) -> bool {
         loop {
             match self.deadline(told) {
@@ -144,7 +146,7 @@ impl Activity {
 }
 
 impl InUse {
-    /// The answer lasts: as long as it does the connection is in use.
+    /// Marks the response as long-running, keeping the connection in use until it ends.
     pub(crate) fn lasts(&mut self) {
         if !self.lasts {
             self.lasts = true;
@@ -177,7 +179,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// How long it takes until the connection is to be closed.
+    /// Measures the time until the connection should be closed.
     async fn lasts(usage: &Activity, told: Option<Instant>) -> (u64, bool) {
         let begun = Instant::now();
         let closed = usage.overdue(told).await;

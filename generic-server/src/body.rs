@@ -24,24 +24,25 @@ use crate::activity::InUse;
 /// is reset.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Small pieces are joined up to this size, so that a list of a thousand small objects is a few frames and TLS records.
+/// The size up to which small pieces are joined, so a list of a thousand small objects takes only a few frames and TLS
+/// records.
 const JOIN_UP_TO: usize = 32 * 1024;
-/// Pieces of this size or more go out as they are: copying them would cost more than their own frame.
+/// The minimum size at which a piece is sent as is, because copying it would cost more than a separate frame.
 const SEND_ALONE: usize = 8 * 1024;
 
 const LINE_FEED: Bytes = Bytes::from_static(b"\n");
 
 /// A response body.
 ///
-/// Nothing is produced before the connection asks for it, so flow control reaches the producer.
+/// Nothing is produced until the connection polls for it, so backpressure reaches the producer.
 #[derive(Default)]
 pub struct Body {
     kind: Kind,
-    /// The connection is in use as long as the body is there.
+    /// A guard that keeps the connection in use while the body exists.
     _in_use: Option<InUse>,
-    /// What its request keeps until the body has been sent.
+    /// Request state held until the body has been sent.
     _kept: Option<Box<dyn Any + Send>>,
-    /// Who is told if the body ends with an error.
+    /// A callback run if the body ends with an error.
     cut_short: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -50,7 +51,7 @@ enum Kind {
     #[default]
     Empty,
     Full(Bytes),
-    /// Bytes, and a line feed behind them.
+    /// Bytes followed by a line feed.
     Line(Bytes),
     Pieces(Joined),
     Kept(Vec<Arc<Piece>>, u64),
@@ -70,30 +71,31 @@ impl Body {
         Self { kind, _in_use: None, _kept: None, cut_short: None }
     }
 
-    /// Keeps a connection in use until the body is taken whole, or given up.
+    /// Keeps a connection in use until the body is fully consumed or dropped.
     #[must_use]
     pub(crate) fn used_by(self, in_use: InUse) -> Self {
         Self { _in_use: Some(in_use), ..self }
     }
 
-    /// No bytes.
+    /// Creates an empty body.
     pub fn empty() -> Self {
         Self::of(Kind::Empty)
     }
 
-    /// All bytes at once; the length is known.
+    /// Creates a body of known length from one buffer.
     pub fn full(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
         Self::of(if bytes.is_empty() { Kind::Empty } else { Kind::Full(bytes) })
     }
 
-    /// All bytes at once and a line feed behind them: stored text has none, and is not copied for it where it is long.
+    /// Creates a body from one buffer plus a line feed, which stored JSON lacks. A large buffer is not copied to append
+    /// it.
     pub fn line(bytes: Bytes) -> Self {
         Self::of(Kind::Line(bytes))
     }
 
-    /// Chunks, drawn one by one as the connection has room. `length` is their sum where it is known (it becomes
-    /// Content-Length, and must be right).
+    /// Creates a body from chunks, pulled as the connection has capacity. `length` is their total size, if known; it
+    /// becomes Content-Length and must be exact.
     pub fn chunks<I>(chunks: I, length: Option<u64>) -> Self
     where
         I: IntoIterator<Item = Bytes>,
@@ -102,14 +104,14 @@ impl Body {
         Self::of(Kind::Pieces(Joined::new(Source::Chunks(Box::new(chunks.into_iter())), length)))
     }
 
-    /// Pieces that are kept. They go out as they are unless the body is compressed, which costs next to nothing then.
+    /// Creates a body from cached pieces. They are sent as is unless the body is compressed, which is then nearly free.
     pub fn pieces(pieces: Vec<Arc<Piece>>) -> Self {
         let length = pieces.iter().map(|piece| piece.len() as u64).sum();
         Self::of(if length == 0 { Kind::Empty } else { Kind::Kept(pieces, length) })
     }
 
-    /// A stream: a watch, a log, what another server sends. An error resets the connection's stream. What is ready at
-    /// the same moment is sent together; nothing waits for more.
+    /// Creates a streaming body for a watch, log or proxied response. An error resets the connection's stream. Items
+    /// ready at the same time are sent together, without waiting for more.
     pub fn stream<S, E>(stream: S) -> Self
     where
         S: Stream<Item = Result<Bytes, E>> + Send + 'static,
@@ -119,7 +121,8 @@ impl Body {
         Self::of(Kind::Pieces(Joined::new(Source::Stream(Box::pin(stream)), None)))
     }
 
-    /// A stream that ends: of so many bytes if that is known, at least of so many if not. An error resets it.
+    /// Creates a body from a finite stream, with an exact length if known and a lower bound otherwise. An error resets
+    /// it.
     pub fn large<S>(stream: S, length: Option<u64>, at_least: u64) -> Self
     where
         S: Stream<Item = Result<Bytes, BodyError>> + Send + 'static,
@@ -128,8 +131,8 @@ impl Body {
         Self::of(Kind::Pieces(Joined { at_least, ..pieces }))
     }
 
-    /// Lets go at the deadline of what was not taken until then, even if the client takes nothing more; after that the body
-    /// ends with an error. Small bodies are not worth the watch.
+    /// Frees unconsumed data at the deadline, even if the client has stopped reading; the body then ends with an error.
+    /// Small bodies are not worth the timer.
     #[must_use]
     pub fn until(mut self, deadline: Option<Instant>) -> Self {
         self.kind = match self.kind {
@@ -146,7 +149,7 @@ impl Body {
         self
     }
 
-    /// This body, compressed as it is taken. One that another server sends stays as it is.
+    /// Compresses the body as it is consumed. A proxied body is left unchanged.
     #[must_use]
     pub fn gzip(self) -> Self {
         let Body { kind, _in_use, _kept, cut_short } = self;
@@ -167,8 +170,7 @@ impl Body {
         Self::of(Kind::Gzip(Box::new(gzip::Gzip::new(source))))
     }
 
-    /// This body, and something that is let go when the body has been sent or given up. What is in memory as a whole is
-    /// taken to be sent already.
+    /// Holds a value until the body is sent or dropped. A body that is entirely in memory counts as already sent.
     #[must_use]
     pub fn holding(self, kept: Box<dyn Any + Send>) -> Self {
         match self.kind {
@@ -183,13 +185,13 @@ impl Body {
         }
     }
 
-    /// This body, and who is told when it ends with an error.
+    /// Sets a callback to run if the body ends with an error.
     #[must_use]
     pub(crate) fn cut_short(self, tell: Box<dyn FnOnce() + Send>) -> Self {
         Self { cut_short: Some(tell), ..self }
     }
 
-    /// Whether all bytes are there already, or are made from what is there.
+    /// Returns whether all bytes are in memory or derived from data in memory.
     pub(crate) fn is_in_memory(&self) -> bool {
         match &self.kind {
             Kind::Empty | Kind::Full(_) | Kind::Line(_) | Kind::Kept(..) => true,
@@ -198,7 +200,7 @@ impl Body {
         }
     }
 
-    /// The bytes, if all of them are there or are made from what is there.
+    /// Returns the bytes if all are in memory or derived from data in memory.
     pub(crate) fn in_memory(mut self) -> (Option<Vec<Bytes>>, Self) {
         let pieces = match &mut self.kind {
             Kind::Empty => Vec::new(),
@@ -221,8 +223,7 @@ impl Body {
         (Some(pieces), self)
     }
 
-    /// This body; when it has been sent whole, what was sent goes to `then` as well. What another server sends, or is
-    /// compressed already, does not.
+    /// Passes a copy of the body to `then` once it is fully sent. Proxied and already compressed bodies are not copied.
     pub(crate) fn copied_to(mut self, then: Box<dyn FnOnce(Vec<Bytes>) + Send>) -> Self {
         if let Kind::Pieces(joined) = &mut self.kind {
             joined.copy = Some(Copy { pieces: Vec::new(), then });
@@ -230,7 +231,7 @@ impl Body {
         self
     }
 
-    /// Another body as it is, trailers included (what a proxied server answers).
+    /// Wraps another body unchanged, including trailers (a proxied server's response).
     pub fn wrap<B>(body: B) -> Self
     where
         B: http_body::Body<Data = Bytes> + Send + 'static,
@@ -369,7 +370,7 @@ impl Source {
             Self::Done => None,
         };
         if !matches!(next, Some(Ok(_))) {
-            // Frees what the producer holds as soon as it has nothing more to say.
+            // Free the producer's resources as soon as it is exhausted.
             *self = Self::Done;
         }
         Poll::Ready(next)
@@ -379,17 +380,17 @@ impl Source {
 /// Joins the small pieces of a source.
 struct Joined {
     source: Source,
-    /// Drawn already, goes out with the next poll.
+    /// An item already pulled, to be returned by the next poll.
     held: Option<Result<Bytes, BodyError>>,
-    /// Bytes not handed out yet, where the length is known.
+    /// The remaining bytes, if the length is known.
     left: Option<u64>,
-    /// Where it is not: a length that it has at least.
+    /// A lower bound on the length, if it is unknown.
     at_least: u64,
-    /// Who wants to have the bytes, too.
+    /// The recipient of a copy of the bytes.
     copy: Option<Copy>,
 }
 
-/// Gathers what is sent.
+/// A collector of the bytes sent.
 struct Copy {
     pieces: Vec<Bytes>,
     then: Box<dyn FnOnce(Vec<Bytes>) + Send>,
@@ -416,7 +417,7 @@ impl Joined {
         };
         let joined = if first.len() >= SEND_ALONE { first } else { self.join(first, cx) };
         self.left = self.left.map(|left| left.saturating_sub(joined.len() as u64));
-        // Whoever knows the length does not ask for what is behind the end.
+        // A consumer that knows the length does not poll past the end.
         if self.left == Some(0)
             && let Some(copy) = self.copy.take()
         {
@@ -425,7 +426,7 @@ impl Joined {
         Poll::Ready(Some(Ok(joined)))
     }
 
-    /// Adds to `first` what is ready and small.
+    /// Appends small pieces that are ready to `first`.
     fn join(&mut self, first: Bytes, cx: &mut Context<'_>) -> Bytes {
         let mut single = first;
         let mut joined = BytesMut::new();
@@ -450,7 +451,7 @@ impl Joined {
         if joined.is_empty() { single } else { joined.freeze() }
     }
 
-    /// The next piece that is not empty (an empty frame would tell the client nothing).
+    /// Polls for the next non-empty piece, since an empty frame is useless to the client.
     fn next_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
         if let Some(held) = self.held.take() {
             return Poll::Ready(Some(held));

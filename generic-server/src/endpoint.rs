@@ -10,10 +10,10 @@ use crate::{request::Request, response::Response};
 /// A handler for requests routed to it by its server: a path, a virtual resource, or a subresource with custom logic.
 #[async_trait]
 pub trait Endpoint: Send + Sync {
-    /// Answers the request.
+    /// Serves the request.
     async fn serve(&self, request: Request) -> Result<Response, Status>;
 
-    /// The paths below its own that the index lists.
+    /// Returns the subpaths that the index lists.
     fn listed(&self) -> Vec<String> {
         Vec::new()
     }
@@ -22,13 +22,13 @@ pub trait Endpoint: Send + Sync {
 /// Endpoints for group versions that are served entirely elsewhere (the aggregator's remote APIServices), and for the
 /// documents of group versions that a server has rows for.
 pub trait VersionEndpoints: Send + Sync {
-    /// Who serves everything below `/apis/GROUP/VERSION` of this path; `None` if it is nobody here.
+    /// Returns the endpoint for everything under this path's `/apis/GROUP/VERSION`, or `None` if there is none here.
     fn endpoint(&self, request: &Request) -> Option<Arc<dyn Endpoint>>;
 }
 
 /// A hook that runs after a write, before the client receives the response.
 #[async_trait]
 pub trait AfterWrite: Send + Sync {
-    /// The object `name` was made, changed, marked or removed.
+    /// Runs after the object `name` is created, updated, marked for deletion or removed.
     async fn written(&self, namespace: &str, name: &str);
 }

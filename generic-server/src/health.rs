@@ -24,10 +24,10 @@ use crate::{
 /// A health check.
 #[async_trait]
 pub trait Check: Send + Sync {
-    /// Whether all is well.
+    /// Runs the health check.
     ///
     /// # Errors
-    /// Why not; this goes to the log, and to those who ask for this check alone.
+    /// Returns the reason, which is logged and shown to clients that query this check individually.
     async fn check(&self) -> Result<(), Unhealthy>;
 }
 
@@ -43,16 +43,16 @@ pub enum Unhealthy {
     /// The shutdown has begun.
     #[error("process is shutting down")]
     ShuttingDown,
-    /// The store did not answer within this time.
+    /// The store did not respond within this time.
     #[error("the store did not answer in {0:?}")]
     StoreTimeout(Duration),
-    /// The store says itself what troubles it.
+    /// The store reported an error.
     #[error(transparent)]
     Store(#[from] storage::Error),
-    /// KMS providers, by their names, are not well.
+    /// The named KMS providers are unhealthy.
     #[error("{}", kms_failures(.0))]
     Kms(Vec<(String, KmsError)>),
-    /// The watch cache of the resource with these keys is not filled.
+    /// The watch cache for this key prefix has not synced.
     #[error("the cache of {0} is not filled")]
     CacheNotFilled(String),
 }
@@ -71,12 +71,12 @@ pub struct Health {
     known: Vec<&'static str>,
     last: Vec<(String, Arc<dyn Check>)>,
     slis: Option<Arc<Slis>>,
-    /// Until then, tasks that are starting are well.
+    /// The time until which starting tasks count as healthy.
     grace: Option<Instant>,
 }
 
 impl Health {
-    /// Checks below `path` (`livez`), beginning with those that every server has.
+    /// Creates the checks under `path` (`livez`), starting with those that every server has.
     pub fn new(path: &'static str) -> Self {
         let always: [(String, Arc<dyn Check>); 2] =
             [("ping".into(), Arc::new(Always)), ("log".into(), Arc::new(Always))];
@@ -91,20 +91,20 @@ impl Health {
         }
     }
 
-    /// With one more check.
+    /// Adds a check.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, check: Arc<dyn Check>) -> Self {
         self.checks.push((name.into(), check));
         self
     }
 
-    /// With the check of upstream's certificate for requests to itself, which cannot expire here: there are no such requests.
+    /// Adds upstream's loopback certificate check, which cannot fail here because there are no loopback requests.
     #[must_use]
     pub fn alive(self) -> Self {
         self.with("loopback-serving-certificate", Arc::new(Always))
     }
 
-    /// With a check for each task but these, which others look after.
+    /// Adds a check for each task except these, which other checks cover.
     #[must_use]
     pub fn tasks(mut self, tasks: Tasks, known: Vec<&'static str>) -> Self {
         self.tasks = Some(tasks);
@@ -119,20 +119,20 @@ impl Health {
         self
     }
 
-    /// The tasks that have a check of their own name.
+    /// Returns the tasks that have a check under their own name.
     fn own(&self) -> impl Iterator<Item = TaskStatus> {
         let all = self.tasks.iter().flat_map(Tasks::status);
         all.filter(|task| !self.known.iter().any(|known| task.name == *known))
     }
 
-    /// With a check behind those of the tasks.
+    /// Adds a check after the task checks.
     #[must_use]
     pub fn last(mut self, name: impl Into<String>, check: Arc<dyn Check>) -> Self {
         self.last.push((name.into(), check));
         self
     }
 
-    /// Counting the results of all checks.
+    /// Records the results of all checks in metrics.
     #[must_use]
     pub fn counted(mut self, slis: Arc<Slis>) -> Self {
         self.slis = Some(slis);
@@ -225,7 +225,7 @@ impl Endpoint for Health {
     }
 }
 
-/// A check that never fails: that it is answered is the proof.
+/// A check that never fails: a response is proof enough.
 struct Always;
 
 #[async_trait]

@@ -49,11 +49,11 @@ pub struct Metrics {
     pub(crate) watches: WatchMetrics,
 }
 
-/// Kinds of requests that are counted while they are here.
+/// The kinds by which in-progress requests are counted.
 const KINDS: [&str; 2] = ["readOnly", "mutating"];
 
 impl Metrics {
-    /// Metrics that count nothing yet.
+    /// Creates empty metrics.
     pub fn new() -> Arc<Self> {
         let registry = Registry::new();
         register(&registry, Ok(HANDSHAKE_ERRORS.clone()));
@@ -159,12 +159,12 @@ impl Metrics {
         Arc::new(metrics)
     }
 
-    /// Where other parts of the server register theirs.
+    /// Returns the registry for the rest of the server's metrics.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
-    /// Notes that a request begins.
+    /// Records the start of a request.
     pub(crate) fn start(self: &Arc<Self>, request: &Request) -> Label {
         let info = &request.info;
         let dry_run = if request.query.has("dryRun") { "All" } else { "" };
@@ -177,23 +177,23 @@ impl Metrics {
         Label { metrics: self.clone(), labels: Labels::of(request), dry_run, body, is_own, lasts_on, _running: running }
     }
 
-    /// Counts a request that waits for its turn until the guard is dropped.
+    /// Counts a queued request until the guard is dropped.
     pub(crate) fn waiting(&self, request: &Request) -> Counted {
         Counted::begin(&self.inqueue, request)
     }
 
-    /// Notes that a deprecated resource was asked for, and which version of Kubernetes will be without it.
+    /// Records a request for a deprecated resource, and the Kubernetes version that removes it.
     pub(crate) fn deprecated(&self, row: &Resource, subresource: &str, removed_in: &str) {
         self.deprecated.with_label_values(&[&*row.group, &*row.version, &*row.plural, subresource, removed_in]).set(1);
     }
 
-    /// Counts a watch (or another request that lasts) until the guard is dropped.
+    /// Counts a watch or other long-running request until the guard is dropped.
     pub(crate) fn long_running(&self, request: &Request) -> Counted {
         Counted::on(self.long_running.with_label_values(&Labels::of(request).values()))
     }
 }
 
-/// A request that is counted while this is there.
+/// A guard that counts a request until dropped.
 pub(crate) struct Counted(IntGauge);
 
 impl Counted {
@@ -202,7 +202,7 @@ impl Counted {
         Counted(gauge)
     }
 
-    /// On the gauge of its kind.
+    /// Counts a request on the gauge for its kind.
     fn begin(gauges: &[IntGauge; 2], request: &Request) -> Self {
         let info = &request.info;
         Self::on(gauges[usize::from(info.is_resource && !info.verb.is_read_only())].clone())
@@ -215,21 +215,21 @@ impl Drop for Counted {
     }
 }
 
-/// Gauges by the kind of a request, in the order of [`KINDS`].
+/// Registers gauges by request kind, in [`KINDS`] order.
 fn by_kind(registry: &Registry, name: &str, help: &str) -> [IntGauge; 2] {
     let family = register(registry, IntGaugeVec::new(Opts::new(name, help), &["request_kind"]));
     KINDS.map(|kind| family.with_label_values(&[kind]))
 }
 
-/// Whether servers of a cluster call themselves so, or controllers that are in one.
+/// Returns whether the user agent is a cluster's API server or a controller inside one.
 fn is_own_agent(agent: &HeaderValue) -> bool {
     agent.as_bytes().starts_with(b"kube-apiserver/") || agent.as_bytes().ends_with(b" (in kube-apiserver)")
 }
 
-/// Pages that have series of their own among those that are no resources.
+/// The non-resource pages that have their own series.
 const PAGES: [&str; 5] = ["/healthz", "/livez", "/readyz", "/statusz", "/flagz"];
 
-/// What most families of metrics tell requests apart by. Making it allocates nothing, as the texts are short.
+/// The request labels of most metric families. Building them does not allocate, since the strings are short.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Labels {
     verb: &'static str,
@@ -264,7 +264,7 @@ impl Labels {
         }
     }
 
-    /// Of what is no resource, or none that exists.
+    /// Returns the labels for a non-resource request or a nonexistent resource.
     fn bare(verb: &'static str, scope: &'static str, page: &'static str) -> Self {
         let none = Str::default;
         let subresource = Str::new_static(page);
@@ -277,7 +277,8 @@ impl Labels {
     }
 }
 
-/// The verb of a request for a resource as upstream's metrics, logs and traces name it: an apply is no patch there.
+/// Returns a resource request's verb as named in upstream's metrics, logs and traces, which distinguish apply from
+/// patch.
 pub(crate) fn verb_of(request: &Request) -> &'static str {
     let info = &request.info;
     match info.verb {
@@ -288,10 +289,10 @@ pub(crate) fn verb_of(request: &Request) -> &'static str {
     }
 }
 
-/// What metrics call a method that nobody knows.
+/// The label for unknown methods.
 const OTHER: &str = "other";
 
-/// Methods as metrics name them: those that nobody knows are one.
+/// Returns a method's metric label. Unknown methods share one.
 fn method(method: &Method) -> &'static str {
     const KNOWN: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
     match method.as_str() {
@@ -300,7 +301,7 @@ fn method(method: &Method) -> &'static str {
     }
 }
 
-/// Verbs as metrics name them: some by their method.
+/// Returns a verb's metric label, which for some is the HTTP method.
 const fn verb(verb: Verb) -> &'static str {
     match verb {
         Verb::Create => "POST",
@@ -316,14 +317,14 @@ const fn verb(verb: Verb) -> &'static str {
     }
 }
 
-/// What became of a request before and beside what it asks for.
+/// How a request fared apart from the operation itself.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Turn {
-    /// How long it had to wait for its turn and for webhooks.
+    /// The time spent queued and waiting for webhooks.
     pub(crate) waited: Duration,
-    /// It got none, or its time was over before it was done.
+    /// Whether it was never dispatched, or timed out before completing.
     pub(crate) ended: bool,
-    /// It was allowed, and so came to whoever serves it.
+    /// Whether it was authorized and reached its handler.
     pub(crate) served: bool,
 }
 
@@ -332,17 +333,17 @@ pub(crate) struct Label {
     metrics: Arc<Metrics>,
     labels: Labels,
     dry_run: &'static str,
-    /// The size of the body that it came with, if it writes.
+    /// The request body size, for writes.
     body: Option<(Verb, u64)>,
-    /// A part of a server of this cluster asks.
+    /// Whether the client is part of one of this cluster's API servers.
     is_own: bool,
-    /// Its answer is only the beginning.
+    /// Whether the request is long-running.
     lasts_on: bool,
     _running: Counted,
 }
 
 impl Label {
-    /// The answer, of which it is counted when it is cut short. What is in memory never is.
+    /// Wraps the response to count it if it is aborted. In-memory bodies never are.
     pub(crate) fn watch_over(&self, response: Response) -> Response {
         if response.body().is_in_memory() {
             return response;
@@ -352,12 +353,12 @@ impl Label {
             .map(|body| body.cut_short(Box::new(move || metrics.aborts.with_label_values(&labels.values()[..6]).inc())))
     }
 
-    /// Notes the answer, and how the request came to its turn.
+    /// Records the response and how the request was dispatched.
     pub(crate) fn finish(mut self, response: &Response, elapsed: Duration, turn: &Turn) {
         let exists = ![StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(&response.status());
         if !turn.served || !exists {
-            // What does not exist, or was refused before anybody looked, must not make a series for each name that a
-            // stranger tries.
+            // Nonexistent targets and early rejections must not create a series for every name that an unauthenticated
+            // client tries.
             self.body = None;
             self.labels = Labels::bare(self.labels.verb, self.labels.scope, "");
         }

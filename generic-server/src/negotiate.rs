@@ -11,13 +11,13 @@ use http::Extensions;
 pub struct ServesCbor;
 
 impl ServesCbor {
-    /// Whether the server has it.
+    /// Returns whether the server serves CBOR.
     pub fn is_in(extensions: &Extensions) -> bool {
         extensions.get::<ServesCbor>().is_some()
     }
 }
 
-/// The encodings that every server has.
+/// The encodings that every server supports.
 const BASE_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf];
 const ALL_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf, Media::Cbor];
 
@@ -39,26 +39,26 @@ pub fn request_media(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
 /// The response formats that an endpoint supports.
 #[derive(Clone, Copy, Debug)]
 pub struct Offer {
-    /// The encodings, the first one is the default.
+    /// The encodings; the first is the default.
     pub media: &'static [Media],
-    /// Those that the object itself has; other forms have all.
+    /// The encodings of the whole object; other forms support all.
     pub whole: &'static [Media],
-    /// Whether CBOR is one more of both, where the server has it.
+    /// Whether CBOR is added to both lists when the server supports it.
     pub cbor: bool,
-    /// Whether a router looks at the media types first, before any parameters.
+    /// Whether a router checks the media types first, before any parameters.
     pub routed: bool,
     /// Whether objects can also be sent as metadata alone, and as tables.
     pub transforms: bool,
-    /// Whether nothing tells how a table of them would look.
+    /// Whether the objects have no table form.
     pub tableless: bool,
-    /// Whether it is text that is sent as it comes: a router knows that, but nothing is negotiated to it.
+    /// Whether the response is streamed text, which the router accepts but negotiation never selects.
     pub streamed: bool,
-    /// The kinds of an aggregated form that only this endpoint has, the current version first.
+    /// The kinds of this endpoint's own aggregated form, current version first.
     pub aggregated: &'static [GvkRef<'static>],
 }
 
 impl Offer {
-    /// What stored built-in objects are offered in.
+    /// The offer for stored built-in objects.
     pub const OBJECTS: Offer = Offer {
         media: BASE_MEDIA,
         whole: BASE_MEDIA,
@@ -69,22 +69,22 @@ impl Offer {
         streamed: false,
         aggregated: &[],
     };
-    /// Custom resources have no protobuf of their own, but their metadata and errors about them have: a clause that asks for
-    /// the objects in protobuf is passed over.
+    /// The offer for custom resources. Only their metadata and errors have a protobuf form, so a clause that requests
+    /// the objects as protobuf is skipped.
     pub const CUSTOM: Offer = Offer { whole: &[Media::Json, Media::Yaml], routed: false, ..Offer::OBJECTS };
-    /// What is posted and stored nowhere, and parts of objects: there are no tables of them.
+    /// The offer for posted documents that are never stored and for parts of objects, which have no tables.
     pub const TABLELESS: Offer = Offer { tableless: true, ..Offer::OBJECTS };
-    /// Text that is asked for as if it were an object.
+    /// The offer for text that is requested like an object.
     pub const STREAM: Offer = Offer { streamed: true, ..Offer::TABLELESS };
-    /// Documents that have no other form.
+    /// The offer for documents with no other form.
     pub const PLAIN: Offer = Offer { transforms: false, ..Offer::OBJECTS };
-    /// Discovery of everything at once.
+    /// The offer for aggregated discovery.
     pub const DISCOVERY: Offer = Offer {
         routed: false,
         aggregated: &[GvkRef::new("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList")],
         ..Offer::WITHOUT_CBOR
     };
-    /// The same, in its old version, too.
+    /// The offer for aggregated discovery, including its old version.
     pub const OLD_DISCOVERY: Offer = Offer {
         aggregated: &[
             Offer::DISCOVERY.aggregated[0],
@@ -92,40 +92,40 @@ impl Offer {
         ],
         ..Offer::DISCOVERY
     };
-    /// Documents of servers that have no CBOR in any case.
+    /// The offer for documents of servers that never support CBOR.
     pub const WITHOUT_CBOR: Offer = Offer { cbor: false, ..Offer::PLAIN };
-    /// Nothing but JSON.
+    /// A JSON-only offer.
     pub const JSON: Offer = Offer { media: &[Media::Json], whole: &[Media::Json], ..Offer::WITHOUT_CBOR };
 
-    /// What is offered to a request with these extensions.
+    /// Returns the offer for a request with these extensions.
     pub(crate) fn to(&self, extensions: &Extensions) -> Offer {
         Offer { cbor: self.cbor && ServesCbor::is_in(extensions), ..*self }
     }
 
-    /// The encodings, the first one is the default.
+    /// Returns the encodings; the first is the default.
     pub fn media(&self) -> impl Iterator<Item = Media> {
         self.media.iter().copied().chain(self.cbor.then_some(Media::Cbor))
     }
 
-    /// The names that a router knows.
+    /// Returns the media types that the router accepts.
     pub(crate) fn routed_names(&self) -> impl Iterator<Item = &'static str> {
         self.streamed.then_some(TEXT).into_iter().chain(self.media().map(Media::name))
     }
 
-    /// The 406 of whoever accepts none of the encodings.
+    /// Builds the 406 for a client that accepts none of the encodings.
     pub(crate) fn not_acceptable(&self) -> Status {
         Status::not_acceptable(&self.media().map(Media::name).collect::<Vec<_>>())
     }
 
-    /// Whether an Accept header names the media type of CBOR's events, where there is one. A router takes it for what is
-    /// offered to lists and watches, though nothing comes of it.
+    /// Returns whether an Accept header names the CBOR event stream type, if CBOR is offered. The router accepts it for
+    /// lists and watches, although it has no effect.
     pub(crate) fn has_sequence(&self, accept: &str) -> bool {
         let mut names = accept.split(',').map(|clause| clause.split(';').next().unwrap_or("").trim());
         self.cbor && names.any(|name| Media::Cbor.stream_name() == Some(name))
     }
 
-    /// Whether an Accept header names any of the media types, as a router reads it: letter by letter, whatever their
-    /// parameters, and of wildcards it knows but one. None at all accepts everything.
+    /// Returns whether an Accept header names any of the media types as the router matches them: literally, ignoring
+    /// parameters, and with only the full wildcard. An empty header accepts everything.
     pub fn has_media(&self, accept: &str) -> bool {
         let mut names = accept.split(',').map(|clause| clause.split(';').next().unwrap_or("").trim());
         accept.is_empty()
@@ -134,7 +134,7 @@ impl Offer {
     }
 }
 
-/// What streams are.
+/// The media type of streams.
 const TEXT: &str = "text/plain";
 
 /// The representation of an object in a response.
@@ -144,22 +144,22 @@ pub enum Form {
     Whole,
     /// `Table`
     Table {
-        /// In its old version, v1beta1.
+        /// Whether to use the old version, v1beta1.
         beta: bool,
     },
     /// `PartialObjectMetadata`
     Metadata {
-        /// In its old version, v1beta1.
+        /// Whether to use the old version, v1beta1.
         beta: bool,
     },
     /// `PartialObjectMetadataList`
     MetadataList {
-        /// In its old version, v1beta1.
+        /// Whether to use the old version, v1beta1.
         beta: bool,
     },
     /// The endpoint's aggregated form.
     Aggregated {
-        /// In its old version, v2beta1.
+        /// Whether to use the old version, v2beta1.
         beta: bool,
     },
 }
@@ -176,10 +176,10 @@ pub struct Accepted {
 }
 
 impl Accepted {
-    /// Compact JSON of the object itself: what is served from stored bytes.
+    /// Compact JSON of the whole object, which is served from stored bytes.
     pub const JSON: Accepted = Accepted { media: Media::Json, form: Form::Whole, pretty: false };
 
-    /// The same encoding of a whole document.
+    /// Returns the same encoding for a whole document.
     #[must_use]
     pub fn whole(self) -> Accepted {
         Accepted { form: Form::Whole, ..self }
@@ -194,7 +194,7 @@ pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>
         accept if let Some(media) = usual_choice(accept, offer) => (media, Form::Whole, false),
         accept => {
             let clauses = clauses(accept);
-            // Where there is an aggregated form, whoever names it anywhere gets it.
+            // An aggregated form, if offered, wins wherever it appears in the header.
             let aggregated =
                 (!offer.aggregated.is_empty()).then(|| agree(&clauses, offer, Clause::aggregated)).flatten();
             aggregated.or_else(|| agree(&clauses, offer, Clause::form))?
@@ -225,7 +225,7 @@ fn usual_choice(accept: &str, offer: &Offer) -> Option<Media> {
     offer.whole.contains(&media).then_some(media)
 }
 
-/// The first clause that can be met, with the encoding and the form, and whether it asks for indented text.
+/// Returns the encoding and form of the first satisfiable clause, and whether it requests indentation.
 fn agree<'a>(
     clauses: &[Clause<'a>],
     offer: &Offer,
@@ -238,17 +238,17 @@ fn agree<'a>(
     })
 }
 
-/// How metrics are told.
+/// The metrics exposition format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MetricsFormat<'a> {
-    /// As messages `io.prometheus.client.MetricFamily`, each behind its length, and not as text.
+    /// Whether to send length-prefixed `io.prometheus.client.MetricFamily` messages instead of text.
     pub(crate) protobuf: bool,
-    /// What becomes of letters that names of metrics once did not have: there are none, so that all schemes are the same.
+    /// The escaping scheme for characters that legacy metric names disallow. None occur, so all schemes are equivalent.
     escaping: &'a str,
 }
 
 impl<'a> MetricsFormat<'a> {
-    /// The format that is preferred of those that there are; text for who accepts none of them.
+    /// Returns the client's preferred supported format, falling back to text.
     pub(crate) fn of(accept: &'a str) -> Self {
         let mut format = MetricsFormat { protobuf: false, escaping: "underscores" };
         for clause in clauses(accept) {
@@ -270,7 +270,7 @@ impl<'a> MetricsFormat<'a> {
         format
     }
 
-    /// The media type.
+    /// Returns the media type.
     pub(crate) fn name(self) -> String {
         let name = match self.protobuf {
             true => "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited",
@@ -280,7 +280,7 @@ impl<'a> MetricsFormat<'a> {
     }
 }
 
-/// A clause of an Accept header. Upstream's reader is lenient: what it does not understand it leaves out.
+/// A clause of an Accept header. Upstream's parser is lenient and skips what it does not understand.
 struct Clause<'a> {
     main: &'a str,
     sub: &'a str,
@@ -288,11 +288,11 @@ struct Clause<'a> {
     quality: f32,
 }
 
-/// How many clauses upstream sorts by insertion. It matters: its order is none, a clause may come both before and after
-/// another.
+/// The maximum number of clauses that upstream sorts by insertion. This matters because its comparison is inconsistent:
+/// a clause can sort both before and after another.
 const FEW: usize = 12;
 
-/// Whether a client that takes the aggregated form of discovery wants to know what this server alone serves.
+/// Returns whether an aggregated discovery client requests only what this server serves.
 pub(crate) fn asks_for_one_server(accept: &str) -> bool {
     let mut clauses = clauses(accept).into_iter();
     let of_discovery =
@@ -300,7 +300,7 @@ pub(crate) fn asks_for_one_server(accept: &str) -> bool {
     of_discovery.is_some_and(|clause| clause.param("profile") == Some("nopeer"))
 }
 
-/// The clauses, the preferred first.
+/// Parses the clauses, most preferred first.
 fn clauses(accept: &str) -> Vec<Clause<'_>> {
     let mut clauses: Vec<Clause> = accept.split(',').filter_map(Clause::parse).collect();
     if clauses.len() > FEW {
@@ -339,7 +339,7 @@ impl<'a> Clause<'a> {
         Some(Clause { main, sub, params, quality })
     }
 
-    /// Of a parameter that is repeated the last counts.
+    /// Returns a parameter's value; the last one wins if it is repeated.
     fn param(&self, key: &str) -> Option<&str> {
         self.params.iter().rev().find(|(k, _)| *k == key).map(|(_, v)| *v)
     }
@@ -357,7 +357,7 @@ impl<'a> Clause<'a> {
         (self.main == main && (self.sub == sub || self.sub == "*")) || (self.main == "*" && self.sub == "*")
     }
 
-    /// Whether there is the version of the server that the clause asks for: objects know of one.
+    /// Returns whether the server version that the clause requests is supported. Objects support one.
     fn knows_version(&self, offer: &Offer) -> bool {
         match self.param("sv") {
             None | Some("") => true,
@@ -365,7 +365,7 @@ impl<'a> Clause<'a> {
         }
     }
 
-    /// The kind that the clause asks for, if it names any part of it.
+    /// Returns the kind that the clause requests, if it names any part of one.
     fn kind(&self) -> Option<GvkRef<'_>> {
         let [kind, group, version] = ["as", "g", "v"].map(|key| self.param(key));
         let named = kind.is_some() || group.is_some() || version.is_some();
@@ -378,7 +378,7 @@ impl<'a> Clause<'a> {
         Some(Form::Aggregated { beta: at > 0 })
     }
 
-    /// The form that the clause asks for; `None` if it cannot be had.
+    /// Returns the form that the clause requests, or `None` if it is unavailable.
     fn form(&self, media: Media, offer: &Offer) -> Option<Form> {
         match self.param("stream") {
             None | Some("") => {}
@@ -405,9 +405,9 @@ impl<'a> Clause<'a> {
     }
 }
 
-/// A Content-Type as Go's mime package reads it.
+/// Content-Type parsing that matches Go's mime package.
 mod media_type {
-    /// The media type in lower case; `None` if something is wrong with what stands behind it.
+    /// Returns the lowercase media type, or `None` if its parameters are malformed.
     pub(super) fn name(header: &str) -> Option<String> {
         let (name, _) = header.split_once(';').unwrap_or((header, ""));
         let mut rest = header[name.len()..].trim_start();
@@ -422,7 +422,7 @@ mod media_type {
         Some(name.trim().to_ascii_lowercase())
     }
 
-    /// A parameter with the semicolon in front, and what comes after it.
+    /// Parses a parameter with its leading semicolon, and returns it with the remainder.
     fn param(text: &str) -> Option<(String, String, &str)> {
         let (key, rest) = token(text.strip_prefix(';')?.trim_start())?;
         let rest = rest.trim_start().strip_prefix('=')?.trim_start();
@@ -442,7 +442,7 @@ mod media_type {
         (end > 0).then(|| text.split_at(end))
     }
 
-    /// What stands before the closing quote, without its backslashes, and what stands after it.
+    /// Returns the unescaped string up to the closing quote, and the remainder.
     fn unquoted(text: &str) -> Option<(String, &str)> {
         let mut value = String::new();
         let mut chars = text.char_indices().peekable();

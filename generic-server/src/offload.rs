@@ -1,12 +1,12 @@
 //! Moves slow work off the reactor. Its threads serve all clients, so no request may block one for more than a few
 //! milliseconds.
 //!
-//! What is about large documents is done a few requests at a time, one for each processor, on threads that the runtime puts
-//! in the reactor's place ([`tokio::task::block_in_place`]). Who waits for a turn waits in the queue of the one who asks, and
-//! the queues are served in rotation: many large requests of one client do not hold up the one of another. A turn lasts until
-//! the request is answered or has to wait for something else (the store, a webhook); then the next one has it.
+//! Work on large documents runs a few requests at a time, one per CPU, on threads that the runtime swaps out of the
+//! reactor ([`tokio::task::block_in_place`]). Requests wait for a turn in per-client queues served round-robin, so many
+//! large requests from one client do not delay another's. A turn lasts until the request completes or waits on
+//! something else (the store, a webhook), then passes to the next.
 //!
-//! Small documents, which nearly all are, never come here.
+//! Small documents, the vast majority, are never offloaded.
 
 use std::{
     cell::Cell,
@@ -31,16 +31,16 @@ pub const VALUES: usize = 512;
 /// The queue key for rendering objects for requests that were admitted earlier. All lists and watches share this queue.
 pub const SHOWN: &str = "";
 
-/// How many requests wait for a turn at most. Each of them holds what it has read.
+/// The maximum number of requests waiting for a turn. Each holds the data it has read.
 const MAX_WAITING: usize = 1024;
 
 /// Runs slow work on behalf of `who`. The work may await any number of times.
 ///
 /// # Errors
-/// 429 if too much is waiting already.
+/// 429 if too much work is already queued.
 pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Send)>) -> Result<T, Status> {
     if IS_OFF.get() {
-        return Ok(work.await); // whoever calls has a turn at each poll
+        return Ok(work.await); // the caller already holds a slot for each poll
     }
     loop {
         let turn = turn(who).await?;
@@ -62,7 +62,7 @@ pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Sen
 /// Runs synchronous work on an object of the given size, inline if the object is small.
 ///
 /// # Errors
-/// 429 if too much is waiting already.
+/// 429 if too much work is already queued.
 pub async fn sized<T>(who: &str, size: usize, work: impl FnOnce() -> T + Send) -> Result<T, Status> {
     if size <= INLINE || IS_OFF.get() {
         return Ok(work());
@@ -80,12 +80,12 @@ pub fn once<T>(size: usize, work: impl FnOnce() -> T) -> T {
 }
 
 thread_local! {
-    /// Whether this thread polls work that has a turn: what that work offloads in turn is done at once. Two turns for one
-    /// request could be one more than there are.
+    /// Whether this thread is polling work that holds a turn. Nested offloads then run inline, since two turns for one
+    /// request could exceed the number available.
     static IS_OFF: Cell<bool> = const { Cell::new(false) };
 }
 
-/// While it lives this thread polls work that has a turn.
+/// A guard that marks this thread as polling work that holds a turn.
 struct Off;
 
 impl Off {
@@ -107,19 +107,19 @@ async fn turn(who: &str) -> Result<Turn, Status> {
     TURNS.take(who).await.ok_or_else(|| Status::too_many_requests("too many large requests", 1))
 }
 
-/// Calls a function that takes long, outside of the reactor's threads. A runtime of one thread (of tests) has no others.
+/// Calls a slow function off the reactor threads. A single-threaded runtime (in tests) has no other threads.
 fn blocking<T>(work: impl FnOnce() -> T) -> T {
     let several = |handle: runtime::Handle| handle.runtime_flavor() == runtime::RuntimeFlavor::MultiThread;
     if runtime::Handle::try_current().is_ok_and(several) { tokio::task::block_in_place(work) } else { work() }
 }
 
-/// Waits until the task is woken: by what the work that it holds waits for.
+/// Waits until the task is woken by whatever its work is waiting on.
 async fn woken() {
     let mut asked = false;
     poll_fn(|_| if std::mem::replace(&mut asked, true) { Poll::Ready(()) } else { Poll::Pending }).await;
 }
 
-/// So many turns at once, given in rotation to those who wait.
+/// A fixed number of concurrent turns, granted round-robin to waiters.
 #[derive(Clone)]
 struct Turns(Arc<Mutex<State>>);
 
@@ -127,11 +127,11 @@ struct State {
     free: usize,
     most_waiting: usize,
     waiting: usize,
-    /// Who waits, and for each of them the requests in order. Those who have none are not here.
+    /// Each waiting client's requests, in order. Clients with none have no entry.
     queues: VecDeque<(Str, VecDeque<oneshot::Sender<Turn>>)>,
 }
 
-/// The permission to work; the next one has it when it is dropped. Nothing is in one that was not taken.
+/// A permit to work, passed to the next waiter on drop. Empty if it was never claimed.
 struct Turn(Option<Turns>);
 
 impl Turns {
@@ -143,7 +143,7 @@ impl Turns {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for a turn; none if too many wait.
+    /// Waits for a turn. Returns none if too many requests are waiting.
     async fn take(&self, who: &str) -> Option<Turn> {
         let waiting = {
             let mut state = self.state();
@@ -174,7 +174,7 @@ impl State {
         Some(waiting)
     }
 
-    /// Drops those whose clients have gone away.
+    /// Drops waiters whose clients have disconnected.
     fn forget_gone(&mut self) {
         for (_, queue) in &mut self.queues {
             queue.retain(|turn| !turn.is_closed());
@@ -183,7 +183,7 @@ impl State {
         self.waiting = self.queues.iter().map(|(_, queue)| queue.len()).sum();
     }
 
-    /// The next one to have a turn: of the first queue, which goes to the end.
+    /// Pops the next waiter from the first queue, which moves to the back.
     fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
         let (who, mut queue) = self.queues.pop_front()?;
         let next = queue.pop_front();
@@ -209,7 +209,7 @@ impl Drop for Turn {
             };
             match next.send(Turn(Some(turns.clone()))) {
                 Ok(()) => return,
-                // Nobody is there any more.
+                // The waiter is gone.
                 Err(mut turn) => turn.0 = None,
             }
         }
@@ -263,7 +263,7 @@ mod tests {
         assert!(comes.as_mut().now_or_never().is_none(), "there is room again");
         drop(held);
         drop(stays.await.expect("a turn"));
-        // It was handed on to the next one, who gives it back unused.
+        // The turn passed to the next waiter, which releases it unused.
         drop(comes);
         assert!(turns.take("d").now_or_never().flatten().is_some());
     }
@@ -290,7 +290,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn the_reactor_goes_on_while_work_holds_its_thread() {
-        // The work waits for a task that can only run beside it: on the runtime's only thread it would never end.
+        // The work waits for a task that must run in parallel, so it would hang on the runtime's only thread.
         let beside = Arc::new(AtomicUsize::new(0));
         let work = async {
             let (sender, receiver) = std::sync::mpsc::channel();

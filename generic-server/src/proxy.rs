@@ -16,7 +16,7 @@ use crate::{
     transport::Peer,
 };
 
-/// Headers that are about one connection, not about the request (RFC 9110, 7.6.1). Credentials for a proxy are among them.
+/// Hop-by-hop headers (RFC 9110, 7.6.1), including proxy credentials.
 const HOP_BY_HOP: [HeaderName; 8] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
@@ -28,7 +28,7 @@ const HOP_BY_HOP: [HeaderName; 8] = [
     header::TRANSFER_ENCODING,
 ];
 
-/// What a backend may not say about this server to browsers: who may call it from elsewhere.
+/// CORS headers, which a backend must not set on this server's behalf.
 const CORS: [HeaderName; 4] = [
     header::ACCESS_CONTROL_ALLOW_CREDENTIALS,
     header::ACCESS_CONTROL_ALLOW_HEADERS,
@@ -39,13 +39,13 @@ const CORS: [HeaderName; 4] = [
 /// An error forwarding a request.
 #[derive(Debug, PartialEq, thiserror::Error)]
 pub enum ForwardError {
-    /// The other server cannot be reached.
+    /// The backend is unreachable.
     #[error("{0}")]
     Unreachable(String),
-    /// It answers in a protocol that the client has not asked for.
+    /// The backend responded with a protocol that the client did not request.
     #[error("{0}")]
     Protocol(String),
-    /// It has agreed to another protocol, and the connection broke.
+    /// The backend accepted the upgrade, but the connection failed.
     #[error("{0}")]
     Broken(String),
 }
@@ -73,8 +73,7 @@ pub fn headers_of(request: &Request) -> HeaderMap {
 /// Forwards the request to `target` with the given headers (see [`headers_of`]) and returns the response.
 ///
 /// # Errors
-/// The other server cannot be reached, or switches the protocol where the client has not asked for it, or the other way
-/// round.
+/// The backend is unreachable, switches protocols without the client requesting it, or vice versa.
 pub async fn forward(
     client: &HttpsClient,
     request: &mut Request,
@@ -87,7 +86,7 @@ pub async fn forward(
 /// Like `forward`, but limits an upgraded connection to the given rate in each direction.
 ///
 /// # Errors
-/// As [`forward`].
+/// See [`forward`].
 pub async fn forward_at(
     client: &HttpsClient,
     request: &mut Request,
@@ -139,13 +138,13 @@ async fn send(
     client.request(outgoing).await.map_err(unreachable)
 }
 
-/// Host and port, as errors show them.
+/// Formats the host and port for error messages.
 fn dialled(target: &Uri) -> String {
     let port = target.port_u16().unwrap_or(if target.scheme_str() == Some("http") { 80 } else { 443 });
     format!("{}:{port}", target.host().unwrap_or_default())
 }
 
-/// A backend switches the protocol if it is asked to, and only then; a refusal is an answer too.
+/// Checks that a backend switches protocols if and only if requested. An error response is also valid.
 fn check_protocol(upgrade: bool, status: StatusCode, headers: &HeaderMap) -> Result<(), ForwardError> {
     let switches = status == StatusCode::SWITCHING_PROTOCOLS;
     if upgrade && !switches && status.as_u16() < 400 {
@@ -159,8 +158,8 @@ fn check_protocol(upgrade: bool, status: StatusCode, headers: &HeaderMap) -> Res
     Ok(())
 }
 
-/// Takes what is this server's to say out of a backend's answer. What every answer of this server says to caches comes
-/// before what the backend says, as upstream has it.
+/// Strips headers reserved for this server from a backend's response. This server's default cache directives precede
+/// the backend's, as they do upstream.
 fn shield(headers: &mut HeaderMap) {
     for name in &CORS {
         headers.remove(name);
@@ -174,7 +173,7 @@ fn shield(headers: &mut HeaderMap) {
     }
 }
 
-/// The items of a header that is a list, over all its lines.
+/// Returns the items of a list-valued header across all its lines.
 fn tokens<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'a str> {
     headers.get_all(name).iter().filter_map(|v| v.to_str().ok()).flat_map(|v| v.split(',')).map(str::trim)
 }
@@ -194,7 +193,7 @@ pub fn strip(headers: &mut HeaderMap) {
     headers.remove(header::UPGRADE);
 }
 
-/// Says for whom and how the request came in.
+/// Adds headers that identify the client and how the request arrived.
 fn forwarded(headers: &mut HeaderMap, request: &Request) {
     if let Some(peer) = request.extensions.get::<Peer>() {
         let client = peer.remote.ip().to_canonical().to_string();

@@ -27,7 +27,7 @@ use crate::negotiate::ServesCbor;
 
 /// A request, populated by pipeline filters and read by handlers.
 ///
-/// Boxed: it is handed on from one future to the next, each of which has room for it.
+/// Boxed because it moves through nested futures, each of which reserves space for it.
 pub struct Request(Box<RequestParts>);
 
 /// The components of a request.
@@ -40,26 +40,26 @@ pub struct RequestParts {
     pub headers: HeaderMap,
     /// The query, decoded.
     pub query: Query,
-    /// What is asked for.
+    /// The resolved request attributes.
     pub info: RequestInfo,
-    /// Who asks. Anonymous until authentication has run.
+    /// The requesting user. Anonymous until authentication has run.
     pub user: Arc<User>,
-    /// Who says what they may do, for what turns out only on the way.
+    /// The authorizer, for checks that only arise during handling.
     pub authorizer: Arc<dyn Authorizer>,
-    /// The audit id: the client's own, or a new one.
+    /// The audit ID, either client-supplied or generated.
     pub audit_id: Str,
-    /// What is recorded of it.
+    /// The audit recorder.
     pub audit: Recorder,
-    /// When it must be answered; none for watches and streams.
+    /// The response deadline, or `None` for watches and streams.
     pub deadline: Option<Instant>,
-    /// The body, until somebody reads it.
+    /// The body, until it is consumed.
     pub body: Option<RequestBody>,
-    /// What the connection knows: the peer, its certificates, the upgrade handle.
+    /// Connection data: the peer, its certificates and the upgrade handle.
     pub extensions: http::Extensions,
 }
 
 impl RequestParts {
-    /// A stranger's request that nobody records, without a body and a deadline.
+    /// Creates an anonymous, unaudited request with no body or deadline.
     pub fn new(method: Method, uri: Uri, headers: HeaderMap, authorizer: Arc<dyn Authorizer>) -> Self {
         let query = Query::parse(uri.query().unwrap_or(""));
         RequestParts {
@@ -100,12 +100,12 @@ impl From<RequestParts> for Request {
 }
 
 impl Request {
-    /// The parts, to be taken apart.
+    /// Consumes the request and returns its parts.
     pub fn into_parts(self) -> RequestParts {
         *self.0
     }
 
-    /// A header's value as text; the first one if it is repeated.
+    /// Returns the first value of a header as a string.
     pub fn header(&self, name: impl http::header::AsHeaderName) -> Option<&str> {
         std::str::from_utf8(self.headers.get(name)?.as_bytes()).ok()
     }
@@ -115,13 +115,13 @@ impl Request {
         WriteOptions::read(&self.query, self.header("user-agent").unwrap_or(""), kind)
     }
 
-    /// Whether the server has CBOR.
+    /// Returns whether the server supports CBOR.
     pub fn serves_cbor(&self) -> bool {
         ServesCbor::is_in(&self.extensions)
     }
 }
 
-/// Has the values of headers be UTF-8, so that all of them can be read.
+/// Replaces invalid UTF-8 in header values so that all of them are readable.
 pub(crate) fn mend_headers(headers: &mut HeaderMap) {
     for value in headers.values_mut().filter(|value| !value.as_bytes().is_ascii()) {
         if let Cow::Owned(mended) = String::from_utf8_lossy(value.as_bytes())

@@ -21,7 +21,7 @@ use crate::{
 /// A response of this server.
 pub type Response = HttpResponse<Body>;
 
-/// What every answer says to caches, unless it has more to say.
+/// The default cache directives for every response.
 pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache, private");
 
 /// The number of headers in a typical response, including those that the pipeline and hyper add.
@@ -80,7 +80,7 @@ pub fn unrecorded(mut response: Response) -> Response {
 /// Encodes a value in the negotiated encoding.
 pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
     match accepted.media {
-        Media::Json if accepted.pretty => json::encode_document_pretty(value), // upstream ends only compact text with a line feed
+        Media::Json if accepted.pretty => json::encode_document_pretty(value), // upstream adds a newline only if compact
         Media::Json => {
             let mut out = json::encode_document(value);
             out.push(b'\n');
@@ -88,12 +88,12 @@ pub fn encode(value: &Value, accepted: Accepted) -> Vec<u8> {
         }
         Media::Yaml => yaml::encode(value),
         Media::Cbor => cbor::encode(value),
-        // What has no message (upstream has one for everything it offers protobuf for) still reaches the client.
+        // Fall back to JSON for types without a protobuf message (upstream has one wherever it offers protobuf).
         Media::Protobuf => protobuf::encode(value).unwrap_or_else(|_| json::encode_document(value)),
     }
 }
 
-/// All warnings together may have so many characters; if they have more, each is cut to so many.
+/// The maximum total length of all warnings, and the length each is truncated to beyond that, in characters.
 const MAX_WARNINGS: usize = 4 * 1024;
 const MAX_CUT_WARNING: usize = 256;
 
@@ -134,12 +134,12 @@ pub fn wanted(request: &Request) -> Accepted {
     or_indented(negotiated(request))
 }
 
-/// The same; `None` where no clause is left.
+/// Negotiates the encoding for errors. Returns `None` if no clause is usable.
 pub(crate) fn negotiated(request: &Request) -> Option<Accepted> {
     negotiated_of(request, Offer::PLAIN)
 }
 
-/// The same of errors that are told before it is known what serves the request: those have no CBOR.
+/// Negotiates the encoding for errors raised before routing, which never use CBOR.
 pub(crate) fn negotiated_early(request: &Request) -> Option<Accepted> {
     negotiated_of(request, Offer::WITHOUT_CBOR)
 }
@@ -150,13 +150,14 @@ fn negotiated_of(request: &Request, offer: Offer) -> Option<Accepted> {
     negotiate(accept, request.query.get("pretty"), request.header(header::USER_AGENT), &offer)
 }
 
-/// What is offered to the request. CBOR is only had by its name, so that nobody else need be asked whether it is there.
+/// Returns the offer for a request. CBOR must be requested by name, so other requests skip checking whether it is
+/// enabled.
 fn offered(request: &Request, accept: Option<&str>, offer: &Offer) -> Offer {
     let is_named = offer.cbor && accept.is_some_and(|accept| accept.contains("cbor"));
     if is_named { offer.to(&request.extensions) } else { Offer { cbor: false, ..*offer } }
 }
 
-/// What was negotiated, or else indented JSON.
+/// Returns the negotiated encoding, or indented JSON by default.
 pub(crate) fn or_indented(negotiated: Option<Accepted>) -> Accepted {
     negotiated.unwrap_or(Accepted { pretty: true, ..Accepted::JSON })
 }
@@ -193,7 +194,8 @@ pub fn accepted(request: &Request, whole: &Offer) -> Result<Accepted, Status> {
     agreed.ok_or_else(|| not_acceptable(&whole.to(&request.extensions), may_stream, routed))
 }
 
-/// The 406: upstream's router answers it when no media type fits at all, its negotiation when only the parameters do not.
+/// Builds the 406. Upstream's router sends it if no media type matches, and its negotiation does if only the parameters
+/// mismatch.
 fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
     if routed {
         return offer.not_acceptable();
@@ -206,7 +208,8 @@ fn not_acceptable(offer: &Offer, may_stream: bool, routed: bool) -> Status {
     Status::new(406, "NotAcceptable", text).with_details(Details::default())
 }
 
-/// Whether upstream's router says so, which knows no CBOR: its details say nothing.
+/// Returns whether upstream would send this Status from its router, which lacks CBOR support. Such a Status has empty
+/// details.
 fn is_of_router(status: &Status) -> bool {
     matches!(status.code, 404 | 405 | 406 | 415) && status.details.as_deref() == Some(&Details::default())
 }
@@ -227,8 +230,7 @@ pub fn error(status: &Status, wanted: Accepted) -> Response {
     response
 }
 
-/// An error that a step before the handlers has ended the request with. Who may not do this is told so in a form that no browser
-/// takes for another.
+/// Builds the response for an error from a step before the handlers. A 403 disables content sniffing in browsers.
 pub(crate) fn refusal(status: &Status, wanted: Accepted) -> Response {
     let mut response = error(status, wanted);
     if response.status() == StatusCode::FORBIDDEN {

@@ -21,9 +21,9 @@ use crate::{
 /// The requests that a server handles beyond those for its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerScope {
-    /// All of a group that has a row of a built-in type: an unknown version or resource in it is a 404 with a Status.
+    /// Every group with a built-in row, in full. An unknown version or resource in it gets a 404 with a Status.
     Groups,
-    /// Only the resources that have a row: anything else is the delegate's.
+    /// Only resources that have a row. Everything else goes to the delegate.
     Resources,
 }
 
@@ -44,7 +44,7 @@ pub struct GenericServer {
 pub struct Builder(GenericServer);
 
 impl Builder {
-    /// A server that has nothing yet.
+    /// Starts building an empty server.
     pub fn new(name: &'static str, claims: ServerScope) -> Self {
         Builder(GenericServer {
             name,
@@ -58,7 +58,7 @@ impl Builder {
         })
     }
 
-    /// With these rows; the owner of the `ArcSwap` may exchange them later.
+    /// Sets the rows. The owner of the `ArcSwap` may replace them later.
     #[must_use]
     pub fn table(mut self, table: Arc<ArcSwap<ResourceTable>>) -> Self {
         self.0.table = table;
@@ -80,39 +80,39 @@ impl Builder {
         self.path(path, endpoint)
     }
 
-    /// Serves all paths that start so.
+    /// Serves all paths with this prefix.
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<Str>, endpoint: Arc<dyn Endpoint>) -> Self {
         self.0.prefixes.push((prefix.into(), endpoint));
         self
     }
 
-    /// Whole group versions by a rule.
+    /// Serves whole group versions selected by a rule.
     #[must_use]
     pub fn versions(mut self, versions: Arc<dyn VersionEndpoints>) -> Self {
         self.0.versions = Some(versions);
         self
     }
 
-    /// Where requests go that this server does not claim.
+    /// Sets the delegate for requests that this server does not claim.
     #[must_use]
     pub fn delegate(mut self, delegate: Arc<GenericServer>) -> Self {
         self.0.delegate = Some(delegate);
         self
     }
 
-    /// The server.
+    /// Builds the server.
     pub fn build(self) -> Arc<GenericServer> {
         Arc::new(self.0)
     }
 
-    /// The server, with pages that show the server itself.
+    /// Builds the server with pages that refer back to it.
     pub fn build_cyclic(self, pages: impl FnOnce(Self, &Weak<GenericServer>) -> Self) -> Arc<GenericServer> {
         Arc::new_cyclic(|server| pages(self, server).0)
     }
 }
 
-/// Serves a row; whatever comes of it, the user of a deprecated version is told so first.
+/// Serves a row. Regardless of the outcome, a deprecated version's warning comes first.
 async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
     let Some(deprecation) = entry.row.deprecation.clone() else { return handlers::serve(request, entry).await };
     if let Some(metrics) = request.extensions.get::<Arc<Metrics>>() {
@@ -120,7 +120,8 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     }
     let (wanted, audit) = (response::wanted(&request), request.audit.clone());
     let answer = handlers::serve(request, entry).await;
-    // What has no route has none to warn of, nor has what a route does not take or give: its status is in its text.
+    // Unrouted requests get no warning. Nor do media types that a route rejects, whose message starts with the status
+    // code.
     let is_routed = |status: &Status| {
         ![Status::path_not_found(), Status::method_not_allowed()].contains(status)
             && !["406: ", "415: "].iter().any(|code| status.message.starts_with(code))
@@ -143,16 +144,17 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     Ok(response)
 }
 
-/// What a server makes of a request.
+/// The result of routing a request within one server.
 enum Claim {
     Resource(Arc<TableEntry>),
     Endpoint(Arc<dyn Endpoint>),
-    /// The group version is ours, but there is no such thing in it.
+    /// This server owns the group version, but it has no such resource.
     NoSuchResource,
 }
 
 impl GenericServer {
-    /// Answers a request that has passed the pipeline: this server or the first delegate that claims it, else a 404.
+    /// Dispatches a request that passed the pipeline to this server or the first delegate that claims it. Otherwise
+    /// returns a 404.
     pub async fn serve(&self, request: Request) -> Result<Response, Status> {
         let mut server = self;
         loop {
@@ -195,12 +197,12 @@ impl GenericServer {
             .map(|(_, endpoint)| Claim::Endpoint(endpoint.clone()))
     }
 
-    /// The rows of this server as they are now.
+    /// Returns this server's current rows.
     pub fn table(&self) -> arc_swap::Guard<Arc<ResourceTable>> {
         self.table.load()
     }
 
-    /// The paths of this server and its delegates, for the index page.
+    /// Returns the paths of this server and its delegates, for the index page.
     pub fn all_paths(&self) -> BTreeSet<Str> {
         let mut all = BTreeSet::new();
         let mut server = Some(self);

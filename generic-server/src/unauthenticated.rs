@@ -2,7 +2,7 @@
 //! or between unauthenticated requests. Over the limit, the longest-stalled connections are evicted, starting with the
 //! networks that hold the most. A client never waits behind networks that hold more than its own.
 //!
-//! Differs: upstream bounds the time of each, and not their number.
+//! Differs: upstream limits the duration of each connection, but not their number.
 
 use std::{
     cmp::Reverse,
@@ -26,31 +26,31 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// What a connection takes that has sent little or nothing, in bytes.
+/// The cost of a connection that has sent little or nothing, in bytes.
 const UNIT: usize = 16 << 10;
-/// So many such units are held: a few MB.
+/// The total budget in units, which amounts to a few MB.
 const ROOM: usize = 512;
-/// Who is served gets so much time to answer before it has to make room for its like: more than a round trip, and more than
-/// this server takes for the handshakes of all of them, when a whole cluster connects anew.
+/// How long an admitted client has to respond before it can be evicted for a comparable one. Exceeds both a round trip
+/// and the time this server needs for all their handshakes when a whole cluster reconnects.
 const GRACE: Duration = Duration::from_secs(1);
-/// So many wait to be served, as sockets from which nothing is read: as many as the kernel would hold.
+/// The maximum number of queued sockets, which are not read from. Matches the kernel's backlog.
 const LOBBY: usize = 4096;
 
-/// The strangers of one listener.
+/// The unauthenticated connections of one listener.
 #[derive(Debug, Default)]
 pub(crate) struct UnauthenticatedConnections {
     waiting: Mutex<Waiting>,
-    /// Somebody has to wait for its turn.
+    /// Notified when a connection is queued.
     queued: Notify,
 }
 
-/// Those that the server waits for, and those that wait for the server.
+/// The connections that the server is waiting on, and those queued for admission.
 #[derive(Debug, Default)]
 struct Waiting {
     units: usize,
     last: u64,
     guests: HashMap<u64, Held>,
-    /// Units by network, of those that hold any.
+    /// Units held per network, omitting networks that hold none.
     by_network: HashMap<IpAddr, usize>,
     lobby: HashMap<IpAddr, VecDeque<Queued>>,
     queued: usize,
@@ -60,12 +60,12 @@ struct Waiting {
 struct Held {
     network: IpAddr,
     units: usize,
-    /// When it has done something last.
+    /// The time of the last activity.
     since: Instant,
     leave: Arc<Notify>,
 }
 
-/// A connection in the lobby.
+/// A connection queued for admission.
 #[derive(Debug)]
 struct Queued {
     id: u64,
@@ -73,7 +73,7 @@ struct Queued {
     turn: oneshot::Sender<()>,
 }
 
-/// A connection. Its clones are the same one.
+/// A cloneable handle to a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Guest(Arc<Inner>);
 
@@ -83,15 +83,15 @@ struct Inner {
     id: u64,
     network: IpAddr,
     leave: Arc<Notify>,
-    /// What was read since the last request.
+    /// The number of bytes read since the last request.
     read: AtomicUsize,
     is_known: AtomicBool,
 }
 
-/// A connection that is there as long as this is.
+/// A guard that keeps a connection registered until dropped.
 pub(crate) struct Visit(Guest);
 
-/// Whoever has one address of IPv6 has the 2^64 beside it.
+/// Returns an address's network. The owner of one IPv6 address also has the 2^64 around it.
 fn network(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
@@ -100,7 +100,7 @@ fn network(address: IpAddr) -> IpAddr {
 }
 
 impl UnauthenticatedConnections {
-    /// A connection from this address, when it is its turn; `None` if there are too many that wait.
+    /// Waits until a connection from this address is admitted. Returns `None` if too many are queued.
     pub(crate) async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Visit> {
         let network = network(address);
         let (turn, mut its_turn) = oneshot::channel();
@@ -131,7 +131,7 @@ impl UnauthenticatedConnections {
         Some(Visit(Guest(Arc::new(inner))))
     }
 
-    /// Lets those in whose turn it is because others have been silent for long. Does not return.
+    /// Admits queued connections as others stay idle for too long. Never returns.
     pub(crate) async fn let_in(&self) {
         loop {
             let next = self.lock().usher();
@@ -174,8 +174,8 @@ impl Waiting {
         Some(queued)
     }
 
-    /// Lets those in for whom there is room, in turn, beginning with whose network holds least; when there may be some
-    /// for the next, if there is none now.
+    /// Admits queued connections while there is capacity, starting with the network that holds the least. If capacity
+    /// runs out, returns when more may be available.
     fn usher(&mut self) -> Option<Instant> {
         loop {
             let next = self.lobby.iter().filter_map(|(network, queue)| {
@@ -198,14 +198,14 @@ impl Waiting {
         }
     }
 
-    /// Who goes next: of those whose network holds most, the one that has been silent for longest.
+    /// Returns the next connection to evict: the longest idle one in the network that holds the most.
     fn worst(&self) -> Option<(u64, &Held)> {
         let of = |held: &Held| self.by_network.get(&held.network).copied();
         let worst = self.guests.iter().max_by_key(|(_, held)| (of(held), Reverse(held.since)));
         worst.map(|(id, held)| (*id, held))
     }
 
-    /// Sends those away that hold most, until what is held fits.
+    /// Evicts the largest connections until the total fits the budget.
     fn shrink(&mut self) {
         while self.units > ROOM {
             let largest = self.guests.iter().max_by_key(|(_, held)| (held.units, Reverse(held.since)));
@@ -226,7 +226,7 @@ impl Waiting {
         self.guests.insert(id, held);
     }
 
-    /// One that is there takes so many units more.
+    /// Charges additional units to an admitted connection.
     fn grow(&mut self, id: u64, units: usize) {
         if let Some(held) = self.guests.get_mut(&id) {
             held.units += units;
@@ -249,21 +249,21 @@ impl Waiting {
 }
 
 impl Guest {
-    /// Somebody is known on it: it stays for as long as others do.
+    /// Marks the connection as authenticated, so it lives as long as any other.
     pub(crate) fn is_known(&self) {
         if !self.0.is_known.load(Relaxed) && !self.0.is_known.swap(true, Relaxed) {
             self.away();
         }
     }
 
-    /// It is being served: it is not what is waited for.
+    /// Marks the connection as being served, so the server is not waiting on it.
     pub(crate) fn is_served(&self) {
         if !self.0.is_known.load(Relaxed) {
             self.away();
         }
     }
 
-    /// It is waited for from now on, unless somebody is known on it.
+    /// Marks the server as waiting on the connection, unless it is authenticated.
     pub(crate) fn waits(&self) {
         let Inner { strangers, id, network, leave, read, is_known } = &*self.0;
         if is_known.load(Relaxed) {
@@ -279,13 +279,13 @@ impl Guest {
         }
     }
 
-    /// Its request is answered; what it has sent for that is forgotten.
+    /// Marks the request as complete and resets its byte count.
     pub(crate) fn is_answered(&self) {
         self.0.read.store(0, Relaxed);
         self.waits();
     }
 
-    /// It has sent so many bytes.
+    /// Records bytes received from the client.
     fn sent(&self, bytes: usize) {
         let Inner { strangers, id, read, is_known, .. } = &*self.0;
         if is_known.load(Relaxed) {
@@ -302,7 +302,7 @@ impl Guest {
         }
     }
 
-    /// Returns when it has to go.
+    /// Waits until the connection is evicted.
     pub(crate) async fn told_to_leave(&self) {
         self.0.leave.notified().await;
     }
@@ -316,7 +316,7 @@ impl Guest {
 }
 
 impl Visit {
-    /// The connection.
+    /// Returns the connection handle.
     pub(crate) fn guest(&self) -> &Guest {
         &self.0
     }
@@ -393,7 +393,7 @@ mod tests {
         visits.iter().filter(|visit| has_to_leave(visit)).count()
     }
 
-    /// One that is let in at once.
+    /// Opens a connection that is admitted immediately.
     fn visit(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> Visit {
         strangers.admit(address).now_or_never().expect("its turn").expect("is let in")
     }
@@ -402,7 +402,7 @@ mod tests {
         (0..ROOM).map(|_| visit(strangers, FLOOD)).collect()
     }
 
-    /// One that comes, and those that it waits for.
+    /// Spawns a connection attempt, along with the admission loop that it depends on.
     fn come(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> JoinHandle<Option<Visit>> {
         let strangers = strangers.clone();
         tokio::spawn(async move {

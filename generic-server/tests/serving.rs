@@ -33,7 +33,7 @@ static ONLY_TLS13: [&rustls::SupportedProtocolVersion; 1] = [&rustls::version::T
 
 type Issued = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
-/// A certificate authority and the server's files in a folder of their own.
+/// A certificate authority and the server's files in a temporary directory.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
@@ -113,7 +113,7 @@ where
     Server { address, lifecycle, tls }
 }
 
-/// Answers with what it knows of the client.
+/// Responds with a description of the client.
 async fn describe(request: Request<Incoming>) -> Response<Body> {
     let peer = request.extensions().get::<Peer>().expect("the peer of the connection");
     let protocol = if peer.http2 { "h2" } else { "http/1.1" };
@@ -149,7 +149,7 @@ impl Client {
             .with_root_certificates(roots);
         let mut config = match self.identity {
             Some((chain, key)) => {
-                // Not checked, so that a certificate of any version can be shown.
+                // Unchecked, so that a certificate of any version can be presented.
                 let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).expect("a key");
                 let key = rustls::sign::CertifiedKey::new(chain, key);
                 builder.with_client_cert_resolver(Arc::new(rustls::sign::SingleCertAndKey::from(key)))
@@ -277,10 +277,10 @@ async fn plain_http_is_told_that_this_is_https_and_garbage_is_dropped() {
         stream.write_all(garbage).await.expect("writes");
         stream.shutdown().await.expect("closes its side");
         let mut answer = Vec::new();
-        // A reset is as good an end as a close.
+        // A reset is as acceptable as a clean close.
         let _ = stream.read_to_end(&mut answer).await;
     }
-    // A client that says nothing holds up nobody else.
+    // A silent client does not block others.
     let _silent = TcpStream::connect(server.address).await.expect("connects");
     let stream = Client::default().connect(&server, &authority.certificate).await.expect("still serves");
     assert_eq!(http2(stream).await.send_request(get("/")).await.expect("a response").status(), StatusCode::OK);
@@ -392,17 +392,17 @@ async fn a_go_away_lets_the_request_finish_and_ends_the_connection() {
     .expect("the connection ends");
 }
 
-/// What a test and its service tell each other.
+/// Signals between a test and its service.
 #[derive(Default)]
 struct Told {
     lifecycle: std::sync::OnceLock<Lifecycle>,
-    /// A slow request is being served.
+    /// Signals that a slow request is being served.
     begun: tokio::sync::Notify,
-    /// It may end.
+    /// Allows the request to finish.
     end: tokio::sync::Notify,
 }
 
-/// `/slow` waits until it may end, `/watch` streams until it is told to end.
+/// Builds a service in which `/slow` waits until released and `/watch` streams until signaled to stop.
 fn slow_or_watch(
     told: Arc<Told>,
 ) -> impl Fn(Request<Incoming>) -> futures_util::future::BoxFuture<'static, Response<Body>> + Send + Sync {
@@ -472,7 +472,7 @@ async fn with_retry_after_new_requests_are_answered_429_while_old_ones_drain() {
         async move { lifecycle.shutdown().await }
     });
     server.lifecycle.not_ready().cancelled().await;
-    // Refusals begin right after that, and last as long as the slow request does.
+    // Rejections start right afterward, and continue until the slow request ends.
     let refused = loop {
         let response = sender.send_request(get("/watch")).await.expect("a response");
         if response.status() != StatusCode::OK {
@@ -486,11 +486,11 @@ async fn with_retry_after_new_requests_are_answered_429_while_old_ones_drain() {
     ending.await.expect("the shutdown ends");
 }
 
-/// Sends bytes on a fresh connection and returns what comes back until the server closes it.
+/// Sends bytes on a new connection and returns everything received until the server closes it.
 async fn exchange(server: &Server, authority: &Authority, alpn: &'static [u8], bytes: &[u8]) -> Vec<u8> {
     let client = Client { alpn, ..Client::default() };
     let mut stream = client.connect(server, &authority.certificate).await.expect("connects");
-    // The server may close while we write: what it answered still counts.
+    // The server may close during the write; its response still counts.
     let _ = stream.write_all(bytes).await;
     let mut answer = Vec::new();
     let _ = tokio::time::timeout(Duration::from_secs(60), stream.read_to_end(&mut answer)).await.expect("is closed");
@@ -559,7 +559,7 @@ async fn heads_that_are_none_are_refused_in_the_words_of_gos_server() {
         assert!(said.to_ascii_lowercase().contains("connection: close"), "{head}: {said}");
         assert_eq!(found, body, "{head}");
     }
-    // Go's server takes what is no ASCII in values, and 1.0 without a Host.
+    // Go's server accepts non-ASCII header values, and HTTP/1.0 without a Host.
     for head in ["GET /a HTTP/1.1\r\nHost: a\r\nX-User: j\u{fc}rgen\r\nConnection: close", "GET /a HTTP/1.0"] {
         let answer = exchange(&server, &authority, b"http/1.1", format!("{head}\r\n\r\n").as_bytes()).await;
         assert!(
@@ -591,7 +591,7 @@ async fn answers_to_head_have_a_length_and_no_body() {
     assert_eq!(text(sender.send_request(get("/one")).await.expect("a response")).await, "h2 127.0.0.1 0 /one");
     let head = b"HEAD /one HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
     let answer = String::from_utf8(exchange(&server, &authority, b"http/1.1", head).await).expect("text");
-    // Names are written as Go writes them.
+    // Header names use Go's capitalization.
     assert!(answer.contains("\r\nContent-Length: 25\r\n") && answer.ends_with("\r\n\r\n"), "{answer}");
 }
 

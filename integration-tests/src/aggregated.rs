@@ -1,5 +1,5 @@
-//! An aggregated API server whose objects can be listed, watched, changed and deleted: boxes.test/v1, boxes in namespaces. It can be
-//! down for a while, and has its objects still when it is up again.
+//! An aggregated API server with namespaced boxes in boxes.test/v1 that can be listed, watched, updated and deleted. It
+//! can be taken down temporarily without losing its objects.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +27,7 @@ use crate::webhook::identity;
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 const API_VERSION: &str = "boxes.test/v1";
 
-/// The server. It ends when this is dropped.
+/// The server, which stops on drop.
 pub struct Aggregated {
     port: u16,
     bundle: String,
@@ -37,21 +37,21 @@ pub struct Aggregated {
 
 struct Shared {
     state: Mutex<State>,
-    /// The version of the last change; what watches wait for.
+    /// The version of the latest change, which watches wait on.
     changed: watch::Sender<usize>,
     is_down: watch::Sender<bool>,
 }
 
 #[derive(Default)]
 struct State {
-    /// By namespace and name.
+    /// Objects by namespace and name.
     objects: BTreeMap<(String, String), Value>,
-    /// What has happened; a version is a place behind it.
+    /// The event log. An event's version is the index just past it.
     log: Vec<(&'static str, Value)>,
 }
 
 impl Aggregated {
-    /// A server whose certificate is of this name.
+    /// Starts a server with a certificate for this name.
     pub fn start(name: &str) -> Self {
         let (bundle, tls) = identity(&[name]);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
@@ -64,22 +64,22 @@ impl Aggregated {
         Aggregated { port, bundle: STANDARD.encode(bundle), shared, _runtime: runtime }
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The authority of its certificate, as a caBundle.
+    /// Returns the server's CA as a caBundle.
     pub fn bundle(&self) -> &str {
         &self.bundle
     }
 
-    /// Whether it cuts all connections from now on.
+    /// Sets whether the server drops all connections.
     pub fn set_down(&self, is_down: bool) {
         self.shared.is_down.send_replace(is_down);
     }
 
-    /// The names of its objects.
+    /// Returns the names of its objects.
     pub fn names(&self) -> Vec<String> {
         self.shared.state().objects.keys().map(|(_, name)| name.clone()).collect()
     }
@@ -93,10 +93,10 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared>
             let connection = async {
                 let Ok(tls) = acceptor.accept(tcp).await else { return };
                 let service = service_fn(|request| answer(request, shared.clone()));
-                let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await; // clients go away
+                let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await; // may disconnect
             };
             let cut = async {
-                let _ = is_down.wait_for(|down| *down).await; // or nobody can say so any more
+                let _ = is_down.wait_for(|down| *down).await; // or the sender is dropped
             };
             tokio::select! {
                 () = connection => {}
@@ -106,7 +106,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, shared: Arc<Shared>
     }
 }
 
-/// A path: namespace and name, where it has them.
+/// Parses the namespace and name from a path, where present.
 fn place(path: &str) -> Option<(String, String)> {
     let rest = path.strip_prefix("/apis/boxes.test/v1/")?;
     let parts: Vec<&str> = rest.split('/').collect();
@@ -159,7 +159,7 @@ fn failure(code: u16) -> Response<Body> {
     document(code, &json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code}))
 }
 
-/// The events from a version on, as they happen.
+/// Streams the events after a version.
 fn watched(shared: Arc<Shared>, since: usize) -> Response<Body> {
     let changes = shared.changed.subscribe();
     let events = stream::unfold((shared, changes, since), |(shared, mut changes, at)| async move {
@@ -231,7 +231,7 @@ impl State {
         self.put("ADDED", &(namespace.to_owned(), name), object)
     }
 
-    /// A merge patch of the metadata, if the object is still the one that it names.
+    /// Applies a merge patch to the metadata, if its preconditions match the object.
     fn patch(&mut self, key: &(String, String), mut object: Value, patch: &Value) -> (u16, Value) {
         for (member, value) in patch["metadata"].as_object().into_iter().flatten() {
             let metadata = object["metadata"].as_object_mut().expect("an object");
@@ -256,7 +256,7 @@ impl State {
         (200, self.settle(key, object))
     }
 
-    /// Writes an object; one that is being deleted goes when no finalizer is left.
+    /// Stores an object, or removes it if it is terminating and has no finalizers left.
     fn settle(&mut self, key: &(String, String), object: Value) -> Value {
         let metadata = &object["metadata"];
         let waits = metadata["finalizers"].as_array().is_some_and(|finalizers| !finalizers.is_empty());

@@ -1,9 +1,9 @@
-//! Certificates for tests: an authority, and what it signs.
+//! A test CA and the certificates it issues.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-/// An authority with a key of its own.
+/// A CA with its own key.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate and its key, as PEM.
@@ -16,7 +16,7 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// An authority of this name.
+    /// Creates a CA with this name.
     pub fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -25,17 +25,17 @@ impl Authority {
         Authority(CertifiedIssuer::self_signed(params, key).expect("an authority"))
     }
 
-    /// Its own certificate.
+    /// Returns the CA certificate.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
 
-    /// A certificate for a subject of up to two organizations, with the names or addresses of a server.
+    /// Issues a certificate for a subject with up to two organizations, and the given server names or addresses.
     pub fn issue(&self, common_name: &str, organizations: &[&str], names: &[&str]) -> Issued {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("names");
         params.distinguished_name.push(DnType::CommonName, common_name);
-        // Of a type there is one in a name; by its number it is another type.
+        // A name holds one attribute per type, but the same type given by OID counts as distinct.
         let types = [DnType::OrganizationName, DnType::CustomDnType(vec![2, 5, 4, 10])];
         assert!(organizations.len() <= types.len(), "{organizations:?}");
         for (of_type, organization) in types.into_iter().zip(organizations) {
@@ -48,12 +48,12 @@ impl Authority {
 }
 
 impl Issued {
-    /// The certificate as DER.
+    /// Returns the certificate as DER.
     pub fn der(&self) -> Vec<u8> {
         self.parsed().0[0].to_vec()
     }
 
-    /// As rustls takes them.
+    /// Returns the chain and key as rustls types.
     pub(crate) fn parsed(&self) -> (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>) {
         let chain = vec![CertificateDer::from_pem_slice(self.certificate.as_bytes()).expect("PEM")];
         (chain, PrivateKeyDer::from_pem_slice(self.key.as_bytes()).expect("PEM"))

@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client of a few lines, so that nothing stands between a test and the wire.
+//! A minimal HTTP/1.1 client, so that nothing stands between a test and the wire.
 
 use std::{
     io::{BufRead, BufReader, Read, Write},
@@ -19,35 +19,35 @@ use serde_json::Value;
 
 use crate::Issued;
 
-/// An answer.
+/// A response.
 #[derive(Debug)]
 pub struct Reply {
     /// The status code.
     pub status: u16,
-    /// The headers, with names in lower case.
+    /// The headers, with lowercase names.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
 }
 
 impl Reply {
-    /// The body as JSON; null if it is none.
+    /// Returns the body as JSON, or null if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or(Value::Null)
     }
 
-    /// The body as text.
+    /// Returns the body as a string.
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
-/// Sends a request with the administrator's token and reads the answer.
+/// Sends a request with the administrator's token and reads the response.
 pub fn send(port: u16, method: &str, path: &str, content_type: &str, body: &[u8]) -> std::io::Result<Reply> {
     raw(port, &written(method, path, content_type, body))
 }
 
-/// The administrator's request as it stands on the wire.
+/// Serializes a request with the administrator's token.
 fn written(method: &str, path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
     let mut request = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n"
@@ -61,31 +61,31 @@ fn written(method: &str, path: &str, content_type: &str, body: &[u8]) -> Vec<u8>
     bytes
 }
 
-/// An answer whose body is still to come: the status, the headers and where to read it.
+/// A response with an unread body: status, headers and body reader.
 type Begun = (u16, Vec<(String, String)>, Reader);
-/// Reads an answer's body, or the protocol that it switches to.
+/// A reader for a response body or an upgraded connection.
 pub(crate) type Reader = BufReader<StreamOwned<ClientConnection, TcpStream>>;
 
-/// A watch that is read as its events come, or not at all. It ends for the server when this is dropped.
+/// A watch that is read event by event, or not at all. Dropping it ends the watch on the server.
 pub struct Watch {
     reader: Reader,
-    /// What has come and is not a whole event yet.
+    /// Received bytes that do not yet form a complete event.
     partial: Vec<u8>,
 }
 
 impl Watch {
-    /// Opens it and reads the head of the answer, which must be 200.
+    /// Opens the watch and reads the response head, whose status must be 200.
     pub fn open(port: u16, path: &str) -> std::io::Result<Watch> {
         let (status, _, mut reader) = exchange(&format!("127.0.0.1:{port}"), &written("GET", path, "", b""))?;
         if status == 200 {
             return Ok(Watch { reader, partial: Vec::new() });
         }
         let mut body = Vec::new();
-        let _ = reader.read_to_end(&mut body); // to tell what can be told
+        let _ = reader.read_to_end(&mut body); // best effort, for the error message
         Err(std::io::Error::other(format!("{status}: {}", String::from_utf8_lossy(&body))))
     }
 
-    /// The next event, once it is there; none when the watch has ended, in whatever way.
+    /// Waits for the next event. Returns `None` once the watch has ended for any reason.
     pub fn next_event(&mut self) -> Option<Value> {
         loop {
             if let Some(end) = self.partial.iter().position(|byte| *byte == b'\n') {
@@ -99,12 +99,12 @@ impl Watch {
     }
 }
 
-/// Sends bytes over TLS as they are and reads the answer.
+/// Sends raw bytes over TLS and reads the response.
 pub fn raw(port: u16, request: &[u8]) -> std::io::Result<Reply> {
     raw_to(&format!("127.0.0.1:{port}"), request)
 }
 
-/// The certificate that a server shows, as DER.
+/// Returns the certificate a server presents, as DER.
 pub fn shown_certificate(port: u16) -> std::io::Result<Vec<u8>> {
     let mut tcp = TcpStream::connect(("127.0.0.1", port))?;
     let name = ServerName::try_from("localhost").expect("a name");
@@ -116,14 +116,14 @@ pub fn shown_certificate(port: u16) -> std::io::Result<Vec<u8>> {
     chain.first().map(|own| own.to_vec()).ok_or_else(|| std::io::Error::other("it shows none"))
 }
 
-/// The same with a client certificate.
+/// Sends a raw request with a client certificate.
 pub fn raw_with(port: u16, identity: &Issued, request: &[u8]) -> std::io::Result<Reply> {
     let (chain, key) = identity.parsed();
     let config = with_verifier().with_client_auth_cert(chain, key).map_err(std::io::Error::other)?;
     read_all(exchange_over(config, &format!("127.0.0.1:{port}"), request)?)
 }
 
-/// The same to a server elsewhere: host and port.
+/// Sends a raw request to the given host and port.
 pub(crate) fn raw_to(address: &str, request: &[u8]) -> std::io::Result<Reply> {
     read_all(exchange(address, request)?)
 }
@@ -136,25 +136,25 @@ fn read_all((status, headers, mut reader): Begun) -> std::io::Result<Reply> {
     } else if let Some(length) = header("content-length").and_then(|v| v.parse::<u64>().ok()) {
         reader.by_ref().take(length).read_to_end(&mut body)?;
     } else if status == 101 {
-        let _ = reader.read_to_end(&mut body); // the other protocol, to its end, however abrupt
+        let _ = reader.read_to_end(&mut body); // read the upgraded stream until it ends, even abruptly
     }
     Ok(Reply { status, headers, body })
 }
 
-/// Sends a request that asks for another protocol, then `sent` in that protocol if the answer is 101: the body is what
-/// comes back in it, until the other side ends it.
+/// Sends an upgrade request, followed by `sent` if the response is 101. The body is everything received on the upgraded
+/// connection until the peer closes it.
 pub fn switched(port: u16, request: &[u8], sent: &[u8]) -> std::io::Result<Reply> {
     let (status, headers, mut reader) = exchange(&format!("127.0.0.1:{port}"), request)?;
     let mut body = Vec::new();
     if status == 101 {
         reader.get_mut().write_all(sent)?;
         reader.get_mut().flush()?;
-        let _ = reader.read_to_end(&mut body); // however abrupt the end is
+        let _ = reader.read_to_end(&mut body); // tolerate an abrupt close
     }
     Ok(Reply { status, headers, body })
 }
 
-/// Sends a request and reads the head of the answer: its status and its headers.
+/// Sends a request and reads the response status and headers.
 pub(crate) fn exchange(address: &str, request: &[u8]) -> std::io::Result<Begun> {
     exchange_over(tls_config(), address, request)
 }
@@ -184,7 +184,7 @@ fn exchange_over(config: ClientConfig, address: &str, request: &[u8]) -> std::io
     Ok((status, headers, reader))
 }
 
-/// Appends the next chunk; false at the last.
+/// Appends the next chunk. Returns false for the last one.
 fn read_chunk(reader: &mut impl BufRead, body: &mut Vec<u8>) -> std::io::Result<bool> {
     let mut line = String::new();
     reader.read_line(&mut line)?;
@@ -194,7 +194,7 @@ fn read_chunk(reader: &mut impl BufRead, body: &mut Vec<u8>) -> std::io::Result<
     Ok(size > 0)
 }
 
-/// A client that takes any certificate: the tests are about what is said, the PKI's own tests about to whom.
+/// Returns a client configuration that accepts any certificate. Server identity is covered by the PKI's own tests.
 pub fn tls_config() -> ClientConfig {
     with_verifier().with_no_client_auth()
 }

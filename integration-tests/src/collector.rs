@@ -1,4 +1,4 @@
-//! An OpenTelemetry collector that keeps the spans that it gets.
+//! An OpenTelemetry collector that stores the spans it receives.
 
 use std::{
     convert::Infallible,
@@ -25,33 +25,33 @@ use tokio::{
 };
 use traces::otlp::{Any, EXPORT, ExportRequest, KeyValue, Span};
 
-/// A test waits no longer than that for spans: they are sent every five seconds.
+/// Maximum wait for spans, which are exported every five seconds.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A span, and what it belongs to.
+/// A span with its resource and scope.
 #[derive(Clone, Debug)]
 pub struct Collected {
     /// The service and its instance.
     pub resource: Vec<(String, String)>,
-    /// The part of the server, and its version.
+    /// The instrumentation scope's name and version.
     pub scope: (String, String),
     /// The span.
     pub span: Span,
 }
 
 impl Collected {
-    /// An attribute as text.
+    /// Returns an attribute as a string.
     pub fn attribute(&self, key: &str) -> Option<String> {
         self.span.attributes.iter().find(|attribute| attribute.key == key).map(text)
     }
 
-    /// The names of its events.
+    /// Returns the names of the span's events.
     pub fn events(&self) -> Vec<&str> {
         self.span.events.iter().map(|event| event.name.as_str()).collect()
     }
 }
 
-/// The value of an attribute as text.
+/// Returns an attribute's value as a string.
 pub fn text(attribute: &KeyValue) -> String {
     match attribute.value.as_ref().and_then(|value| value.value.clone()) {
         Some(Any::Text(text)) => text,
@@ -63,7 +63,7 @@ pub fn text(attribute: &KeyValue) -> String {
 
 type Kept = Arc<(Mutex<Vec<Collected>>, Condvar)>;
 
-/// A collector. It ends when this is dropped.
+/// A collector that stops on drop.
 pub struct Collector {
     kept: Kept,
     port: u16,
@@ -71,7 +71,7 @@ pub struct Collector {
 }
 
 impl Collector {
-    /// A collector at a port of 127.0.0.1; 0: a free one.
+    /// Starts a collector on 127.0.0.1. Port 0 selects a free port.
     pub fn start(port: u16) -> Self {
         let (runtime, kept) = (runtime(), Kept::default());
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", port))).expect("a port");
@@ -85,7 +85,7 @@ impl Collector {
         Collector { kept, port, _runtime: runtime }
     }
 
-    /// A collector at a socket.
+    /// Starts a collector on a Unix socket.
     pub fn start_at(socket: PathBuf) -> Self {
         let (runtime, kept) = (runtime(), Kept::default());
         let listener = runtime.block_on(async { UnixListener::bind(socket) }).expect("a socket");
@@ -98,17 +98,17 @@ impl Collector {
         Collector { kept, port: 0, _runtime: runtime }
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// What there is so far.
+    /// Returns the spans received so far.
     pub fn spans(&self) -> Vec<Collected> {
         self.kept.0.lock().expect("not poisoned").clone()
     }
 
-    /// The span that `which` is looking for, as soon as it is there.
+    /// Waits for a span that matches `which` and returns it.
     pub fn wait(&self, which: impl Fn(&Collected) -> bool) -> Collected {
         let (kept, more) = &*self.kept;
         let spans = kept.lock().expect("not poisoned");
@@ -120,7 +120,7 @@ impl Collector {
         })
     }
 
-    /// The spans of a trace, in the order in which they began; to be asked when one that ends last is there.
+    /// Returns a trace's spans in start order. Call it once the last span to end has arrived.
     pub fn trace(&self, trace: &[u8]) -> Vec<Collected> {
         let mut spans: Vec<_> = self.spans().into_iter().filter(|span| span.span.trace_id == trace).collect();
         spans.sort_by_key(|span| span.span.start_time_unix_nano);
@@ -134,13 +134,13 @@ fn runtime() -> Runtime {
 
 async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, kept: Kept) {
     let service = service_fn(move |request| take(request, kept.clone()));
-    // Clients go away.
+    // Clients may disconnect.
     let _ = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
 }
 
 type Answer = Response<StreamBody<stream::Iter<std::array::IntoIter<Result<Frame<Bytes>, Infallible>, 2>>>>;
 
-/// One call of gRPC: a message comes, an empty one goes back.
+/// Handles one gRPC call: reads a message and responds with an empty one.
 async fn take(request: Request<Incoming>, kept: Kept) -> Result<Answer, Infallible> {
     assert_eq!(request.uri().path(), EXPORT);
     let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! A control plane for a test, started as controller-runtime's envtest starts it: the same flags, files, checks and signals.
+//! A test control plane, started with the same flags, files, checks and signals as controller-runtime's envtest.
 
 use std::{
     io::{Read, Write},
@@ -18,12 +18,12 @@ use crate::{
     server::{binary, etcd_binary, free_port},
 };
 
-/// Between two health checks. envtest itself waits for 100 ms, which would be most of what is measured.
+/// Interval between health checks. envtest itself waits 100 ms, which would dominate the measurement.
 const POLL: Duration = Duration::from_millis(1);
-/// How long anything may take.
+/// Timeout for any operation.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The programs, as `KUBEBUILDER_ASSETS` names them.
+/// The binaries, named as in `KUBEBUILDER_ASSETS`.
 #[derive(Clone, Debug)]
 pub struct Assets {
     /// `kube-apiserver`.
@@ -33,24 +33,24 @@ pub struct Assets {
 }
 
 impl Assets {
-    /// Those that were built with the tests.
+    /// Returns the binaries built with the tests.
     pub fn built() -> Assets {
         Assets { api_server: binary(), etcd: etcd_binary() }
     }
 }
 
-/// A running control plane. [`Environment::stop`] ends it as envtest does; it is killed when this is dropped.
+/// A running control plane. [`Environment::stop`] stops it as envtest does, and dropping it kills it.
 pub struct Environment {
     etcd: Process,
     api_server: Process,
     port: u16,
     kubeconfig: String,
-    /// From the start of the first process until the server is healthy.
+    /// Time from starting the first process until the server is healthy.
     pub took: Duration,
 }
 
 impl Environment {
-    /// Starts it, with a folder for each of the two processes in `temp`.
+    /// Starts the control plane, with a directory in `temp` for each of the two processes.
     pub fn start(assets: &Assets, temp: &Path, number: usize) -> Environment {
         let folder = |name: &str| {
             let folder = temp.join(format!("k8s_test_framework_{number}_{name}"));
@@ -60,7 +60,7 @@ impl Environment {
         let (etcd_dir, certificates) = (folder("etcd"), folder("apiserver"));
         let (etcd_port, peer_port, port) = (free_port(), free_port(), free_port());
         let kubeconfig = write_certificates(&certificates, port);
-        // It looks for flags in the help before it passes them.
+        // envtest checks the help output for flags before passing them.
         let unsafe_no_fsync = has_flag(&assets.etcd, "unsafe-no-fsync").then_some("--unsafe-no-fsync=true");
         assert!(!has_flag(&assets.api_server, "insecure-port"), "that would have to be set to 0");
         let (began, url) = (Instant::now(), format!("http://127.0.0.1:{etcd_port}"));
@@ -80,17 +80,18 @@ impl Environment {
         Environment { etcd, api_server, port, kubeconfig, took: began.elapsed() }
     }
 
-    /// Where the server serves.
+    /// Returns the server's port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// What its administrator's clients need.
+    /// Returns the administrator's kubeconfig.
     pub fn kubeconfig(&self) -> &str {
         &self.kubeconfig
     }
 
-    /// Ends both with the signal that envtest sends, the server first, and removes their folders. Both must end well.
+    /// Stops both processes with envtest's signal, the server first, and removes their directories. Both must exit
+    /// successfully.
     pub fn stop(self) {
         self.api_server.stop();
         self.etcd.stop();
@@ -99,7 +100,7 @@ impl Environment {
 
 struct Process {
     child: Child,
-    /// Removed in the end.
+    /// The directory removed on teardown.
     folder: PathBuf,
 }
 
@@ -134,13 +135,13 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The flags that envtest passes without being told anything.
+/// Returns the flags envtest passes by default.
 fn api_server_arguments(certificates: &Path, etcd: &str, port: u16) -> Vec<String> {
     let file = |name: &str| certificates.join(name).display().to_string();
     vec![
@@ -159,7 +160,7 @@ fn api_server_arguments(certificates: &Path, etcd: &str, port: u16) -> Vec<Strin
     ]
 }
 
-/// Whether the help names a flag at the beginning of a line.
+/// Returns whether the help output lists a flag at the start of a line.
 fn has_flag(program: &Path, flag: &str) -> bool {
     let output = Command::new(program).arg("--help").output().expect("the program runs");
     assert!(output.status.success(), "{} --help", program.display());
@@ -178,7 +179,7 @@ fn plain_get(port: u16, path: &str) -> Option<u16> {
     answer.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()
 }
 
-/// An authority that signs itself, with the names that envtest gives it.
+/// A self-signed CA, named as in envtest.
 struct Authority {
     pem: String,
     key_pem: String,
@@ -196,7 +197,7 @@ impl Authority {
         Authority { pem: certificate.pem(), key_pem, issuer: Issuer::new(params, key) }
     }
 
-    /// A certificate and its key, in PEM.
+    /// Issues a certificate and returns it with its key, as PEM.
     fn sign(&self, mut params: CertificateParams, usage: ExtendedKeyUsagePurpose) -> (String, String) {
         params.extended_key_usages = vec![usage];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
@@ -214,7 +215,7 @@ fn named(name: &str, organizations: &[&str]) -> CertificateParams {
     params
 }
 
-/// Writes the files that envtest writes, and makes the administrator's kubeconfig.
+/// Writes the same files as envtest and returns the administrator's kubeconfig.
 fn write_certificates(folder: &Path, port: u16) -> String {
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text).expect("written");
     let (serving, service_accounts, clients) = (Authority::new(), Authority::new(), Authority::new());

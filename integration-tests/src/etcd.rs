@@ -1,4 +1,4 @@
-//! A real etcd, as a process.
+//! A real etcd process.
 
 use std::{
     io::{Read, Write},
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::{scratch, server::free_port};
 
-/// A running etcd (the one on PATH, or `ETCD`) with a data folder of its own. It is killed when this is dropped.
+/// A running etcd (from PATH or `ETCD`) with its own data directory. It is killed on drop.
 pub struct Etcd {
     child: Option<Child>,
     dir: TempDir,
@@ -24,7 +24,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts a fresh one and waits until it serves.
+    /// Starts a fresh etcd and waits until it is serving.
     pub fn start() -> Self {
         Self::start_with(|_| Vec::new())
     }
@@ -38,7 +38,7 @@ impl Etcd {
         etcd
     }
 
-    /// Starts the process on the data there is.
+    /// Starts the process on the existing data.
     pub fn run(&mut self) {
         let binary = std::env::var("ETCD").unwrap_or_else(|_| "etcd".into());
         let (client, peer) = (self.url(), format!("http://127.0.0.1:{}", self.peer));
@@ -64,14 +64,14 @@ impl Etcd {
         }
     }
 
-    /// Stops the process where it is, or lets it go on: it keeps its connections and says nothing meanwhile.
+    /// Suspends or resumes the process. While suspended, it keeps its connections but does not respond.
     pub fn freeze(&self, freeze: bool) {
         let pid = self.child.as_ref().expect("it runs").id().to_string();
         let signal = if freeze { "-STOP" } else { "-CONT" };
         assert!(Command::new("kill").args([signal, &pid]).status().expect("kill runs").success());
     }
 
-    /// Ends the process at once.
+    /// Kills the process.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("killed");
@@ -79,7 +79,7 @@ impl Etcd {
         }
     }
 
-    /// Where it serves clients.
+    /// Returns the client URL.
     pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
@@ -96,13 +96,13 @@ impl Etcd {
         STANDARD.decode(answer["kvs"][0]["value"].as_str()?).ok()
     }
 
-    /// How often a key was written since it was made.
+    /// Returns how many times a key has been written since its creation.
     pub fn version_of(&self, key: &str) -> u64 {
         let answer = self.call("/v3/kv/range", &json!({"key": STANDARD.encode(key)})).expect("read");
         answer["kvs"][0]["version"].as_str().and_then(|version| version.parse().ok()).unwrap_or(0)
     }
 
-    /// Whether what was at a revision can still be read.
+    /// Returns whether a revision can still be read.
     pub fn remembers(&self, revision: u64) -> bool {
         self.call("/v3/kv/range", &json!({"key": STANDARD.encode("a"), "revision": revision.to_string()})).is_ok()
     }
@@ -112,7 +112,7 @@ impl Etcd {
         self.call("/v3/kv/deleterange", &json!({"key": STANDARD.encode(key)})).expect("removed");
     }
 
-    /// Its data folder.
+    /// Returns the data directory.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }

@@ -1,5 +1,5 @@
-//! A kubelet that is none: it serves logs, runs commands and forwards ports as kubelets do, on this machine. Whoever asks for
-//! a command gets it run, so it listens on the loopback address alone.
+//! A fake kubelet that serves logs, runs commands and forwards ports on the local machine. It runs commands for any
+//! client, so it listens only on loopback.
 
 mod command;
 mod forward;
@@ -28,7 +28,7 @@ impl Default for Kubelet {
 }
 
 impl Kubelet {
-    /// Starts it on this port; 0: any.
+    /// Starts the kubelet. Port 0 selects a free port.
     pub fn start(port: u16) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
@@ -40,12 +40,12 @@ impl Kubelet {
         Self { _runtime: runtime, port, asked: std::sync::Mutex::new(asked) }
     }
 
-    /// The port that it serves on.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The requests since the last call: method and path, and the protocols that an upgrade is asked for to.
+    /// Returns the requests since the last call: method, path and requested upgrade protocols.
     pub fn asked(&self) -> Vec<String> {
         let mut asked = self.asked.lock().expect("nobody panics with it");
         std::iter::from_fn(|| asked.try_recv().ok()).collect()

@@ -1,9 +1,10 @@
 //! Black-box tests over HTTPS, with real clients.
 //!
-//! [`Server`] is the built `kube-apiserver` as a process of its own, with a folder of its own; [`Reply`] is what it says to
-//! a request that is written by hand, so that malformed ones can be sent too. [`Etcd`] is a real etcd, and an
-//! [`Environment`] is our `etcd` and our server, started as controller-runtime's envtest starts them. `src/bin/sample-apiserver.rs` is an
-//! aggregated server, and [`Aggregated`] is one that keeps objects. [`scenario`] plays what `scenarios/` says in text.
+//! [`Server`] runs the built `kube-apiserver` as a separate process with its own directory. [`Reply`] is its response
+//! to a handwritten request, which lets tests send malformed ones too. [`Etcd`] is a real etcd, and an [`Environment`]
+//! is our `etcd` and our server, started as controller-runtime's envtest starts them. `src/bin/sample-apiserver.rs` is
+//! an aggregated server, and [`Aggregated`] is one that stores objects. [`scenario`] runs the text files in
+//! `scenarios/`.
 
 mod aggregated;
 mod authority;

@@ -1,4 +1,4 @@
-//! A proxy that is asked for connections by `CONNECT`, at a socket.
+//! A `CONNECT` proxy on a Unix socket.
 
 use std::{
     path::PathBuf,
@@ -11,19 +11,19 @@ use tokio::{
     runtime::Runtime,
 };
 
-/// The proxy. It ends when this is dropped.
+/// The proxy, which stops on drop.
 pub struct Proxy {
     asked: Arc<Mutex<Vec<String>>>,
     _runtime: Runtime,
 }
 
 impl Proxy {
-    /// A proxy that connects to whatever it is asked for.
+    /// Starts a proxy that connects to any requested address.
     pub fn start_at(socket: PathBuf) -> Self {
         Self::serve(socket, |address| Some(address.to_owned()))
     }
 
-    /// A proxy that connects to what `to` makes of an address; `None` is refused.
+    /// Starts a proxy that maps each address through `to`, and rejects it on `None`.
     pub fn serve(socket: PathBuf, to: impl Fn(&str) -> Option<String> + Send + Sync + 'static) -> Self {
         let builder = &mut tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().expect("a runtime starts");
@@ -39,7 +39,7 @@ impl Proxy {
         Proxy { asked, _runtime: runtime }
     }
 
-    /// What it was asked for, each address once.
+    /// Returns the distinct addresses requested.
     pub fn asked(&self) -> Vec<String> {
         let mut asked = self.asked.lock().expect("not poisoned").clone();
         asked.sort_unstable();
@@ -48,7 +48,7 @@ impl Proxy {
     }
 }
 
-/// Where an address leads.
+/// Maps a requested address to its target.
 type Leading = dyn Fn(&str) -> Option<String> + Send + Sync;
 
 async fn serve(mut stream: UnixStream, seen: Arc<Mutex<Vec<String>>>, to: Arc<Leading>) -> std::io::Result<()> {

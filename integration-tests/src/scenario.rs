@@ -1,4 +1,4 @@
-//! Scenarios: what a server promises, as requests and the answers that they must have, in text.
+//! Scenarios: the server's guarantees, written in text as requests and expected responses.
 //!
 //! ```text
 //! # A finalizer keeps an object until it is gone
@@ -10,11 +10,12 @@
 //! => 200 {"metadata": {"uid": "$uid"}}
 //! ```
 //!
-//! A line that begins with `#` and a space begins a scenario, a blank line ends a step. A step is a request line, headers, a body (JSON, or
-//! the text after a line `|`), and after `=>` the status and what the answer must have. Of an object only the members that are named count;
-//! lists have as many items as are named, unless the last is `"..."`. A text `"$name"` is bound to what stands there, and must be the same from
-//! then on; in requests it stands for what it is bound to. `"!"` is a member that is not there, `"~text"` a text that has this part, `"*"`
-//! anything that is there. `$ns` is a namespace of the scenario's own, which is removed after it.
+//! A line starting with `#` and a space begins a scenario, and a blank line ends a step. A step is a request line,
+//! headers, a body (JSON, or the text after a `|` line), and, after `=>`, the expected status and response. Objects
+//! match on the listed members only. Lists must have as many items as listed, unless the last is `"..."`. A string
+//! `"$name"` binds to the value at its position and must match it from then on; in requests it expands to that value.
+//! `"!"` matches an absent member, `"~text"` a string containing that text, and `"*"` any present value. `$ns` is the
+//! scenario's own namespace, which is deleted afterward.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -22,12 +23,12 @@ use serde_json::{Map, Value, json};
 
 use crate::{Reply, client};
 
-/// A scenario as it is written.
+/// A parsed scenario.
 #[derive(Debug)]
 pub struct Scenario {
-    /// Its title.
+    /// The title.
     pub title: String,
-    /// The line on which it begins, from 1.
+    /// The 1-based line number where it starts.
     pub line: usize,
     steps: Vec<Step>,
 }
@@ -43,19 +44,19 @@ struct Step {
     expected: Value,
 }
 
-/// Where requests go, and as whom.
+/// The target server and credentials.
 #[derive(Clone, Debug)]
 pub struct Server {
     /// Host and port.
     pub address: String,
-    /// A bearer token of somebody who may do everything.
+    /// The bearer token of a user with full permissions.
     pub token: String,
 }
 
-/// Reads the scenarios of a file.
+/// Parses the scenarios in a file.
 ///
 /// # Errors
-/// What is wrong, with the line.
+/// Reports the problem and its line.
 pub fn parse(text: &str) -> Result<Vec<Scenario>, String> {
     let mut scenarios: Vec<Scenario> = Vec::new();
     let mut block: Vec<&str> = Vec::new();
@@ -103,23 +104,23 @@ fn step(line: usize, block: &[&str]) -> Result<Step, String> {
 }
 
 impl Scenario {
-    /// Plays the scenario. `unique` tells its namespace from those of others.
+    /// Runs the scenario. `unique` distinguishes its namespace from others.
     ///
     /// # Errors
-    /// The step that went another way, and how.
+    /// Reports the failed step and how it differed.
     pub fn play(&self, server: &Server, unique: &str) -> Result<(), String> {
         let namespace = format!("scenario-{unique}");
         let mut bound = BTreeMap::from([("ns".to_owned(), Value::from(namespace.as_str()))]);
         let made = json!({"metadata": {"name": namespace}}).to_string();
         let admin = |method, path: &str, body: &str| server.send(method, path, &[], body);
         admin("POST", "/api/v1/namespaces", &made)?;
-        // Pods need an account, which a controller makes where there is one.
+        // Pods need a service account, which a controller would create if one were running.
         let account = json!({"metadata": {"name": "default"}}).to_string();
         admin("POST", &format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)?;
         let played = self.steps.iter().try_for_each(|step| step.play(server, &mut bound));
         let path = format!("/api/v1/namespaces/{namespace}");
         admin("DELETE", &path, "")?;
-        // No controller empties it: what is left in it stays, the namespace's own mark does not.
+        // No controller empties the namespace: its contents remain, but its finalizer is removed.
         admin(
             "PUT",
             &format!("{path}/finalize"),
@@ -164,7 +165,7 @@ impl Step {
     }
 }
 
-/// Text with what its `$names` are bound to, the longest names first.
+/// Substitutes the bound `$names` in a string, longest names first.
 fn fill(text: &str, bound: &BTreeMap<String, Value>) -> String {
     let mut names: Vec<&String> = bound.keys().collect();
     names.sort_by_key(|name| std::cmp::Reverse(name.len()));
@@ -175,7 +176,7 @@ fn fill(text: &str, bound: &BTreeMap<String, Value>) -> String {
     })
 }
 
-/// An answer's document; the list of them where it has several (a watch); its text where it has none.
+/// Returns a response's document, a list if it has several (a watch), or its text if it is not JSON.
 fn documents(reply: &Reply) -> Value {
     let all: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&reply.body).into_iter().collect();
     match all {
@@ -189,7 +190,7 @@ fn compare(want: &Value, found: Option<&Value>, at: &str, bound: &mut BTreeMap<S
     let differs =
         || Err(format!("{at} is {}, expected {want}", found.map_or("not there".to_owned(), Value::to_string)));
     match want {
-        Value::Null if at.is_empty() => Ok(()), // nothing is said of the answer
+        Value::Null if at.is_empty() => Ok(()), // no expectation for the response
         Value::String(text) if text == "!" => found.map_or(Ok(()), |_| differs()),
         Value::String(text) if text == "*" => found.map_or_else(differs, |_| Ok(())),
         Value::String(text) if text.starts_with('~') => match found.and_then(Value::as_str) {
@@ -220,7 +221,7 @@ fn compare(want: &Value, found: Option<&Value>, at: &str, bound: &mut BTreeMap<S
     }
 }
 
-/// The members of an object; `None` if there is no object.
+/// Matches an object's members. Returns `None` if no object was found.
 fn objects(
     members: &Map<String, Value>,
     found: Option<&Value>,

@@ -17,7 +17,7 @@ use crate::{
     scratch,
 };
 
-/// A running `kube-apiserver` with a data folder of its own. It is killed when this is dropped.
+/// A running `kube-apiserver` with its own data directory. It is killed on drop.
 pub struct Server {
     child: Option<Child>,
     dir: TempDir,
@@ -30,16 +30,16 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a fresh server and waits until it says that it is ready.
+    /// Starts a fresh server and waits until it reports ready.
     pub fn start() -> Self {
         let mut server = Self::prepare();
         server.run();
         server
     }
 
-    /// A server that is not started yet: [`Server::run`] does.
+    /// Prepares a server for [`Server::run`] to start.
     pub fn prepare() -> Self {
-        let dir = scratch::folder(); // what is killed keeps it
+        let dir = scratch::folder(); // outlives a killed server
         std::fs::write(dir.path().join("tokens.csv"), "admintoken,admin,admin,\"system:masters\"\nbobtoken,bob,bob,\n")
             .expect("written");
         let data = dir.path().join("data");
@@ -55,32 +55,32 @@ impl Server {
         }
     }
 
-    /// Sets what is on the command line beside what all servers have, from the next start on.
+    /// Sets additional command-line arguments, effective from the next start.
     pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
     }
 
-    /// Leaves `--controllers` at its default. Otherwise only those run that the arguments name.
+    /// Leaves `--controllers` at its default. Otherwise only the controllers named in the arguments run.
     pub fn use_default_controllers(&mut self) {
         self.has_default_controllers = true;
     }
 
-    /// Runs this binary instead of the one beside the test.
+    /// Uses this binary instead of the one next to the test.
     pub fn set_binary(&mut self, binary: PathBuf) {
         self.binary = Some(binary);
     }
 
-    /// Runs this kubectl instead of the first one there is.
+    /// Uses this kubectl instead of the first one found.
     pub fn set_kubectl(&mut self, kubectl: PathBuf) {
         self.kubectl = Some(kubectl);
     }
 
-    /// The process's number, while it runs.
+    /// Returns the process ID, if running.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// KiB of memory that the running process holds.
+    /// Returns the running process's resident memory in KiB.
     pub fn resident_kib(&self) -> u64 {
         let path = format!("/proc/{}/status", self.pid().expect("it runs"));
         let status = std::fs::read_to_string(path).expect("procfs");
@@ -88,17 +88,17 @@ impl Server {
         line.trim().trim_end_matches(" kB").parse().expect("a number")
     }
 
-    /// Puts the data folder elsewhere.
+    /// Sets the data directory.
     pub fn set_data(&mut self, data: PathBuf) {
         self.data = data;
     }
 
-    /// Starts the process on the folder there is.
+    /// Starts the process on the existing directory.
     pub fn run(&mut self) {
         self.run_until(|line| line == "ready");
     }
 
-    /// Starts the process, and waits until it has said a certain line.
+    /// Starts the process and waits until it logs a matching line.
     pub fn run_until(&mut self, says: impl Fn(&str) -> bool) {
         self.spawn();
         let since = Instant::now();
@@ -109,7 +109,7 @@ impl Server {
         }
     }
 
-    /// Starts a process that is expected to refuse to run, and gives what it says.
+    /// Starts a process that is expected to fail at startup, and returns its output.
     pub fn run_in_vain(&mut self) -> String {
         self.spawn();
         let status = loop {
@@ -142,20 +142,20 @@ impl Server {
         self.child = Some(child);
     }
 
-    /// How requests are authorized, unless a file says it.
+    /// Returns the authorization mode flag, unless a file configures authorization.
     fn mode(&self) -> Option<&'static str> {
         let by_file = self.arguments.iter().any(|argument| argument.starts_with("--authorization-config="));
         (!by_file).then_some("--authorization-mode=RBAC")
     }
 
-    /// Adds users whom tokens are of: lines of a token file.
+    /// Adds users by appending lines to the token file.
     pub fn add_tokens(&self, lines: &str) {
         let path = self.dir.path().join("tokens.csv");
         let before = std::fs::read_to_string(&path).expect("it was written");
         std::fs::write(path, before + lines).expect("written");
     }
 
-    /// A request with somebody's token.
+    /// Sends a request with the given token.
     pub fn ask(&self, token: &str, method: &str, path: &str, body: Option<&Value>) -> Reply {
         let body = body.map(ToString::to_string).unwrap_or_default();
         let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
@@ -167,14 +167,14 @@ impl Server {
         raw(self.port, request.as_bytes()).unwrap_or_else(|error| panic!("{method} {path}: {error}\n{}", self.log()))
     }
 
-    /// The value of a series of `/metrics`, by the text before it; 0 if there is none.
+    /// Returns the value of a `/metrics` series, given its name and labels, or 0 if it is absent.
     pub fn metric(&self, series: &str) -> f64 {
         let text = self.request("GET", "/metrics", None).text();
         let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok());
         value.unwrap_or(0.0)
     }
 
-    /// Ends the process at once, as a power cut would.
+    /// Kills the process immediately, as a power loss would.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("killed");
@@ -182,7 +182,7 @@ impl Server {
         }
     }
 
-    /// Asks the process to end, and waits until it has, without an error.
+    /// Terminates the process gracefully and waits for a successful exit.
     pub fn terminate(&mut self) {
         if let Some(mut child) = self.child.take() {
             let pid = child.id().to_string();
@@ -191,17 +191,17 @@ impl Server {
         }
     }
 
-    /// The port it serves on.
+    /// Returns the serving port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// Its data folder.
+    /// Returns the data directory.
     pub fn data(&self) -> PathBuf {
         self.data.clone()
     }
 
-    /// The folder that goes away with it.
+    /// Returns the temporary directory, which is removed with the server.
     pub fn dir(&self) -> &Path {
         self.dir.path()
     }
@@ -210,12 +210,12 @@ impl Server {
         self.dir.path().join("log")
     }
 
-    /// What it has logged.
+    /// Returns the server's log.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// A request as the administrator.
+    /// Sends a request as the administrator.
     pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Reply {
         let body = body.map(|b| b.to_string()).unwrap_or_default();
         let content_type = match method {
@@ -226,7 +226,7 @@ impl Server {
         send(self.port, method, path, content_type, body.as_bytes()).unwrap_or_else(|e| panic!("{e}\n{}", self.log()))
     }
 
-    /// Waits until something holds that comes by itself, and says what it was about if it never does.
+    /// Polls until a condition holds, and panics with `what` if it never does.
     pub fn in_the_end(&self, what: &str, holds: impl Fn() -> bool) {
         let since = Instant::now();
         while !holds() {
@@ -235,19 +235,19 @@ impl Server {
         }
     }
 
-    /// Makes an object: as it is then.
+    /// Creates an object and returns the result.
     pub fn made(&self, path: &str, body: Value) -> Value {
         let reply = self.request("POST", path, Some(&body));
         assert_eq!(reply.status, 201, "{path}: {}", reply.text());
         reply.json()
     }
 
-    /// Runs kubectl with the server's own kubeconfig and gives what it prints; panics if it fails.
+    /// Runs kubectl with the server's kubeconfig and returns its output. Panics if it fails.
     pub fn kubectl(&self, arguments: &[&str]) -> String {
         self.kubectl_with(arguments, "")
     }
 
-    /// Runs kubectl with something on its standard input.
+    /// Runs kubectl with the given stdin.
     pub fn kubectl_with(&self, arguments: &[&str], input: &str) -> String {
         let output = self.try_kubectl(arguments, input);
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -261,20 +261,20 @@ impl Server {
         text(&output.stdout)
     }
 
-    /// kubectl with the server's own kubeconfig, to be run.
+    /// Builds a kubectl command that uses the server's kubeconfig.
     pub fn kubectl_command(&self, arguments: &[&str]) -> Command {
         self.client_command("kubectl", arguments)
     }
 
-    /// A client with the server's own kubeconfig, to be run.
+    /// Builds a client command that uses the server's kubeconfig.
     pub fn client_command(&self, client: &str, arguments: &[&str]) -> Command {
         let own = self.kubectl.clone().filter(|_| client == "kubectl");
         let mut command = Command::new(own.unwrap_or_else(|| client_path(client)));
-        command.args(arguments).env("KUBECONFIG", self.data().join("admin.kubeconfig")).env("HOME", self.dir.path()); // its discovery cache is this server's alone
+        command.args(arguments).env("KUBECONFIG", self.data().join("admin.kubeconfig")).env("HOME", self.dir.path()); // per-server discovery cache
         command
     }
 
-    /// Runs kubectl, whatever becomes of it.
+    /// Runs kubectl without checking its exit status.
     pub fn try_kubectl(&self, arguments: &[&str], input: &str) -> Output {
         use std::io::Write;
         let mut child = self
@@ -295,25 +295,25 @@ impl Drop for Server {
     }
 }
 
-/// A port that nobody listens on now.
+/// Returns a currently unused port.
 pub fn free_port() -> u16 {
     TcpListener::bind(("127.0.0.1", 0)).and_then(|l| l.local_addr()).expect("a port").port()
 }
 
-/// An address of this machine that is not the loopback's: from it, packets to elsewhere would go. None are sent.
+/// Returns this machine's non-loopback source address for outbound traffic. No packets are sent.
 pub fn own_address() -> String {
     let socket = std::net::UdpSocket::bind(("0.0.0.0", 0)).expect("a socket");
     socket.connect(("203.0.113.1", 9)).expect("tests need a machine with a network");
     socket.local_addr().expect("bound").ip().to_string()
 }
 
-/// The built server: beside the test's own executable. Built once if it is not there.
+/// Returns the server binary next to the test executable, building it once if missing.
 pub fn binary() -> PathBuf {
     static BUILD: Once = Once::new();
     built(&BUILD, "kube-apiserver", "kube-apiserver")
 }
 
-/// Our own `etcd`, in the same place.
+/// Returns our own `etcd` binary from the same directory.
 pub fn etcd_binary() -> PathBuf {
     static BUILD: Once = Once::new();
     built(&BUILD, "etcd-server", "etcd")
@@ -339,12 +339,12 @@ fn built(build: &Once, package: &str, name: &str) -> PathBuf {
     path
 }
 
-/// kubectl: the one on PATH, else the one that `tools/install-test-deps` has put into the cache.
+/// Returns the kubectl on PATH, or else the one cached by `tools/install-test-deps`.
 pub fn kubectl_path() -> PathBuf {
     client_path("kubectl")
 }
 
-/// Calls `run` with a fresh server for each kubectl there is: the one on PATH and the one in the cache, of two releases.
+/// Calls `run` with a fresh server for each available kubectl release: the one on PATH and the cached one.
 pub fn with_each_kubectl(run: impl Fn(Server)) {
     let mut found: Vec<PathBuf> = client_paths("kubectl");
     found.dedup_by_key(|path| path.canonicalize().unwrap_or_default());
@@ -357,12 +357,12 @@ pub fn with_each_kubectl(run: impl Fn(Server)) {
     }
 }
 
-/// A client's program: the one on PATH, else the one that `tools/install-test-deps` has put into the cache.
+/// Returns a client binary from PATH, or else the one cached by `tools/install-test-deps`.
 pub fn client_path(name: &str) -> PathBuf {
     client_paths(name).into_iter().next().unwrap_or_else(|| panic!("{name}: run tools/install-test-deps"))
 }
 
-/// The programs of this name on PATH, and then the one in the cache.
+/// Returns the binaries with this name on PATH, followed by the cached one.
 fn client_paths(name: &str) -> Vec<PathBuf> {
     let on_path = std::env::var_os("PATH")
         .into_iter()

@@ -1,4 +1,4 @@
-//! Tokens that tests sign, and those whom they are of: identity providers.
+//! Test tokens and the identity providers that issue them.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,29 +8,29 @@ use serde_json::{Value, json};
 
 use crate::{Answer, Webhook};
 
-/// A key of the curve P-256 that signs tokens (ES256).
+/// A P-256 token signing key (ES256).
 pub struct TokenKey {
     id: String,
     pair: KeyPair,
 }
 
 impl TokenKey {
-    /// A new key of this name.
+    /// Generates a key with this ID.
     pub fn new(id: &str) -> Self {
         TokenKey { id: id.to_owned(), pair: KeyPair::generate().expect("a key") }
     }
 
-    /// The key as PEM.
+    /// Returns the key as PEM.
     pub fn pem(&self) -> String {
         self.pair.serialize_pem()
     }
 
-    /// The public half as PEM.
+    /// Returns the public key as PEM.
     pub fn public_pem(&self) -> String {
         self.pair.public_key_pem()
     }
 
-    /// The public half as a JSON Web Key.
+    /// Returns the public key as a JSON Web Key.
     pub fn jwk(&self) -> Value {
         let point = self.pair.der_bytes();
         assert_eq!(point.len(), 65, "a point of P-256 that is not compressed");
@@ -41,12 +41,12 @@ impl TokenKey {
         })
     }
 
-    /// A token with these claims, whose header names the key.
+    /// Signs a token with these claims and the key ID in its header.
     pub fn sign(&self, claims: &Value) -> String {
         self.sign_with(&json!({"alg": "ES256", "kid": self.id}), claims)
     }
 
-    /// A token with this header, whatever it says.
+    /// Signs a token with an arbitrary header.
     pub fn sign_with(&self, header: &Value, claims: &Value) -> String {
         let part = |value: &Value| BASE64.encode(value.to_string());
         let message = format!("{}.{}", part(header), part(claims));
@@ -55,7 +55,7 @@ impl TokenKey {
     }
 }
 
-/// The two numbers of a signature, which DER writes as short as they are, in 32 bytes each.
+/// Converts the two minimal-length integers of a DER signature to 32 bytes each.
 fn fixed(der: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     let mut rest = &der[2..];
@@ -69,42 +69,42 @@ fn fixed(der: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Claims of a user, of this issuer and for this audience, that are good for an hour.
+/// Builds a user's claims for this issuer and audience, valid for an hour.
 pub fn claims(issuer: &str, audience: &str, subject: &str) -> Value {
     let now = std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     json!({"iss": issuer, "aud": audience, "sub": subject, "iat": now, "nbf": now, "exp": now + 3600})
 }
 
-/// An identity provider on a port of its own.
+/// An identity provider on its own port.
 pub struct Issuer {
     server: Webhook,
-    /// What it answers instead of its documents.
+    /// The failure mode, which overrides its normal responses.
     mood: Arc<Mutex<Mood>>,
     key: TokenKey,
 }
 
-/// How an identity provider, or whoever else is asked, behaves.
+/// The behavior of an identity provider or other backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mood {
-    /// As it should.
+    /// Healthy.
     Well,
-    /// It answers nothing.
+    /// Never responds.
     Silent,
-    /// It cuts connections.
+    /// Drops connections.
     Resetting,
-    /// It answers what is not so.
+    /// Returns incorrect data.
     Lying,
-    /// It answers without an end.
+    /// Returns an oversized response.
     Oversized,
-    /// It says that it cannot.
+    /// Returns errors.
     Failing,
 }
 
 impl Mood {
-    /// All in which something goes wrong.
+    /// All failure modes.
     pub const BAD: [Mood; 5] = [Mood::Silent, Mood::Resetting, Mood::Lying, Mood::Oversized, Mood::Failing];
 
-    /// What is answered in it; `well` and `lie` are what there is to say.
+    /// Returns the response for this mode. `well` and `lie` build the correct and incorrect bodies.
     pub fn answer(self, well: impl FnOnce() -> Value, lie: impl FnOnce() -> Value) -> Answer {
         match self {
             Mood::Well => Answer::Json(well()),
@@ -117,13 +117,13 @@ impl Mood {
     }
 }
 
-/// A mood that a test changes.
+/// Reads the current mode, which a test may change.
 pub fn current(mood: &Mutex<Mood>) -> Mood {
     *mood.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Issuer {
-    /// A provider that publishes one key.
+    /// Starts a provider that publishes one key.
     pub fn start() -> Self {
         let key = TokenKey::new("k");
         let mood = Arc::new(Mutex::new(Mood::Well));
@@ -143,27 +143,27 @@ impl Issuer {
         Issuer { server, mood, key }
     }
 
-    /// Its URL.
+    /// Returns the issuer URL.
     pub fn url(&self) -> String {
         format!("https://localhost:{}", self.server.port())
     }
 
-    /// The authority of its certificate.
+    /// Returns the CA of its certificate.
     pub fn authority(&self) -> String {
         self.server.authority()
     }
 
-    /// The key that signs its tokens.
+    /// Returns the token signing key.
     pub fn key(&self) -> &TokenKey {
         &self.key
     }
 
-    /// How it behaves from now on.
+    /// Sets the provider's behavior.
     pub fn set_mood(&self, mood: Mood) {
         *self.mood.lock().unwrap_or_else(PoisonError::into_inner) = mood;
     }
 
-    /// Its part of an AuthenticationConfiguration, for users whose names begin with `prefix`.
+    /// Returns its AuthenticationConfiguration entry, with `prefix` as the username prefix.
     pub fn configuration(&self, prefix: &str) -> String {
         let authority: String = self.authority().lines().map(|line| format!("      {}\n", line.trim_end())).collect();
         format!(

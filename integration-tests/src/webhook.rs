@@ -1,4 +1,4 @@
-//! A webhook that answers as a test wants it to.
+//! A webhook with test-controlled responses.
 
 use std::{
     io,
@@ -25,21 +25,21 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::Authority;
 
-/// What a webhook answers.
+/// A webhook's response.
 pub enum Answer {
-    /// A document.
+    /// A JSON body.
     Json(Value),
-    /// A status code and a body, whatever they are.
+    /// An arbitrary status code and body.
     Raw(u16, String),
-    /// Nothing at all, for as long as the client waits.
+    /// No response, for as long as the client waits.
     Hang,
-    /// A document that comes when somebody has it.
+    /// A JSON body that is supplied later.
     Later(oneshot::Receiver<Value>),
-    /// The connection is cut.
+    /// A dropped connection.
     Cut,
 }
 
-/// A webhook on a port of its own, over HTTPS. It ends when this is dropped.
+/// An HTTPS webhook on its own port. It stops on drop.
 pub struct Webhook {
     port: u16,
     bundle: String,
@@ -51,17 +51,17 @@ pub struct Webhook {
 type Answering = dyn Fn(&str, Value) -> Answer + Send + Sync;
 
 impl Webhook {
-    /// A webhook whose certificate is of these names; what it answers is `answer` of the document it got.
+    /// Starts a webhook with a certificate for these names. `answer` maps each request body to a response.
     pub fn start(names: &[&str], answer: impl Fn(Value) -> Answer + Send + Sync + 'static) -> Self {
         Self::serve(names, move |_, document| answer(document))
     }
 
-    /// A server that answers requests by their path, too.
+    /// Starts a server whose handler also receives the request path.
     pub fn serve(names: &[&str], answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static) -> Self {
         Self::with(identity(names), answer)
     }
 
-    /// The same, with a certificate of nothing but a common name.
+    /// Like `serve`, but with a certificate that has only a common name.
     pub fn serve_nameless(name: &str, answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static) -> Self {
         Self::with(identity_of(name, &[]), answer)
     }
@@ -103,35 +103,35 @@ impl Webhook {
         Webhook { port, bundle: STANDARD.encode(bundle), calls, last, _runtime: runtime }
     }
 
-    /// The port.
+    /// Returns the port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The authority of its certificate, as PEM.
+    /// Returns the webhook's CA as PEM.
     pub fn authority(&self) -> String {
         let pem = STANDARD.decode(&self.bundle).expect("it was encoded here");
         String::from_utf8(pem).expect("PEM is text")
     }
 
-    /// The authority of its certificate, as a caBundle.
+    /// Returns the webhook's CA as a caBundle.
     pub fn bundle(&self) -> &str {
         &self.bundle
     }
 
-    /// How often it was called.
+    /// Returns the number of calls received.
     pub fn calls(&self) -> usize {
         self.calls.load(Ordering::SeqCst)
     }
 
-    /// A header of the last call.
+    /// Returns a header from the last call.
     pub fn header(&self, name: &str) -> Option<String> {
         let last = self.last.lock().expect("not poisoned");
         last.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
     }
 }
 
-/// An authority (PEM), and what serves with a certificate of it.
+/// Returns a CA (PEM) and a server configuration with a certificate it issued.
 pub(crate) fn identity(names: &[&str]) -> (String, rustls::ServerConfig) {
     identity_of("webhook", names)
 }
@@ -150,7 +150,7 @@ fn identity_of(common_name: &str, names: &[&str]) -> (String, rustls::ServerConf
     (authority.pem(), config)
 }
 
-/// What is known of the calls.
+/// The call count and the last call's headers.
 type Seen = (Arc<AtomicUsize>, Arc<Mutex<HeaderMap>>);
 
 async fn serve(listener: TcpListener, acceptor: TlsAcceptor, answer: Arc<Answering>, seen: Seen) {
@@ -159,7 +159,7 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor, answer: Arc<Answeri
         tokio::spawn(async move {
             let Ok(tls) = acceptor.accept(tcp).await else { return };
             let service = service_fn(move |request| reply(request, answer.clone(), seen.clone()));
-            let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await; // clients go away
+            let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await; // may disconnect
         });
     }
 }

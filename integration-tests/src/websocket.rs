@@ -1,31 +1,31 @@
-//! A client of WebSockets that says what it is told to say, right or wrong.
+//! A WebSocket client that sends arbitrary frames, valid or not.
 
 use std::io::{self, Read as _, Write as _};
 
 use crate::client::{Reader, exchange};
 
-/// A WebSocket. It is closed, without a word, when this is dropped.
+/// A WebSocket. Dropping it disconnects without a close frame.
 pub struct WebSocket {
     reader: Reader,
-    /// The subprotocol that was agreed on.
+    /// The negotiated subprotocol.
     pub protocol: Option<String>,
 }
 
 impl WebSocket {
-    /// Opens one with the administrator's token; or the status and the text of the answer that is none.
+    /// Opens a WebSocket with the administrator's token. Returns the status and body if the upgrade fails.
     ///
     /// # Errors
-    /// The answer is another one.
+    /// The response is not an upgrade.
     pub fn open(port: u16, path: &str, protocols: &str) -> Result<Self, (u16, String)> {
         let asks =
             if protocols.is_empty() { String::new() } else { format!("Sec-WebSocket-Protocol: {protocols}\r\n") };
         Self::open_as(port, &format!("GET {path}"), &asks)
     }
 
-    /// The same with any method, and with these lines among the headers.
+    /// Like `open`, but with any method and additional header lines.
     ///
     /// # Errors
-    /// The answer is another one.
+    /// The response is not an upgrade.
     pub fn open_as(port: u16, request: &str, lines: &str) -> Result<Self, (u16, String)> {
         let request = format!(
             "{request} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: Upgrade\r\n\
@@ -37,7 +37,7 @@ impl WebSocket {
         if status != 101 {
             let mut body = Vec::new();
             let length = header("content-length").and_then(|length| length.parse().ok()).unwrap_or(u64::MAX);
-            let _ = reader.by_ref().take(length).read_to_end(&mut body); // as much as there is
+            let _ = reader.by_ref().take(length).read_to_end(&mut body); // read whatever is available
             return Err((status, String::from_utf8_lossy(&body).into_owned()));
         }
         assert_eq!(header("sec-websocket-accept").as_deref(), Some("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="));
@@ -52,7 +52,7 @@ impl WebSocket {
     /// Sends a frame that begins with this byte.
     ///
     /// # Errors
-    /// The server is gone.
+    /// The server has disconnected.
     pub fn send_frame(&mut self, first: u8, payload: &[u8]) -> io::Result<()> {
         let mut frame = vec![first];
         match payload.len() {
@@ -67,17 +67,17 @@ impl WebSocket {
         self.send_raw(&frame)
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     ///
     /// # Errors
-    /// The server is gone.
+    /// The server has disconnected.
     pub fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         let stream = self.reader.get_mut();
         stream.write_all(bytes)?;
         stream.flush()
     }
 
-    /// The next frame: its kind, and what it carries. `None` at the end of the connection.
+    /// Returns the next frame's opcode and payload, or `None` when the connection ends.
     pub fn frame(&mut self) -> Option<(u8, Vec<u8>)> {
         let mut header = [0; 2];
         self.reader.read_exact(&mut header).ok()?;
@@ -97,7 +97,7 @@ impl WebSocket {
         bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
     }
 
-    /// What comes until the server closes the WebSocket, by channel.
+    /// Reads until the server closes the WebSocket, and returns the data by channel.
     pub fn channels(&mut self) -> Vec<Vec<u8>> {
         let mut channels = vec![Vec::new(); 5];
         while let Some((kind, payload)) = self.frame() {

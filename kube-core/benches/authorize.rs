@@ -1,5 +1,5 @@
-//! What RBAC costs a request: a get that the last of a user's 200 bindings allows, among 10,000; and the one after a role
-//! changed.
+//! Per-request cost of RBAC: a get allowed by the last of a user's 200 bindings among 10,000, and the first get after a
+//! role change.
 
 use std::{hint::black_box, sync::Arc};
 
@@ -16,8 +16,8 @@ mod granted;
 
 use granted::{Granted, binding, role};
 
-/// 10,000 bindings, 50 in each of 200 namespaces; of those 200 are alice's: `together` all of one namespace, which has 200
-/// more then, or else one of each.
+/// Builds 10,000 bindings, 50 in each of 200 namespaces. alice has 200: additional ones in a single namespace if
+/// `together`, otherwise one per namespace.
 fn objects(together: bool) -> Vec<Value> {
     let mut objects = Vec::new();
     for namespace in 0..200 {

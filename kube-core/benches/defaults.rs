@@ -1,5 +1,4 @@
-//! What filling in defaults costs a write: the static ones of the type and the computed ones of the kind, as a request's
-//! object gets them.
+//! Per-write cost of defaulting a request's object: the type's static defaults and the kind's computed ones.
 
 use std::hint::black_box;
 
@@ -12,7 +11,7 @@ fn row(group: &str, plural: &str) -> Resource {
     rows.find(|row| row.group == group && row.plural == plural).expect("the kind has a row")
 }
 
-/// A pod as its author writes it.
+/// Builds a pod as a user would write it.
 fn bare() -> Value {
     object! {
         "apiVersion" => "v1", "kind" => "Pod",

@@ -1,4 +1,4 @@
-//! Lists of pods in every form: whole, and in pages. The throughput is that of the bytes that are sent.
+//! Pod lists in every format, whole and paginated. Throughput is in bytes sent.
 
 #[path = "../tests/served/mod.rs"]
 mod served;

@@ -1,5 +1,5 @@
-//! What a service account's token costs a request: one that was never seen, and one that a client sends with each request.
-//! It is bound to a pod, as those that pods get.
+//! Per-request cost of a service account token, both on first use and when reused. The token is bound to a pod, like
+//! those that pods receive.
 
 use std::{hint::black_box, sync::Arc};
 
@@ -16,7 +16,7 @@ use storage::{Expect, Memory, Store as _};
 use tokio::sync::SetOnce;
 
 const ISSUER: &str = "https://kubernetes.default.svc";
-/// Pods that run under the account.
+/// Number of pods running as the service account.
 const PODS: usize = 1000;
 
 fn named(kind: &str, namespace: &str, name: &str) -> Value {
@@ -24,7 +24,7 @@ fn named(kind: &str, namespace: &str, name: &str) -> Value {
     object! { "apiVersion" => "v1", "kind" => kind, "metadata" => metadata }
 }
 
-/// What tokens are looked for in, with an account and its pods.
+/// Builds the listers that tokens are validated against, holding a service account and its pods.
 async fn listers() -> Listers {
     let is_needed = |row: &Resource| {
         row.group.is_empty() && ["serviceaccounts", "pods", "secrets", "nodes"].contains(&row.plural.as_str())
@@ -60,7 +60,7 @@ fn claims() -> Value {
     }
 }
 
-/// A key and what it signs, by the name of its algorithm.
+/// Returns a key and a token it signed, for the named algorithm.
 fn signed(algorithm: &str) -> (Keys, String) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("sa.key");

@@ -1,4 +1,4 @@
-//! What the rules of pods cost a write: those of a new pod, of a changed one, and of one with many parts.
+//! Per-write cost of pod validation: a create, an update, and a large pod.
 
 use std::hint::black_box;
 
@@ -18,7 +18,7 @@ fn defaulted(row: &Resource, mut pod: Value) -> Value {
     pod
 }
 
-/// A pod with so many containers, each with variables, ports and mounts of volumes.
+/// Builds a pod with `containers` containers, each with environment variables, ports and volume mounts.
 fn large(containers: usize) -> Value {
     let volumes: Value =
         (0..containers).map(|i| object! { "name" => format!("v{i}"), "emptyDir" => object! {} }).collect();

@@ -1,5 +1,5 @@
-//! A registry of config maps over a store in memory, without a server: what reads (a lister), what writes (a registry over it), and
-//! what comes of a stale write.
+//! A config map registry over an in-memory store, without a server. Shows reads (a lister), writes (a registry on top
+//! of it), and the result of a stale write.
 
 use std::{error::Error, sync::Arc};
 

@@ -9,7 +9,7 @@ pub fn allow_privileged(allow: bool) {
     let _ = ALLOW_PRIVILEGED.set(allow); // a process has one command line
 }
 
-/// Whether containers may be privileged. Where nobody has said it there is no operator, and they may.
+/// Returns whether containers may be privileged. Defaults to true if no operator has configured it.
 pub(crate) fn allows_privileged() -> bool {
     ALLOW_PRIVILEGED.get().copied().unwrap_or(true)
 }

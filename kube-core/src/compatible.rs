@@ -21,7 +21,7 @@ pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
     rows
 }
 
-/// The rows of a server with these features: with the subresources and the rules that they bring.
+/// Adjusts the rows' subresources and rules to the enabled features.
 fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> {
     for row in &mut rows {
         row.subresources.retain(|sub| sub.gate.is_none_or(|gate| features.is_on(gate)));
@@ -32,8 +32,8 @@ fn with_features(mut rows: Vec<Resource>, features: &Features) -> Vec<Resource> 
     rows
 }
 
-/// The rows, stored in versions that Kubernetes 1.`compatible` knows. What such a server knows no version of stays as it is;
-/// so does what is stored in another version than its best one, for that was decided for the sake of older servers.
+/// Switches the rows to storage versions that Kubernetes 1.`compatible` supports. Leaves alone resources unknown to
+/// that release, and those already stored in a non-preferred version for the sake of older servers.
 fn stored_for(mut rows: Vec<Resource>, compatible: u32) -> Vec<Resource> {
     let is_too_new = |row: &&Resource| {
         row.is_stored() && row.is_storage_version() && row.availability.introduced > compatible && is_best(row, &rows)
@@ -54,19 +54,19 @@ fn siblings<'a>(row: &'a Resource, rows: &'a [Resource]) -> impl Iterator<Item =
     rows.iter().filter(|other| other.storage_path == row.storage_path && other.group == row.group)
 }
 
-/// Whether no other version of the resource comes before this one.
+/// Returns whether this is the resource's highest-priority version.
 fn is_best(row: &Resource, rows: &[Resource]) -> bool {
     siblings(row, rows).all(|other| compare_versions(&row.version, &other.version).is_le())
 }
 
-/// The best version that is the same under another name, and that an older server knows.
+/// Returns the highest-priority version that differs only in name and that an older server supports.
 fn known_to(compatible: u32, stored: &Resource, rows: &[Resource]) -> Option<Resource> {
     let same = |row: &&Resource| matches!(&row.conversion, Some(Converter::Rule(rule)) if rule.renames());
     let known = siblings(stored, rows).filter(same).filter(|row| row.availability.introduced <= compatible);
     known.min_by(|a, b| compare_versions(&a.version, &b.version)).cloned()
 }
 
-/// Has a row's objects stored in the version `to`, which is `from` under another name.
+/// Sets a row's storage version to `to`, which differs from `from` only in name.
 fn store_in(row: &mut Resource, from: &Resource, to: &Resource) {
     row.storage_version = GroupVersion::new(to.group.clone(), to.version.clone());
     row.storage_version_hash = Some(storage_version_hash(to));
@@ -84,9 +84,9 @@ fn store_in(row: &mut Resource, from: &Resource, to: &Resource) {
     row.conversion = Some(Converter::Rule(Arc::new(through)));
 }
 
-/// From a version to another one, which is stored under a third name.
+/// A conversion through an intermediate version that is renamed for storage.
 struct Through {
-    /// How a row's objects become those of `own`, where that is not the row's version.
+    /// The conversion to `own`, if that is not the row's version.
     further: Option<Arc<dyn Conversion>>,
     own: Str,
     stored: Str,
@@ -110,7 +110,7 @@ impl Conversion for Through {
     }
 }
 
-/// What discovery tells of the version that a resource is stored in: equal for servers that store the same.
+/// Returns the storage version hash for discovery. It is equal on servers that use the same storage version.
 fn storage_version_hash(row: &Resource) -> Str {
     let text = format!("{}/{}/{}", row.group, row.version, row.kind);
     let digest = digest::digest(&digest::SHA256, text.as_bytes());
@@ -133,7 +133,7 @@ mod tests {
         let rows = crate::resources();
         for row in rows.iter().filter(|row| row.is_stored()) {
             let GroupVersion { group, version } = row.storage_version.clone();
-            // Events are stored as those of their own group.
+            // Events are hashed under the group they are stored in.
             let stored = Resource { group, version, ..row.clone() };
             assert_eq!(row.storage_version_hash, Some(storage_version_hash(&stored)), "{row:?}");
         }
@@ -153,7 +153,7 @@ mod tests {
         check(33, "storage.k8s.io/v1", "volumeattributesclasses", "storage.k8s.io/v1beta1");
         check(33, "resource.k8s.io/v1", "resourceclaims", "resource.k8s.io/v1beta2");
         check(33, "resource.k8s.io/v1beta1", "resourceclaims", "resource.k8s.io/v1beta2");
-        // What was decided, and what older servers know nothing of.
+        // Pinned storage versions and resources unknown to older servers are unchanged.
         let policies = "admissionregistration.k8s.io/v1beta1";
         check(33, "admissionregistration.k8s.io/v1", "mutatingadmissionpolicies", policies);
         check(33, "storagemigration.k8s.io/v1beta1", "storageversionmigrations", "storagemigration.k8s.io/v1beta1");

@@ -3,16 +3,16 @@
 use apimachinery::{Str, Value};
 use registry::resource::Conversion;
 
-/// Between two versions that differ in their name alone.
+/// A conversion between two versions that differ only in name.
 pub(crate) struct Renamed {
-    /// The apiVersion that is served.
+    /// The served apiVersion.
     served: Str,
-    /// The apiVersion that is stored.
+    /// The stored apiVersion.
     stored: Str,
 }
 
 impl Renamed {
-    /// Between a version that is served and the stored one, by their apiVersions.
+    /// Creates the conversion from the served and stored apiVersions.
     pub(crate) fn new(served: Str, stored: Str) -> Self {
         Renamed { served, stored }
     }
@@ -32,7 +32,7 @@ impl Conversion for Renamed {
     }
 }
 
-/// The object under another apiVersion.
+/// Returns the object with its apiVersion replaced.
 pub(crate) fn renamed(mut object: Value, api_version: Str) -> Value {
     object.make_object().insert("apiVersion", api_version);
     object

@@ -3,41 +3,41 @@
 
 use apimachinery::{Value, meta::Quantity, object};
 
-/// Sets a text that is absent or empty.
+/// Defaults an absent or empty string.
 pub(crate) fn text(object: &mut Value, key: &str, default: &'static str) {
     if object.get(key).is_none_or(|v| v.is_null() || v.as_str() == Some("")) {
         object.make_object().insert(key, default);
     }
 }
 
-/// Sets a number that is absent or zero.
+/// Defaults an absent or zero number.
 pub(crate) fn number(object: &mut Value, key: &str, default: i64) {
     if object.get(key).is_none_or(|v| v.is_null() || v.as_i64() == Some(0)) {
         object.make_object().insert(key, default);
     }
 }
 
-/// Sets a member that is absent.
+/// Defaults an absent member.
 pub(crate) fn pointer(object: &mut Value, key: &str, default: impl Into<Value>) {
     if object.get(key).is_none_or(Value::is_null) {
         object.make_object().insert(key, default);
     }
 }
 
-/// Sets an absent object to the empty one, and gives it for more.
+/// Defaults an absent object to an empty one and returns it for further defaulting.
 pub(crate) fn part<'a>(object: &'a mut Value, key: &str) -> &'a mut Value {
     pointer(object, key, object! {});
     object.get_mut(key).expect("set above")
 }
 
-/// The object that the member `key` holds, if there is one.
+/// Applies the rule to the object at `key`, if present.
 pub(crate) fn within(object: &mut Value, key: &str, rule: impl FnOnce(&mut Value)) {
     if object.get(key).is_some_and(|v| matches!(v, Value::Object(_))) {
         rule(object.get_mut(key).expect("found above"));
     }
 }
 
-/// Every item of the list that the member `key` holds.
+/// Applies the rule to every item of the list at `key`.
 pub(crate) fn each(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Value)) {
     if object.get(key).and_then(Value::as_array).is_some_and(|items| !items.is_empty()) {
         let items = object.get_mut(key).and_then(Value::as_array_mut).expect("found above");
@@ -45,7 +45,7 @@ pub(crate) fn each(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Valu
     }
 }
 
-/// Members of `from` that `to` lacks, added to it.
+/// Copies the members of `from` that are missing in `to`.
 pub(crate) fn fill(object: &mut Value, from: &str, to: &str) {
     let Some(source) = object.get(from).and_then(Value::as_object).filter(|m| !m.is_empty()).cloned() else { return };
     let target = object.get(to).and_then(Value::as_object);
@@ -60,7 +60,7 @@ pub(crate) fn fill(object: &mut Value, from: &str, to: &str) {
     }
 }
 
-/// Rounds the amounts of a list of resources up to thousandths. Only what is finer has one of these suffixes in its
+/// Rounds a resource list's quantities up to milli-units. Only finer quantities have one of the checked suffixes in
 /// canonical form.
 pub(crate) fn round(object: &mut Value, key: &str) {
     let is_fine = |v: &Value| v.as_str().is_some_and(|text| text.ends_with(['n', 'u']));
@@ -76,7 +76,7 @@ pub(crate) fn round(object: &mut Value, key: &str) {
     }
 }
 
-/// Whether a list or object has nothing in it, or is not there.
+/// Returns whether a list or object is empty or absent.
 pub(crate) fn is_empty(value: Option<&Value>) -> bool {
     match value {
         None | Some(Value::Null) => true,

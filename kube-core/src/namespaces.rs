@@ -6,10 +6,10 @@ use apimachinery::object;
 use generic_server::tasks::Task;
 use registry::Registry;
 
-/// The namespaces that the server makes.
+/// The namespaces that the server creates.
 const SYSTEM: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
-/// Makes the system namespaces where they are missing.
+/// Creates any missing system namespaces.
 pub(crate) fn system_namespaces(registry: Arc<Registry>) -> Task {
     Task::new("start-system-namespaces-controller", move |cx| {
         let registry = registry.clone();
@@ -33,7 +33,7 @@ async fn ensure(registry: &Registry, name: &str) -> Result<(), Box<dyn std::erro
     };
     match registry.create_as_server(namespace).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_already_exists() => Ok(()), // another server was faster
+        Err(status) if status.is_already_exists() => Ok(()), // another server won the race
         Err(status) => Err(status.into()),
     }
 }

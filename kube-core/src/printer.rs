@@ -6,7 +6,7 @@ use registry::printer::{
     some_of, text, text_at, text_or,
 };
 
-/// Disruption budgets.
+/// Table for disruption budgets.
 pub(crate) const DISRUPTION_BUDGETS: Table = Table::new(
     &[
         NAME,
@@ -22,7 +22,7 @@ pub(crate) const DISRUPTION_BUDGETS: Table = Table::new(
     },
 );
 
-/// Endpoint slices.
+/// Table for endpoint slices.
 pub(crate) const ENDPOINT_SLICES: Table = Table::new(
     &[
         NAME,
@@ -49,20 +49,20 @@ pub(crate) const ENDPOINT_SLICES: Table = Table::new(
     },
 );
 
-/// Leases.
+/// Table for leases.
 pub(crate) const LEASES: Table =
     Table::new(&[NAME, text("Holder", Doc::Of("coordination.v1.LeaseSpec", "holderIdentity")), AGE], |lease, now| {
         vec![name(lease), text_at(lease, &["spec", "holderIdentity"]), age(lease, now)]
     });
 
-/// Runtime classes.
+/// Table for runtime classes.
 pub(crate) const RUNTIME_CLASSES: Table = Table::new(&[NAME, text("Handler", Doc::Text("")), AGE], |class, now| {
     vec![name(class), text_at(class, &["handler"]), age(class, now)]
 });
 
 const PRIORITY: &str = "scheduling.v1.PriorityClass";
 
-/// Priority classes.
+/// Table for priority classes.
 pub(crate) const PRIORITY_CLASSES: Table = Table::new(
     &[
         NAME,
@@ -82,14 +82,14 @@ pub(crate) const PRIORITY_CLASSES: Table = Table::new(
     },
 );
 
-/// The text of an older version of the field, which the table still shows.
+/// An older description of the field, which the table still shows.
 const SIGNER: &str = "Requested signer for the request. It is a qualified name in the form: `scope-hostname.io/name`. If empty, it \
     will be defaulted:\n 1. If it's a kubelet client certificate, it is assigned\n    \
     \"kubernetes.io/kube-apiserver-client-kubelet\".\n 2. If it's a kubelet serving certificate, it is assigned\n    \
     \"kubernetes.io/kubelet-serving\".\n 3. Otherwise, it is assigned \"kubernetes.io/legacy-unknown\".\nDistribution of trust \
     for signers happens out of band. You can select on this field using `spec.signerName`.";
 
-/// Requests to sign certificates.
+/// Table for certificate signing requests.
 pub(crate) const SIGNING_REQUESTS: Table = Table::new(
     &[
         NAME,

@@ -26,13 +26,13 @@ use registry::{
     wipe_system_fields,
 };
 
-/// How the reviews of one kind are judged.
+/// An evaluator for one kind of review.
 #[async_trait]
 pub(crate) trait Judge: Send + Sync {
-    /// Adds what admission sees of a status that nobody has given yet: Go's types show such zeros.
+    /// Fills an unset status with the zero values of the Go type, which admission sees.
     fn complete(&self, review: &mut Value);
 
-    /// Validates the review, has admission validate it ([`Review::admit`]), and fills in its status.
+    /// Validates the review, runs validating admission ([`Review::admit`]), and fills in its status.
     async fn judge(&self, review: &mut Review<'_>) -> Result<(), Status>;
 }
 
@@ -43,19 +43,19 @@ pub(crate) struct Reviews<J> {
     pub(crate) judge: J,
 }
 
-/// A review that has been asked for.
+/// A submitted review.
 pub(crate) struct Review<'a> {
     /// The row it was sent to.
     pub(crate) row: &'a Resource,
     /// The object, decoded and defaulted.
     pub(crate) object: Value,
-    /// Who asks.
+    /// The requesting user.
     pub(crate) user: &'a User,
-    /// The namespace of the request; empty for reviews of the whole cluster.
+    /// The request namespace; empty for cluster-scoped reviews.
     pub(crate) namespace: &'a Str,
-    /// What the audit log gets to see.
+    /// The audit recorder.
     pub(crate) audit: &'a Recorder,
-    /// What the client is told besides.
+    /// Warnings for the client.
     pub(crate) warnings: Vec<String>,
     options: &'a WriteOptions,
     admission: &'a dyn Admission,
@@ -104,7 +104,7 @@ impl<J: Judge> Reviews<J> {
     }
 }
 
-/// Adds a member to a review's status, unless it came with one.
+/// Adds a member to a review's status, unless it is already present.
 pub(crate) fn complete_status(review: &mut Value, key: &str, zero: impl Into<Value>) {
     if review.at(&["status", key]).is_none() {
         review.set(&["status", key], zero);
@@ -112,7 +112,7 @@ pub(crate) fn complete_status(review: &mut Value, key: &str, zero: impl Into<Val
 }
 
 impl Review<'_> {
-    /// Lets admission change the review, or refuse it.
+    /// Runs mutating admission, which may also reject the review.
     async fn mutate(&mut self) -> Result<(), Status> {
         let name = self.name();
         let mut object = std::mem::take(&mut self.object);
@@ -122,7 +122,7 @@ impl Review<'_> {
         admitted
     }
 
-    /// Lets admission refuse the review, once it is known to be a valid one.
+    /// Runs validating admission on a review that has passed validation.
     pub(crate) async fn admit(&mut self) -> Result<(), Status> {
         let name = self.name();
         let mut warnings = std::mem::take(&mut self.warnings);

@@ -23,38 +23,38 @@ use crate::{
     validation::metadata_revalidation,
 };
 
-/// The methods that a proxy passes on; discovery lists them as verbs.
+/// The methods that a proxy forwards; discovery lists them as verbs.
 const PROXY: Verbs = Verbs::of(&[Verb::Create, Verb::Delete, Verb::Get, Verb::Patch, Verb::Update]);
-/// What exec, attach and port-forward answer to.
+/// The verbs for exec, attach and port-forward.
 const STREAM: Verbs = Verbs::of(&[Verb::Create, Verb::Get]);
 
-/// A group and version whose rows follow.
+/// A group and version to build rows for.
 #[derive(Clone, Copy)]
 pub(crate) struct GroupVersion(pub(crate) &'static str, pub(crate) &'static str);
 
 impl GroupVersion {
-    /// `v1` or `apps/v1`.
+    /// Returns the API version, such as `v1` or `apps/v1`.
     pub(crate) fn api_version(self) -> Str {
         let GroupVersion(group, version) = self;
         if group.is_empty() { Str::new_static(version) } else { Str::from(format!("{group}/{version}")) }
     }
 
-    /// A stored resource whose objects live in namespaces. `hash` is its storage version's.
+    /// Starts a stored, namespaced resource. `hash` is its storage version hash.
     pub(crate) fn namespaced(self, plural: &'static str, kind: &'static str, hash: &'static str) -> Row {
         self.row(plural, kind, true).stored(plural, hash)
     }
 
-    /// A stored resource of the whole cluster. `hash` is its storage version's.
+    /// Starts a stored, cluster-scoped resource. `hash` is its storage version hash.
     pub(crate) fn cluster(self, plural: &'static str, kind: &'static str, hash: &'static str) -> Row {
         self.row(plural, kind, false).stored(plural, hash)
     }
 
-    /// A resource that is answered and not stored: a review, a binding.
+    /// Starts a namespaced resource that is not stored, such as a review or binding.
     pub(crate) fn virtual_namespaced(self, plural: &'static str, kind: &'static str) -> Row {
         self.row(plural, kind, true).only(Verbs::CREATE)
     }
 
-    /// The same, without a namespace.
+    /// Starts a cluster-scoped resource that is not stored.
     pub(crate) fn virtual_cluster(self, plural: &'static str, kind: &'static str) -> Row {
         self.row(plural, kind, false).only(Verbs::CREATE)
     }
@@ -91,47 +91,47 @@ impl GroupVersion {
     }
 }
 
-/// A row in the making.
+/// A row builder.
 pub(crate) struct Row(Resource);
 
 impl Row {
-    /// Short names for people.
+    /// Sets the short names.
     pub(crate) fn short(mut self, names: &[&'static str]) -> Self {
         self.0.short_names = names.iter().copied().map(Str::new_static).collect();
         self
     }
 
-    /// A group of resources that the resource is in.
+    /// Adds the resource to a category.
     pub(crate) fn category(mut self, name: &'static str) -> Self {
         self.0.categories.push(Str::new_static(name));
         self
     }
 
-    /// What the resource serves, where that is not everything.
+    /// Restricts the resource to these verbs.
     pub(crate) fn only(mut self, verbs: Verbs) -> Self {
         self.0.verbs = verbs;
         self
     }
 
-    /// The key's part below the storage prefix, where it is not the plural name.
+    /// Sets the key path below the storage prefix, if it differs from the plural name.
     pub(crate) fn path(mut self, path: &'static str) -> Self {
         self.0.storage_path = Str::new_static(path);
         self
     }
 
-    /// The group and version that objects are stored in, where that is another.
+    /// Sets a different group and version for storage.
     pub(crate) fn stored_as(mut self, version: GroupVersion, conversion: impl Conversion + 'static) -> Self {
         self.0.storage_version = meta::GroupVersion::new(Str::new_static(version.0), Str::new_static(version.1));
         self.0.conversion = Some(Converter::Rule(Arc::new(conversion)));
         self
     }
 
-    /// With a status subresource.
+    /// Adds a status subresource.
     pub(crate) fn status(self) -> Self {
         self.subresource("status", SubresourceKind::Status, None, Verbs::STATUS)
     }
 
-    /// With a scale subresource. `selector` is the path of the label selector.
+    /// Adds a scale subresource. `selector` is the path of the label selector.
     pub(crate) fn scale(self, selector: &str) -> Self {
         let path = |text: &str| text.split('.').map(Str::from).collect::<Vec<_>>();
         let kind = SubresourceKind::Scale {
@@ -142,41 +142,41 @@ impl Row {
         self.subresource("scale", kind, Some(GvkRef::new("autoscaling", "v1", "Scale")), Verbs::STATUS)
     }
 
-    /// With a subresource of a rule of its own, whose documents are objects of the resource itself.
+    /// Adds a subresource with custom handling whose body is the resource's own kind.
     pub(crate) fn sub(self, name: &'static str, verbs: Verbs) -> Self {
         self.subresource(name, SubresourceKind::Other, None, verbs)
     }
 
-    /// With such a subresource with a feature gate alone.
+    /// Like `sub`, but behind a feature gate.
     pub(crate) fn gated_sub(mut self, name: &'static str, verbs: Verbs, gate: &'static str) -> Self {
         self = self.sub(name, verbs);
         self.0.subresources.iter_mut().filter(|sub| sub.name == name).for_each(|sub| sub.gate = Some(gate));
         self
     }
 
-    /// With a subresource of a rule of its own, that is posted documents of another kind.
+    /// Adds a create-only subresource with custom handling whose body is another kind.
     pub(crate) fn post(self, name: &'static str, kind: GvkRef<'static>) -> Self {
         self.subresource(name, SubresourceKind::Other, Some(kind), Verbs::CREATE)
     }
 
-    /// With a subresource that streams to and from a node. `options` is the kind of its query.
+    /// Adds a subresource that streams to and from a node. `options` is the kind of its query.
     pub(crate) fn stream(self, name: &'static str, options: &'static str) -> Self {
         self.subresource(name, SubresourceKind::Other, Some(GvkRef::new("", "v1", options)), STREAM)
     }
 
-    /// With a proxy subresource. `options` is the kind of its query.
+    /// Adds a proxy subresource. `options` is the kind of its query.
     pub(crate) fn proxy(self, options: &'static str) -> Self {
         self.subresource("proxy", SubresourceKind::Proxy, Some(GvkRef::new("", "v1", options)), PROXY)
     }
 
-    /// Fields that selectors know, and how others are refused.
+    /// Sets the selectable fields and how unknown ones are rejected.
     pub(crate) fn fields(mut self, refusal: UnknownField, fields: impl IntoIterator<Item = SelectableField>) -> Self {
         self.0.selectable_fields = fields.into_iter().collect();
         self.0.unknown_field = refusal;
         self
     }
 
-    /// The kind's rules.
+    /// Sets the kind's rules.
     pub(crate) fn strategy(mut self, rules: Rules) -> Self {
         self.0.strategy = Arc::new(KindStrategy::new(
             rules,
@@ -186,31 +186,32 @@ impl Row {
         self
     }
 
-    /// The kind's Table columns.
+    /// Sets the kind's Table columns.
     pub(crate) fn table(mut self, table: Table) -> Self {
         self.0.printer = table.printer();
         self
     }
 
-    /// Served with a feature gate alone.
+    /// Serves the resource only if a feature gate is enabled.
     pub(crate) fn gated(mut self, gate: &'static str) -> Self {
         self.0.availability.gate = Some(gate);
         self
     }
 
-    /// There since a minor version of Kubernetes 1: servers that emulate an older one have no such resource.
+    /// Sets the Kubernetes 1.x minor version that introduced the resource. Servers emulating an older one omit it.
     pub(crate) fn since(mut self, minor: u32) -> Self {
         self.0.availability.introduced = minor;
         self
     }
 
-    /// Served only by servers that behave like versions before this one.
+    /// Serves the resource only when emulating a version before this one.
     pub(crate) fn until(mut self, minor: u32) -> Self {
         self.0.availability.removed = minor;
         self
     }
 
-    /// Deprecated since a minor version, and gone three later; `instead` has the same kind, if anything has.
+    /// Marks the resource as deprecated in a minor version and removed three later. `instead` is the replacement with
+    /// the same kind, if any.
     pub(crate) fn deprecated_since(mut self, minor: u32, instead: Option<GroupVersion>) -> Self {
         let (api_version, kind) = (self.0.api_version(), &self.0.kind);
         let gone = minor + 3;
@@ -222,19 +223,19 @@ impl Row {
         self
     }
 
-    /// The same shape as the stored version's under another name.
+    /// Declares that this version differs from the storage version only in name.
     pub(crate) fn renamed_from(self, stored: GroupVersion) -> Self {
         let conversion = Renamed::new(self.0.api_version(), stored.api_version());
         self.stored_as(stored, conversion)
     }
 
-    /// The warning that every request gets.
+    /// Sets the warning returned for every request.
     pub(crate) fn deprecated(mut self, warning: &'static str) -> Self {
         self.0.deprecation = Some(Deprecation { warning: Str::new_static(warning), removed_in: Str::default() });
         self
     }
 
-    /// The row. Discovery lists subresources by name.
+    /// Builds the row, sorting subresources by name as discovery lists them.
     pub(crate) fn build(mut self) -> Resource {
         self.0.subresources.sort_by(|a, b| a.name.cmp(&b.name));
         self.0

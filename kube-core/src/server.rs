@@ -33,39 +33,39 @@ const ADMISSION: &str = "admissionregistration.k8s.io";
 
 /// The settings and dependencies of the core server.
 pub struct CoreOptions<'a> {
-    /// Where its objects are kept.
+    /// The storage backing.
     pub backing: &'a Backing,
-    /// What reads them.
+    /// The listers for stored objects.
     pub listers: &'a Listers,
-    /// Who admits writes.
+    /// The admission chain for writes.
     pub admission: &'a Arc<dyn Admission>,
-    /// Who may do what: reviews ask it.
+    /// The authorizer, which reviews query.
     pub authorizer: &'a Arc<dyn Authorizer>,
-    /// Where its rows are put.
+    /// The table that receives the server's rows.
     pub table: &'a Arc<ArcSwap<ResourceTable>>,
-    /// Whom requests go to that it does not claim.
+    /// The server for requests that this one does not claim.
     pub delegate: Arc<GenericServer>,
-    /// Who knows bearer tokens, besides those of service accounts.
+    /// Bearer token authenticators, other than for service accounts.
     pub tokens: authentication::BearerTokens,
-    /// How tokens of service accounts are made and checked.
+    /// Settings for issuing and verifying service account tokens.
     pub service_accounts: service_accounts::TokenSettings,
-    /// Where it is counted how those are used.
+    /// The registry for token usage metrics.
     pub metrics: &'a prometheus::Registry,
-    /// Whom this server believes, for aggregated servers to do the same.
+    /// This server's trust configuration, published for aggregated servers.
     pub trust: authentication::ClusterAuthenticationInfo,
-    /// The addresses and ports of services.
+    /// Service address and port settings.
     pub network: &'a allocators::NetworkSettings,
-    /// How kubelets are reached.
+    /// Kubelet connection settings.
     pub kubelets: connect::KubeletSettings,
-    /// Where clients reach this server: host and port.
+    /// The host and port at which clients reach this server.
     pub address: Str,
     /// The name of the host that this server runs on.
     pub host: Str,
-    /// Where other API servers reach this one, if they are told.
+    /// The address advertised to other API servers, if any.
     pub peer_address: Option<std::net::SocketAddr>,
-    /// How long leases of coordinated leader election last.
+    /// Lease timings for coordinated leader election.
     pub leadership: coordination::LeadershipTimers,
-    /// Is told of flow schemas and priority levels, if requests are sorted by them.
+    /// The flow control that receives flow schemas and priority levels, if enabled.
     pub flow_control: Option<&'a Arc<FlowControl>>,
 }
 
@@ -73,21 +73,21 @@ pub struct CoreOptions<'a> {
 pub struct KubeCore {
     /// The server.
     pub server: Arc<GenericServer>,
-    /// What writes its objects.
+    /// The registries that write its objects.
     pub registries: Registries,
-    /// Who knows bearer tokens.
+    /// The bearer token authenticators.
     pub tokens: Arc<TokenAuthenticators>,
-    /// What runs beside the requests.
+    /// Background tasks.
     pub tasks: Vec<Task>,
 }
 
 /// An error building the core server.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BuildError {
-    /// Verdicts on tokens cannot be cached.
+    /// Token authentication results cannot be cached.
     #[error(transparent)]
     Tokens(#[from] NoRandomNumbers),
-    /// Kubelets cannot be called: their authorities, or the certificate to show them, cannot be used.
+    /// The kubelet CA bundle or client certificate is unusable.
     #[error(transparent)]
     Kubelets(#[from] ClientError),
 }
@@ -119,7 +119,7 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
 
     let mut server = Builder::new("kube-core", ServerScope::Groups).table(table.clone()).delegate(options.delegate);
     for (path, endpoint) in service_accounts::discovery_endpoints(settings, &options.address) {
-        // The form with a slash behind is the same document: the index names it once.
+        // The path with a trailing slash serves the same document, so the index lists it once.
         server = if path.ends_with('/') { server.unlisted(path, endpoint) } else { server.path(path, endpoint) };
     }
 
@@ -149,7 +149,7 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     Ok(KubeCore { server: server.build(), registries, tokens, tasks })
 }
 
-/// The registries of kinds that take from pools, or whose rules look beyond the object, with those.
+/// Attaches pools and contextual validation to the registries that need them.
 fn with_rules(mut registries: Registries, options: &CoreOptions<'_>, network: &Arc<Network>) -> Registries {
     let CoreOptions { listers, authorizer, .. } = *options;
     let pools = core::services::Pools(network.clone());

@@ -16,75 +16,75 @@ use registry::{
 
 use crate::validation::{Errors, Field};
 
-/// What a feature is to a kind, beyond the members that are its own ([`Gated`]).
+/// A feature's effects on a kind, beyond its gated members ([`Gated`]).
 #[derive(Clone, Copy)]
 pub(crate) struct FeatureRules {
-    /// The gate.
+    /// The feature gate.
     pub(crate) gate: &'static str,
-    /// Fills in what is the feature's, where it is on.
+    /// Applies the feature's defaults when it is enabled.
     pub(crate) default: fn(&mut Value),
-    /// Takes that from an object where the feature is off, given the old one if this is an update.
+    /// Drops the feature's values when it is disabled. Receives the old object on update.
     pub(crate) take: fn(&mut Value, Option<&Value>),
 }
 
 impl FeatureRules {
-    /// A feature that fills something in.
+    /// Creates rules for a feature that only applies defaults.
     pub(crate) const fn defaults(gate: &'static str, default: fn(&mut Value)) -> Self {
         FeatureRules { gate, default, take: |_, _| {} }
     }
 }
 
-/// What a kind's strategy says.
+/// The definition of a kind's strategy.
 #[derive(Clone, Copy)]
 pub(crate) struct Rules {
-    /// What the kind is like.
+    /// The kind's static properties.
     pub(crate) traits: KindTraits,
-    /// A new object keeps the status that came with it.
+    /// Whether a new object keeps its submitted status.
     pub(crate) keeps_status: bool,
-    /// Fills in what depends on other members.
+    /// Applies defaults that depend on other members.
     pub(crate) defaults: fn(&mut Value),
-    /// What features fill in and take.
+    /// Per-feature defaulting and dropping.
     pub(crate) features: &'static [FeatureRules],
-    /// The kind as it is where a feature is off.
+    /// Alternative rules for when a feature is disabled.
     pub(crate) older: Option<(&'static str, &'static Rules)>,
-    /// Brings a new object into its initial state, once its status is blank.
+    /// Initializes a new object after its status is cleared.
     pub(crate) create: fn(&WriteContext<'_>, &mut Value),
-    /// Brings an update into line with the old object, once its status is the old one.
+    /// Reconciles an update with the old object after the old status is restored.
     pub(crate) update: fn(&WriteContext<'_>, &mut Value, &Value),
-    /// What an update of the status leaves alone.
+    /// Members that a status update leaves unchanged.
     pub(crate) status_leaves: &'static [&'static [&'static str]],
-    /// Brings an update of the status into line, once all but metadata and status are the old object's.
+    /// Adjusts a status update after everything but metadata and status is restored from the old object.
     pub(crate) status_update: fn(&WriteContext<'_>, &mut Value, &Value),
-    /// What is wrong with an object, beyond its metadata. It runs on updates too, unless the kind has `validate_update`.
+    /// Validates an object, excluding metadata. Also runs on updates unless the kind has `validate_update`.
     pub(crate) validate: fn(&WriteContext<'_>, &Field<'_>, &mut Errors),
-    /// What is wrong with an update (new, old). A kind that has this calls its `validate` itself, where upstream does.
+    /// Validates an update (new, old). It calls the kind's `validate` itself where upstream does.
     pub(crate) validate_update: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
-    /// What is wrong with the new object of an update, where upstream says so before it looks at what changed in the metadata
-    /// ([`MetadataRevalidation::WholeThenChanges`]); `validate_update` is then about the rest.
+    /// Validates the new object of an update, where upstream does so before checking metadata changes
+    /// ([`MetadataRevalidation::WholeThenChanges`]). `validate_update` then covers the rest.
     pub(crate) revalidate: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
-    /// What is wrong with an update of the status (new, old).
+    /// Validates a status update (new, old).
     pub(crate) validate_status: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
-    /// What the kind says of subresources other than status that edit the object.
+    /// Rules for subresources, other than status, that modify the object.
     pub(crate) subresources: &'static [SubresourceRules],
-    /// Members that nobody comes to own through the resource ("", where that is not just the status) or a subresource other
-    /// than the status.
+    /// Members that no field manager can acquire through the main resource ("", if not just the status) or the named
+    /// subresource.
     pub(crate) resets: &'static [(&'static str, &'static [&'static [&'static str]])],
-    /// Warnings for the author of an object, given the old one if it is an update.
+    /// Returns warnings for an object. Receives the old object on update.
     pub(crate) warn: fn(&Features, &Value, Option<&Value>) -> Vec<String>,
 }
 
-/// What a kind says of a subresource that edits the object.
+/// A kind's rules for a subresource that modifies the object.
 #[derive(Clone, Copy)]
 pub(crate) struct SubresourceRules {
-    /// Its name.
+    /// The subresource name.
     pub(crate) name: &'static str,
-    /// Brings an update into line: restores what the subresource may not change.
+    /// Restores the members that the subresource may not change.
     pub(crate) update: fn(&WriteContext<'_>, &mut Value, &Value),
-    /// What is wrong with an update (new, old), beyond the object's metadata.
+    /// Validates an update (new, old), excluding metadata.
     pub(crate) validate: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
 }
 
-/// `generation` of kinds that count changes of their spec.
+/// `generation` of kinds that track spec changes.
 pub(crate) const SPEC: &[&str] = &["spec"];
 
 impl Rules {
@@ -109,102 +109,102 @@ impl Rules {
     };
     /// A kind with a status.
     pub(crate) const STATUS: Rules = Rules::PLAIN.with_status();
-    /// A kind with a status and a spec whose changes count.
+    /// A kind with a status and a generation that tracks the spec.
     pub(crate) const WORKLOAD: Rules = Rules::STATUS.counts(SPEC);
-    /// A kind with a spec whose changes count, and no status.
+    /// A kind with a generation that tracks the spec, and no status.
     pub(crate) const COUNTED: Rules = Rules::PLAIN.counts(SPEC);
 
-    /// With a status that only the status subresource writes.
+    /// Adds a status that only the status subresource can write.
     pub(crate) const fn with_status(mut self) -> Self {
         self.traits.has_status = true;
         self
     }
 
-    /// With updates only of the version that the client has seen.
+    /// Disallows unconditional updates.
     pub(crate) const fn conditional(mut self) -> Self {
         self.traits.allows_unconditional_update = false;
         self
     }
 
-    /// With objects that PUT creates.
+    /// Allows PUT to create objects.
     pub(crate) const fn create_on_update(mut self) -> Self {
         self.traits.allows_create_on_update = true;
         self
     }
 
-    /// With another rule for names.
+    /// Sets the name validator.
     pub(crate) const fn names(mut self, rule: NameRule) -> Self {
         self.traits.names = rule;
         self
     }
 
-    /// With finalizers of any qualified name.
+    /// Allows any qualified name as a finalizer.
     pub(crate) const fn any_finalizers(mut self) -> Self {
         self.traits.knows_standard_finalizers = false;
         self
     }
 
-    /// With changes below other members counted.
+    /// Sets the members whose changes increment the generation.
     pub(crate) const fn counts(mut self, members: &'static [&'static str]) -> Self {
         self.traits.generation = Generation::Members(members);
         self
     }
 
-    /// With the object as the answer to a DELETE.
+    /// Makes DELETE return the object.
     pub(crate) const fn returns_deleted(mut self) -> Self {
         self.traits.returns_deleted_object = true;
         self
     }
 
-    /// With dependents that a DELETE without a propagation policy leaves alone.
+    /// Orphans dependents when a DELETE has no propagation policy.
     pub(crate) const fn orphans(mut self) -> Self {
         self.traits.orphans_by_default = true;
         self
     }
 
-    /// With annotations that stand for members of upstream's internal type.
+    /// Sets the annotations that represent fields of upstream's internal type.
     pub(crate) const fn hidden_annotations(mut self, names: &'static [&'static str]) -> Self {
         self.traits.hidden_annotations = names;
         self
     }
 
-    /// With computed defaults.
+    /// Sets the computed defaults.
     pub(crate) const fn defaults(mut self, rule: fn(&mut Value)) -> Self {
         self.defaults = rule;
         self
     }
 
-    /// With what features fill in and take.
+    /// Sets per-feature defaulting and dropping.
     pub(crate) const fn features(mut self, rules: &'static [FeatureRules]) -> Self {
         self.features = rules;
         self
     }
 
-    /// With other rules where a feature is off.
+    /// Sets alternative rules for when a feature is disabled.
     pub(crate) const fn unless(mut self, gate: &'static str, older: &'static Rules) -> Self {
         self.older = Some((gate, older));
         self
     }
 
-    /// With documents that are refused.
+    /// Sets the check that rejects request bodies.
     pub(crate) const fn refuse(mut self, rule: fn(&Value) -> Option<String>) -> Self {
         self.traits.refuse_document = rule;
         self
     }
 
-    /// With an initial state of its own.
+    /// Sets the initializer for new objects.
     pub(crate) const fn create(mut self, rule: fn(&WriteContext<'_>, &mut Value)) -> Self {
         self.create = rule;
         self
     }
 
-    /// With rules that an object must follow.
+    /// Sets the object validator.
     pub(crate) const fn validate(mut self, rule: fn(&WriteContext<'_>, &Field<'_>, &mut Errors)) -> Self {
         self.validate = rule;
         self
     }
 
-    /// With rules that an update must follow.
+    /// Sets the update validator.
     pub(crate) const fn validate_update(
         mut self,
         rule: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
@@ -213,13 +213,13 @@ impl Rules {
         self
     }
 
-    /// With rules that the new object of an update must follow, looked at before what changed in the metadata.
+    /// Sets the validator for an update's new object, which runs before metadata changes are checked.
     pub(crate) const fn revalidate(mut self, rule: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)) -> Self {
         self.revalidate = Some(rule);
         self
     }
 
-    /// With rules that an update of the status must follow.
+    /// Sets the status update validator.
     pub(crate) const fn validate_status(
         mut self,
         rule: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
@@ -228,63 +228,63 @@ impl Rules {
         self
     }
 
-    /// With members that an update of the status leaves alone.
+    /// Sets the members that a status update leaves unchanged.
     pub(crate) const fn status_leaves(mut self, members: &'static [&'static [&'static str]]) -> Self {
         self.status_leaves = members;
         self
     }
 
-    /// Whose status updates change nothing of the metadata, so that nobody comes to own any of it through them.
+    /// Prevents status updates from changing metadata, and thus from taking ownership of it.
     pub(crate) const fn status_alone(mut self) -> Self {
         self.status_update = |_, new, old| restore_metadata(new, old);
         self.resets = &[("status", &[&["metadata"], &["spec"]])];
         self
     }
 
-    /// With members that an update of the status brings into line.
+    /// Sets the function that adjusts status updates.
     pub(crate) const fn status_update(mut self, rule: fn(&WriteContext<'_>, &mut Value, &Value)) -> Self {
         self.status_update = rule;
         self
     }
 
-    /// With warnings for authors.
+    /// Sets the function that returns object warnings.
     pub(crate) const fn warn(mut self, rule: fn(&Features, &Value, Option<&Value>) -> Vec<String>) -> Self {
         self.warn = rule;
         self
     }
 
-    /// With warnings for authors of statuses.
+    /// Sets the function that returns status warnings.
     pub(crate) const fn warn_status(mut self, rule: fn(&Value) -> Vec<String>) -> Self {
         self.traits.warnings_on_status_update = rule;
         self
     }
 
-    /// With members that updates may not change.
+    /// Sets the function that restores members an update may not change.
     pub(crate) const fn update(mut self, rule: fn(&WriteContext<'_>, &mut Value, &Value)) -> Self {
         self.update = rule;
         self
     }
 }
 
-/// A kind's rules at work.
+/// A strategy that applies a kind's rules.
 pub(crate) struct KindStrategy {
     rules: Rules,
     schema: LazySchema,
     blank: OnceLock<Option<Value>>,
-    /// What of the kind is behind gates.
+    /// The kind's feature-gated members.
     gated: OnceLock<Vec<Gated>>,
     features: Features,
 }
 
 impl KindStrategy {
-    /// Of a kind whose objects have this schema.
+    /// Creates the strategy for a kind with this schema.
     pub(crate) fn new(mut rules: Rules, schema: LazySchema, metadata_revalidation: MetadataRevalidation) -> Self {
         rules.traits.metadata_revalidation = metadata_revalidation;
         let features = Features::default();
         KindStrategy { rules, schema, blank: OnceLock::new(), gated: OnceLock::new(), features }
     }
 
-    /// The status of an object about which nothing has been said, with what Go writes always.
+    /// Returns the status of an empty object, with the fields that Go always serializes.
     fn blank_status(&self) -> Option<Value> {
         let made = || decode(&self.schema, object! {}).ok().and_then(|(object, _)| object.get("status").cloned());
         self.blank.get_or_init(made).clone()
@@ -294,7 +294,7 @@ impl KindStrategy {
         self.rules.subresources.iter().find(|rules| rules.name == name)
     }
 
-    /// Drops members of features that are off, unless the object had any of the feature's before.
+    /// Drops members of disabled features, unless the old object already used the feature.
     fn drop_disabled(&self, cx: &WriteContext<'_>, new: &mut Value, old: Option<&Value>) {
         let of_status = cx.subresource == "status";
         let gated = self.gated.get_or_init(|| {
@@ -429,14 +429,14 @@ impl Strategy for KindStrategy {
     }
 }
 
-/// The metadata that a client may change stays the old one: for subresources that are about something else.
+/// Restores the old client-editable metadata, for subresources that should not change it.
 pub(crate) fn restore_metadata(new: &mut Value, old: &Value) {
     for member in ["deletionTimestamp", "labels", "annotations", "finalizers", "ownerReferences"] {
         restore(new, old, &["metadata", member]);
     }
 }
 
-/// Puts what the old object has at a place into the new one, or removes it if the old one has nothing there.
+/// Copies the old object's value at a path to the new one, or removes it if the old object has none.
 pub(crate) fn restore(new: &mut Value, old: &Value, path: &[&str]) {
     match old.at(path) {
         Some(value) if new.at(path) != Some(value) => new.set(path, value.clone()),

@@ -1,4 +1,4 @@
-//! Objects of any kind that is served in several versions come back from the other version as they went.
+//! Tests that every kind served in several versions round-trips through the other version.
 
 #[path = "../../generic-server/apimachinery/tests/typed/mod.rs"]
 mod typed;
@@ -17,15 +17,15 @@ use proptest::{
 use registry::resource::{Conversion, Converter, Resource};
 use typed::typed;
 
-/// So many objects of each version.
+/// Number of objects per version.
 const EACH: usize = 40;
 
-/// The rows that are stored in another version, with the way between the two and the stored version's schema.
+/// Returns the rows stored in another version, with their conversion and storage schema.
 fn converted(rows: &[Resource]) -> impl Iterator<Item = (&Resource, &dyn Conversion, &'static Schema)> {
     rows.iter().filter_map(|row| {
         let Some(Converter::Rule(conversion)) = &row.conversion else { return None };
         let kind = apimachinery::meta::kind_of(&conversion.to_storage(Value::object()));
-        // A version that is stored and never served has the members of the served one.
+        // A storage-only version has the same members as the served one.
         let stored = builtin::schema_of(GvkRef::new(&kind.group, &kind.version, &row.kind));
         Some((row, &**conversion, stored.unwrap_or_else(|| served_schema(row))))
     })
@@ -35,7 +35,7 @@ fn served_schema(row: &Resource) -> &'static Schema {
     builtin::schema_of(row.gvk()).expect("a served kind")
 }
 
-/// Objects of a type in the form in which they are stored, the same ones each time.
+/// Deterministically generates objects of a type in their stored form.
 fn objects(schema: &'static Schema, api_version: &str, kind: &str) -> Vec<Value> {
     let mut runner = TestRunner::deterministic();
     let strategy = typed(schema, 6);
@@ -51,7 +51,7 @@ fn objects(schema: &'static Schema, api_version: &str, kind: &str) -> Vec<Value>
     (0..EACH).map(|_| object()).collect()
 }
 
-/// What the type has no room for is not made.
+/// Asserts that the value has nothing that the schema cannot represent.
 fn is_of(schema: &Schema, value: &Value) {
     match schema::decode(schema, value.clone()) {
         Ok((_, unknown)) => assert!(unknown.is_empty(), "{unknown:?} in {}", show(value)),
@@ -63,10 +63,10 @@ fn show(value: &Value) -> String {
     String::from_utf8(json::encode_pretty(value)).expect("UTF-8")
 }
 
-/// The kinds of which one version cannot say all that an object of the other may hold before it is validated: autoscaling/v1
-/// tells the types of targets by what they have. In resource.k8s.io/v1beta1 a request is for one kind of device only if it says
-/// something of it, and a device has a part that may be empty; admissionregistration.k8s.io/v1alpha1 has a default of its own.
-/// What has gone that way once stays as it is.
+/// Kinds whose conversion is lossy for unvalidated objects. autoscaling/v1 infers target types from the fields that are
+/// set. In resource.k8s.io/v1beta1, a request is for one kind of device only if it sets a related field, and a device
+/// has a part that may be empty. admissionregistration.k8s.io/v1alpha1 has its own default. Objects are stable after
+/// one round trip.
 const NARROW: [&str; 5] = [
     "HorizontalPodAutoscaler",
     "MutatingAdmissionPolicyBinding",

@@ -1,4 +1,4 @@
-//! What features change in what may be written: each is tried on and off.
+//! Tests how feature gates affect writes, with each gate on and off.
 
 use apimachinery::{Value, codec::json, schema::decode};
 use auth::User;
@@ -7,7 +7,7 @@ use registry::{
     resource::{Resource, WriteContext},
 };
 
-/// All features as they are by default, but for one.
+/// Returns the default features with one gate overridden.
 fn features(gate: &str, on: bool) -> Features {
     let default = Features::default();
     let is_on = |name: &str| if name == gate { on } else { default.is_on(name) };
@@ -24,7 +24,7 @@ fn read(text: &str) -> Value {
     json::decode(text.as_bytes()).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
-/// What becomes of an object that is created, and what is wrong with it.
+/// Returns the object that results from a create, and its validation errors.
 fn create(features: &Features, row: &Resource, object: &str) -> (Value, Vec<String>) {
     let (mut object, _) = decode(&row.schema, read(object)).expect("the shape of the kind");
     let strategy = row.strategy.with_features(features).unwrap_or_else(|| row.strategy.clone());
@@ -43,12 +43,12 @@ fn create(features: &Features, row: &Resource, object: &str) -> (Value, Vec<Stri
     (object, errors)
 }
 
-/// A pod with one container, and more in its spec and in the container.
+/// Builds a single-container pod with extra spec and container fields.
 fn pod(spec: &str, container: &str) -> String {
     format!(r#"{{"metadata":{{"name":"p"}},"spec":{{"containers":[{{"name":"c","image":"i"{container}}}]{spec}}}}}"#)
 }
 
-/// A job with more in its spec.
+/// Builds a job with extra spec fields.
 fn job(spec: &str) -> String {
     format!(
         r#"{{"metadata":{{"name":"j","uid":"u"}},"spec":{{"template":{{"spec":{{"containers":[{{"name":"c","image":"i"}}],"restartPolicy":
@@ -157,7 +157,7 @@ fn what_is_left_of_a_feature_is_what_was_there_before_it() {
         after("ProcMountType", &pods, &mount, &["spec", "containers", "securityContext", "procMount"]),
         "\"Default\""
     );
-    // A volume of no kind that is left is an empty folder to a template, and mounts of what is gone go with it.
+    // In a template, a volume left without a source is an emptyDir. Mounts of dropped volumes are dropped too.
     let volumes = r#","volumes":[{"name":"v","image":{"reference":"r"}},{"name":"e","emptyDir":{}}]"#;
     let mounted = pod(volumes, r#","volumeMounts":[{"name":"v","mountPath":"/v"},{"name":"e","mountPath":"/e"}]"#);
     assert_eq!(after("ImageVolume", &pods, &mounted, &["spec", "volumes", "name"]), "\"e\"");
@@ -209,7 +209,7 @@ fn what_a_feature_forbids_is_allowed_without_it() {
     assert_eq!(create(&features(gate, false), &services, service).1, [""; 0]);
 }
 
-/// An ingress with a backend of this name.
+/// Builds an ingress with the named backend.
 fn ingress(service: &str) -> String {
     format!(
         r#"{{"metadata":{{"name":"i"}},"spec":{{"rules":[{{"http":{{"paths":[{{"path":"/","pathType":"Exact","backend":
@@ -337,7 +337,7 @@ fn members_of_a_feature_are_dropped_without_it() {
         r#"{"metadata":{"name":"e"},"addressType":"IPv4","endpoints":[{"addresses":["1.2.3.4"],"hints":{"forNodes":[{"name":"n"}]}}]}"#,
         &["endpoints", "hints", "forNodes"],
     );
-    // What the feature brings by default is not there without it.
+    // The feature's defaults are not applied while it is disabled.
     check(
         "SELinuxMountReadWriteOncePod",
         &drivers,

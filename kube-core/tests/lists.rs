@@ -1,4 +1,4 @@
-//! Lists are written item by item in every form; what comes of it is what one encoder makes of the whole list.
+//! Tests that encoding a list item by item matches encoding it whole, in every format.
 
 mod served;
 
@@ -39,7 +39,7 @@ fn autoscaler(i: usize) -> Value {
     }
 }
 
-/// A list put together of what single objects are answered as, then encoded at once.
+/// Assembles a list from single-object responses and encodes it whole.
 async fn whole(served: &Served, path: &str, accept: &str) -> Vec<u8> {
     let parameters = accept.split_once(';').map_or("", |(_, parameters)| parameters);
     let transformed = parameters.contains("as=");
@@ -109,7 +109,7 @@ async fn a_list_is_what_its_objects_are() {
         (format!("application/yaml;{metadata}"), false),
         (format!("application/vnd.kubernetes.protobuf;{metadata}"), true),
     ] {
-        // Twice: what is noted and kept of objects the first time is used the second time.
+        // Run twice: the second pass uses the per-object data cached by the first.
         for _ in 0..2 {
             let path = "/api/v1/namespaces/default/configmaps";
             check(&served, path, &accept, known_length).await;
@@ -125,7 +125,7 @@ async fn a_list_is_what_its_objects_are() {
 #[tokio::test]
 async fn text_that_cannot_be_parsed_is_an_error_before_the_header() {
     let configmaps: Vec<Value> = (0..900).map(configmap).collect();
-    // The metadata of one can be read, so the cache takes it.
+    // The corrupt object's metadata is readable, so the cache accepts it.
     let spoil = |i, stored: Bytes| if i == 880 { stored.slice(..stored.len() - 1) } else { stored };
     let served = Served::start_with("", "configmaps", &configmaps, spoil).await;
     let path = "/api/v1/namespaces/default/configmaps";

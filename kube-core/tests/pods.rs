@@ -1,4 +1,4 @@
-//! The rules of pods, by what a client is told: a fragment of a spec, and the findings about it.
+//! Tests pod rules as a client sees them: spec fragments and their expected errors.
 
 use apimachinery::{Value, array, codec::json, object, schema::apply_defaults};
 use auth::User;
@@ -13,7 +13,7 @@ fn parse(text: &str) -> Value {
     json::decode(text.as_bytes()).expect("valid JSON")
 }
 
-/// A pod whose spec has these members beside a container.
+/// Builds a pod with a container and these spec members.
 fn pod(row: &Resource, spec: &str) -> Value {
     let mut pod = object! {
         "metadata" => object! { "name" => "p", "namespace" => "n" },

@@ -1,4 +1,4 @@
-//! Roles and bindings count for the question after the write, whatever was written before.
+//! Tests that role and binding writes apply to the next authorization check, regardless of earlier writes.
 
 mod granted;
 
@@ -11,7 +11,7 @@ use auth::{Attributes, Authorizer as _, Decision, User};
 use granted::{Granted, binding, role};
 
 impl Granted {
-    /// What alice of the group dev is told who lists a resource in the namespace `n`.
+    /// Returns the decision for alice, in group dev, listing a resource in namespace `n`.
     async fn list(&self, resource: &str) -> Decision {
         let groups = vec![Str::from("dev"), Str::from("system:authenticated")];
         let user = User { name: "alice".into(), groups, ..User::default() };
@@ -44,7 +44,7 @@ async fn every_write_counts_for_the_next_question() {
     granted.registries[CLUSTER_ROLES].edit("", "reader", "", |_| Ok(more.clone())).await.expect("edited");
     assert_eq!(granted.list("secrets").await, Decision::allow(allowed));
 
-    // Of two bindings the first by name is told.
+    // Of two bindings, the first by name is reported.
     write(ROLE_BINDINGS, binding(Some("n"), "a", "Role/own", "User/alice")).await;
     write(ROLE_BINDINGS, binding(Some("m"), "a", "Role/own", "User/alice")).await;
     let missing = "RBAC: role.rbac.authorization.k8s.io \"own\" not found";

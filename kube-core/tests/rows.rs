@@ -1,4 +1,5 @@
-//! The rows say what the real server's discovery says. `discovery.tsv` holds the facts, one resource or subresource a line.
+//! Tests that the rows match upstream's discovery. `discovery.tsv` holds the expected data, one resource or subresource
+//! per line.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -10,7 +11,7 @@ use registry::{
     resource::{Emulation, Enablement, Resource, SubresourceKind},
 };
 
-/// Group version, name and the facts in discovery's words.
+/// Returns the expected discovery entries by group version and name.
 fn facts() -> BTreeMap<(String, String), Value> {
     let text = include_str!("discovery.tsv");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
@@ -137,7 +138,7 @@ fn a_server_that_behaves_like_an_older_version_serves_what_that_had() {
     check(33, &[("api/beta", "true")], false, claims, false);
     check(33, &[("api/beta", "true")], true, claims, true);
     check(33, &[], true, claims, false);
-    // Of an older version that is served, newer ones are; but nothing that is said to be off.
+    // Serving an older version also serves newer ones, unless they are explicitly disabled.
     check(33, &[("resource.k8s.io/v1beta1", "true")], false, beta2, false);
     check(33, &[("resource.k8s.io/v1beta1", "true")], true, beta2, true);
     let without = [("resource.k8s.io/v1beta1", "true"), ("resource.k8s.io/v1beta2", "false")];
@@ -232,7 +233,7 @@ fn the_aggregated_form_leaves_out_the_group_and_version_of_a_built_in_kind() {
     assert_eq!(eviction[0].get("responseKind"), Some(&expect));
 }
 
-/// The rows that are served when nothing is said.
+/// Returns the rows served by default.
 fn on_by_default() -> Vec<Resource> {
     let settings = RegistrySettings::default();
     kube_core::resources().into_iter().filter(|row| settings.serves(row)).collect()

@@ -1,5 +1,5 @@
-//! Writes against a store whose caches may be behind, and against other writers: they win the races that they should win,
-//! and whoever has seen an answer finds it in everything that follows.
+//! Tests writes with stale caches and concurrent writers: races resolve correctly, and an acknowledged result is
+//! visible to all later requests.
 
 mod late;
 
@@ -18,7 +18,7 @@ use storage::{Memory, Store, cache::ReadAt};
 
 const NAMESPACE: &str = "default";
 
-/// A server's registry of a kind.
+/// Builds a server's registry for a kind.
 async fn registry(store: Arc<dyn Store>, plural: &str, admission: Arc<dyn Admission>) -> Arc<Registry> {
     let rows = kube_core::resources();
     let row = rows.into_iter().find(|row| row.group.is_empty() && row.plural == plural).expect("a row");
@@ -40,7 +40,7 @@ fn config_map(name: &str, key: &str, value: &str) -> Value {
     }
 }
 
-/// Runs a write as a client's.
+/// Runs a write as a client.
 async fn write<T>(registry: &Registry, dry_run: bool, run: impl AsyncFnOnce(&mut Write<'_>) -> T) -> T {
     let options = WriteOptions { dry_run, field_manager: "test".into(), ..WriteOptions::default() };
     let (user, mut warnings) = (User::anonymous(), Vec::new());
@@ -86,12 +86,12 @@ fn version(written: &Written) -> Str {
     parse(&written.bytes).str_at(&["metadata", "resourceVersion"]).expect("a version").into()
 }
 
-/// The code of an answer, 200 for success.
+/// Returns a result's status code, 200 for success.
 fn code<T>(result: &Result<T, Status>) -> u16 {
     result.as_ref().map_or_else(|status| status.code, |_| 200)
 }
 
-/// A small source of chance (xorshift).
+/// A small random number generator (xorshift).
 struct Chance(u64);
 
 impl Chance {
@@ -103,7 +103,7 @@ impl Chance {
     }
 }
 
-/// What one client knows, who is alone: what each object holds and its version, and the versions before.
+/// The state that a sole client expects: each object's value and version, and earlier versions.
 #[derive(Default)]
 struct Model {
     objects: BTreeMap<String, (String, Str)>,
@@ -113,7 +113,7 @@ struct Model {
 impl Model {
     fn note(&mut self, name: &str, value: &str, written: &Written) {
         let before = self.objects.insert(name.to_owned(), (value.to_owned(), version(written)));
-        // A write that changes nothing keeps the version.
+        // A no-op write keeps the version.
         self.old.extend(before.map(|(_, version)| version).filter(|before| *before != version(written)));
     }
 
@@ -121,7 +121,7 @@ impl Model {
         self.old.extend(self.objects.remove(name).map(|(_, version)| version));
     }
 
-    /// One request to a server, and whether its answer is the one that fits.
+    /// Sends one request to a server and checks the response against the model.
     async fn step(&mut self, server: &Arc<Registry>, chance: &mut Chance, step: usize) {
         let (name, value) = (format!("c{}", chance.below(3)), format!("v{}", chance.below(4)));
         let known = self.objects.get(&name).cloned();
@@ -209,7 +209,7 @@ async fn a_client_finds_its_writes_through_servers_whose_caches_are_late() {
     }
 }
 
-/// Two servers on a store that takes its time, and whose caches hear of changes at once or never.
+/// Builds two servers on a slow store, whose caches receive changes immediately or never.
 async fn slow_servers(hears: bool) -> [Arc<Registry>; 2] {
     let memory = Memory::new();
     let stores = [Late::new(&memory, 3), Late::new(&memory, 5)];
@@ -294,10 +294,10 @@ async fn finalizers_and_deletions_are_judged_by_what_the_store_holds() {
     let mut held = config_map("c", "k", "v");
     held.set(&["metadata", "finalizers"], apimachinery::array!["example.com/x"]);
     put(&servers[0], "c", held).await.expect("written");
-    // Another server, whose cache knows no finalizer.
+    // Another server, whose cache has not seen the finalizer.
     let gone = delete(&servers[1], "c", &DeleteOptions::default()).await.expect("deleted");
     assert!(matches!(gone, Deleted::Marked(_)), "{gone:?}");
-    // And one that knows neither: the object goes with its last finalizer.
+    // And one that has seen neither write: removing the last finalizer deletes the object.
     put(&servers[0], "c", config_map("c", "k", "v")).await.expect("written");
     assert_eq!(code(&servers[1].get(NAMESPACE, "c", ReadAt::Latest).await), 404);
     assert_eq!(code(&put(&servers[1], "c", config_map("c", "k", "v")).await), 404);

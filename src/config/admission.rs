@@ -16,10 +16,10 @@ use registry::features::GateState;
 use super::{Findings, manifests};
 use crate::flags::Parsed;
 
-/// One plugin.
+/// An admission plugin.
 struct Plugin {
     name: &'static str,
-    /// Whether it runs unless a flag says otherwise.
+    /// Whether it is enabled by default.
     default: bool,
 }
 
@@ -76,11 +76,11 @@ static PLUGINS: [Plugin; 41] = [
 /// The enabled admission plugins and their settings.
 #[derive(Clone, Debug)]
 pub struct Admission {
-    /// Their names, in the order in which they run.
+    /// The plugin names, in execution order.
     pub plugins: Vec<&'static str>,
-    /// What they are told.
+    /// The plugin settings.
     pub settings: PluginSettings,
-    /// What plugins that judge by policies and webhooks are told, by their names.
+    /// Configurations of policy and webhook plugins, by name.
     pub configs: Vec<(&'static str, PluginConfig)>,
 }
 
@@ -141,7 +141,7 @@ impl Admission {
     }
 }
 
-/// Reads the file that configures plugins: what it says to each stands in it, or in another file that it names.
+/// Reads the admission configuration file. Each plugin's configuration is inline or in a referenced file.
 fn configure(
     file: &Path,
     running: &[&'static str],
@@ -154,7 +154,7 @@ fn configure(
     if !known.contains(&kind.0) || kind.1 != "AdmissionConfiguration" {
         return Err(format!("{}: {} {} is no AdmissionConfiguration", file.display(), kind.0, kind.1));
     }
-    // Members that nobody knows count for nothing, as upstream has it.
+    // As upstream, unknown members are ignored.
     let decoded = schema::decode_text(&shape(kind.0.rsplit('/').next().unwrap_or_default()), config, None);
     let (config, _) = decoded.map_err(|why| format!("{}: {why}", file.display()))?;
     for plugin in config.get("plugins").and_then(Value::as_array).unwrap_or_default() {
@@ -180,7 +180,7 @@ fn configure(
     Ok(())
 }
 
-/// What the file says, in a version.
+/// Returns the file's schema for a version.
 fn shape(version: &str) -> Schema {
     let plugin = [text("name"), text("path"), pointer("configuration", Schema::of(Shape::Any))];
     let plugin = object(format!("{version}.AdmissionPluginConfiguration"), plugin);

@@ -21,30 +21,30 @@ pub struct Audit {
 /// Settings for the audit log backend, which writes to a file or standard output.
 #[derive(Clone, Debug)]
 pub struct AuditLog {
-    /// The file; none: standard output.
+    /// The log file; `None` for standard output.
     pub file: Option<LogFile>,
-    /// How a line looks.
+    /// The line format.
     pub format: Format,
-    /// How the log is fed.
+    /// The delivery mode.
     pub mode: Mode,
-    /// What is cut.
+    /// Truncation limits.
     pub limits: Option<Limits>,
 }
 
 /// Settings for the audit webhook backend.
 #[derive(Clone, Debug)]
 pub struct AuditWebhook {
-    /// Its kubeconfig.
+    /// The webhook's kubeconfig.
     pub file: PathBuf,
-    /// The first pause after a failure.
+    /// Initial backoff after a failure.
     pub backoff: Duration,
-    /// How the webhook is fed.
+    /// The delivery mode.
     pub mode: Mode,
-    /// What is cut.
+    /// Truncation limits.
     pub limits: Option<Limits>,
 }
 
-/// The one version of events.
+/// The only supported event version.
 const VERSION: &str = "audit.k8s.io/v1";
 const MEGABYTE: u64 = 1 << 20;
 
@@ -99,7 +99,7 @@ impl AuditLog {
     }
 }
 
-/// How a backend is fed.
+/// Parses a backend's delivery mode.
 fn mode(flags: &Parsed, backend: &str, findings: &mut Findings) -> Mode {
     match flags.text(&format!("audit-{backend}-mode")).as_str() {
         "blocking" => Mode::Blocking,
@@ -114,7 +114,7 @@ fn mode(flags: &Parsed, backend: &str, findings: &mut Findings) -> Mode {
     }
 }
 
-/// How batches are gathered. The first thing that is wrong is told, as upstream does.
+/// Parses the batching settings. As upstream, only the first error is reported.
 fn batching(flags: &Parsed, backend: &str, findings: &mut Findings) -> Batching {
     let name = |what: &str| format!("audit-{backend}-batch-{what}");
     let mut wrong = None;

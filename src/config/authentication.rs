@@ -21,7 +21,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Authentication settings.
 #[derive(Clone, Debug)]
 pub struct Authentication {
-    /// `--anonymous-auth`, off when everything is allowed to everyone, or what the configuration file says.
+    /// `--anonymous-auth` (off if authorization allows everything), or the configuration file's setting.
     pub anonymous: Anonymous,
     /// `--oidc-*`, or `--authentication-config`.
     pub identity_providers: IdentityProviders,
@@ -29,7 +29,7 @@ pub struct Authentication {
     pub bootstrap_tokens: bool,
     /// `--authentication-token-webhook-*`.
     pub token_webhook: Option<TokenWebhook>,
-    /// `--client-ca-file`; `None`: the server's own authority.
+    /// `--client-ca-file`; `None` uses the server's own CA.
     pub client_ca: Option<PathBuf>,
     /// `--token-auth-file`.
     pub token_file: Option<PathBuf>,
@@ -44,18 +44,18 @@ pub struct Authentication {
 pub struct TokenWebhook {
     /// The kubeconfig.
     pub file: PathBuf,
-    /// The version of the reviews.
+    /// The TokenReview version.
     pub version: &'static str,
-    /// How long its answers are kept; zero: not at all.
+    /// How long responses are cached; zero disables caching.
     pub cache_ttl: Duration,
 }
 
 /// Request header authentication settings: the trusted proxies and the headers that identify the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// `--requestheader-client-ca-file`, the authority of the proxies' certificates; `None`: the server's own.
+    /// `--requestheader-client-ca-file`, the CA for proxy certificates; `None` uses the server's own.
     pub client_ca: Option<PathBuf>,
-    /// Common names that may; empty: any, of the server's own authority its own proxy.
+    /// Allowed common names. Empty allows any or, with the server's own CA, only its own proxy client.
     pub allowed_names: Vec<String>,
     /// Headers with the user's name.
     pub username_headers: Vec<String>,
@@ -70,21 +70,21 @@ pub struct RequestHeader {
 /// Service account token settings.
 #[derive(Clone, Debug)]
 pub struct ServiceAccounts {
-    /// `--service-account-issuer`; the first signs. Never empty.
+    /// `--service-account-issuer`; the first is used for signing. Never empty.
     pub issuers: Vec<String>,
-    /// `--api-audiences`; the issuers when it is not given.
+    /// `--api-audiences`; defaults to the issuers.
     pub audiences: Vec<String>,
-    /// `--service-account-key-file`; empty: the public half of the signing key.
+    /// `--service-account-key-file`; if empty, the signing key's public key is used.
     pub keys: Vec<PathBuf>,
-    /// `--service-account-signing-key-file`; `None`: the server's own key.
+    /// `--service-account-signing-key-file`; `None` uses the server's own key.
     pub signing_key: Option<PathBuf>,
-    /// `--service-account-signing-endpoint`: the socket of an external signer, which has the keys then; empty: none.
+    /// `--service-account-signing-endpoint`: the socket of an external signer that holds the keys; empty when unset.
     pub signing_endpoint: String,
     /// `--service-account-lookup`.
     pub lookup: bool,
     /// `--service-account-extend-token-expiration`.
     pub extend_expiration: bool,
-    /// `--service-account-max-token-expiration`; `None`: as long as asked for.
+    /// `--service-account-max-token-expiration`; `None` means no limit.
     pub max_expiration: Option<Duration>,
     /// `--service-account-jwks-uri`, empty when unset.
     pub jwks_uri: String,
@@ -99,7 +99,7 @@ impl Authentication {
     ) -> Self {
         let mut anonymous = flags.bool("anonymous-auth");
         if anonymous && authorization.file.is_none() && authorization.has(AuthorizerType::AlwaysAllow) {
-            // As upstream: everything for everyone must not mean everything for strangers.
+            // As upstream, allowing everything must not extend to unauthenticated clients.
             anonymous = false;
             if flags.is_given("anonymous-auth") {
                 findings.warn("anonymous requests are refused, because AlwaysAllow would let them do anything");
@@ -137,7 +137,7 @@ fn token_webhook(flags: &Parsed, findings: &mut Findings) -> Option<TokenWebhook
     }
 }
 
-/// Whoever has the headers of UIDs read must have the feature.
+/// Checks that the feature gate is enabled if UID headers are configured.
 fn check_uid_headers(flags: &Parsed, features: &GateState, findings: &mut Findings) {
     const GATE: &str = "RemoteRequestHeaderUID";
     if !features.is_on(GATE) && !flags.list("requestheader-uid-headers").is_empty() {
@@ -145,7 +145,7 @@ fn check_uid_headers(flags: &Parsed, features: &GateState, findings: &mut Findin
     }
 }
 
-/// Without flags: the headers that every aggregated API server expects.
+/// Parses the request header flags, defaulting to the headers that aggregated API servers expect.
 fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
     let client_ca = findings.file(flags, "requestheader-client-ca-file");
     let allowed_names = flags.list("requestheader-allowed-names");
@@ -178,10 +178,10 @@ fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
     }
 }
 
-/// Whether two files have a certificate in common.
+/// Returns whether two files share a certificate.
 fn overlap(one: &Path, other: &Path) -> bool {
     let certificates = |path: &Path| -> HashSet<Vec<u8>> {
-        let text = std::fs::read(path).unwrap_or_default(); // what cannot be read is told elsewhere
+        let text = std::fs::read(path).unwrap_or_default(); // read errors are reported elsewhere
         let certificates = pem::blocks(&text).filter(|block| block.label == b"CERTIFICATE");
         certificates.map(|block| block.der).collect()
     };
@@ -191,7 +191,7 @@ fn overlap(one: &Path, other: &Path) -> bool {
 fn issuers(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
     let issuers = flags.list("service-account-issuer");
     for (at, issuer) in issuers.iter().enumerate() {
-        // A plain name is allowed; with a colon it must be a URL, as the tokens' specification asks.
+        // A plain name is allowed, but the JWT specification requires a URL if it contains a colon.
         let url = if issuer.contains(':') { GoUrl::parse(issuer).map(|_| ()) } else { Ok(()) };
         if let Err(why) = url {
             findings.error(format!(
@@ -206,7 +206,7 @@ fn issuers(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
     if issuers.is_empty() { vec!["https://kubernetes.default.svc.cluster.local".to_owned()] } else { issuers }
 }
 
-/// An external signer has all keys, so that none can be given beside it.
+/// Parses the signing endpoint. An external signer holds all keys, so key files cannot also be given.
 fn signing_endpoint(flags: &Parsed, features: &GateState, findings: &mut Findings) -> String {
     let endpoint = flags.text("service-account-signing-endpoint");
     if endpoint.is_empty() {

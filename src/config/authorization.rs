@@ -15,17 +15,17 @@ use crate::flags::Parsed;
 /// Authorization settings.
 #[derive(Clone, Debug)]
 pub struct Authorization {
-    /// The authorizers, asked in this order; never empty where nothing is wrong.
+    /// The authorizers, in evaluation order; never empty in a valid configuration.
     pub authorizers: Vec<AuthorizerConfig>,
-    /// `--authorization-config`, and its content: where they come from, if not from flags.
+    /// `--authorization-config` and its content, if used instead of flags.
     pub file: Option<(PathBuf, Vec<u8>)>,
-    /// `--authorization-policy-file`: what ABAC decides by.
+    /// `--authorization-policy-file`: the ABAC policy.
     pub policies: Option<PathBuf>,
-    /// Whether authorizers are told of selectors.
+    /// Whether authorizers receive selectors.
     pub selectors: SelectorSupport,
 }
 
-/// What cannot be combined with a file.
+/// Flags that cannot be combined with a configuration file.
 const FLAGS: [&str; 5] = [
     "authorization-mode",
     "authorization-webhook-config-file",
@@ -34,7 +34,7 @@ const FLAGS: [&str; 5] = [
     "authorization-webhook-cache-unauthorized-ttl",
 ];
 
-/// How long a webhook that flags name may take.
+/// Timeout for a webhook configured by flags.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Authorization {
@@ -54,7 +54,7 @@ impl Authorization {
         Self { policies, ..authorization }
     }
 
-    /// Whether there is an authorizer of this type.
+    /// Returns whether there is an authorizer of this type.
     pub fn has(&self, of_type: AuthorizerType) -> bool {
         self.authorizers.iter().any(|authorizer| authorizer.of_type == of_type)
     }
@@ -66,7 +66,7 @@ impl Authorization {
                  defined",
             );
         }
-        let content = std::fs::read(&path).unwrap_or_default(); // that it cannot be opened is told already
+        let content = std::fs::read(&path).unwrap_or_default(); // open errors are already reported
         let rules = AuthorizationRules { selectors, ..AuthorizationRules::default() };
         let authorizers = config::read(&content, &rules).unwrap_or_else(|why| {
             findings.error(format!("--authorization-config: {}: {why}", path.display()));
@@ -76,7 +76,7 @@ impl Authorization {
     }
 }
 
-/// The authorizers that `--authorization-mode` names, each once.
+/// Returns the distinct authorizers in `--authorization-mode`.
 fn from_modes(flags: &Parsed, has_policies: bool, findings: &mut Findings) -> Vec<AuthorizerConfig> {
     let names = flags.list("authorization-mode");
     let kubeconfig = findings.file(flags, "authorization-webhook-config-file");
@@ -111,7 +111,7 @@ fn from_modes(flags: &Parsed, has_policies: bool, findings: &mut Findings) -> Ve
     authorizers
 }
 
-/// The webhook that flags name.
+/// Returns the webhook configured by flags.
 fn webhook(flags: &Parsed, kubeconfig: Option<PathBuf>, findings: &mut Findings) -> Option<AuthorizerConfig> {
     let name = flags.text("authorization-webhook-version");
     let version = ReviewVersion::of_name(&name);

@@ -9,14 +9,14 @@ use std::{
 /// A network address and prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cidr {
-    /// The first address (the bits behind the prefix are zero).
+    /// The first address (host bits are zero).
     pub network: IpAddr,
-    /// The fixed bits: up to 32 or 128.
+    /// The prefix length: up to 32 or 128.
     pub prefix: u8,
 }
 
 impl Cidr {
-    /// The address at this distance from the first; `None` outside the network.
+    /// Returns the address at this offset; `None` if it is outside the network.
     pub fn nth(&self, distance: u128) -> Option<IpAddr> {
         let free = self.bits() - u32::from(self.prefix);
         if free < 128 && distance >> free != 0 {

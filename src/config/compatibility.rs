@@ -30,7 +30,7 @@ pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
     versions
 }
 
-/// The minor version that is given for this component: `1.35` or `kube=1.35`.
+/// Parses the minor version for this component: `1.35` or `kube=1.35`.
 fn of_kube(list: &[String]) -> Result<Option<u32>, String> {
     let mut found: Option<u32> = None;
     for text in list {

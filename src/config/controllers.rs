@@ -14,16 +14,17 @@ pub struct Controllers {
     pub selection: Selection,
     /// `--root-ca-file`.
     pub root_ca: Option<PathBuf>,
-    /// `--cluster-signing-cert-file` and its like; none: nobody was named.
+    /// `--cluster-signing-cert-file` and related flags; `None` when unset.
     pub authorities: Option<Authorities>,
     /// `--cluster-signing-duration`.
     pub signing_duration: Duration,
 }
 
-/// Whether the server is a control plane by itself, which runs all controllers unless `--controllers` says otherwise.
+/// Returns whether the server is a standalone control plane, which runs all controllers unless `--controllers`
+/// overrides that.
 ///
-/// Upstream cannot start without either of these flags. A command line that has one was written for a server without
-/// controllers, and a drop-in must not start deleting and creating objects under it.
+/// Upstream requires both of these flags. A command line with either was written for a server without controllers, so a
+/// drop-in replacement must not start deleting and creating objects.
 fn is_standalone(flags: &Parsed) -> bool {
     flags.list("etcd-servers").is_empty() && !flags.is_given("service-account-issuer")
 }
@@ -44,7 +45,7 @@ impl Controllers {
     }
 }
 
-/// Who signs requests for certificates: one for all signers, or some of them each with its own.
+/// Parses the CAs for certificate signing requests: one for all signers, or separate ones for individual signers.
 fn authorities(flags: &Parsed, findings: &mut Findings, duration: Duration) -> Option<Authorities> {
     let mut files = |signer: &str| {
         let (certificate, key) =

@@ -32,7 +32,7 @@ const KIND: ConfigKind = ConfigKind {
     schema,
 };
 
-/// Where errors say that something stands.
+/// The field path used in errors.
 const PLACE: &str = "service.connection";
 
 fn schema(version: &str) -> Schema {
@@ -49,7 +49,7 @@ fn schema(version: &str) -> Schema {
     root(name("EgressSelectorConfiguration"), [list("egressSelections", selection)])
 }
 
-/// What the file says; `None` if there is none, or it says nothing.
+/// Reads the egress selector file; `None` if it is unset or has no selections.
 pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Selections> {
     let path = flags.text("egress-selector-config-file");
     if path.is_empty() {
@@ -163,7 +163,7 @@ fn check_connect(transport: &Value, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// A transport as Go prints its struct.
+/// Formats a transport as Go prints its struct.
 fn as_go_shows(tcp: &Value) -> BadValue {
     let shown = |of: &Value, names: &[(&str, &str)]| {
         let fields = names.iter().map(|(name, key)| format!("{name:?}:{}", quote(said(of, &[key]))));
@@ -207,7 +207,7 @@ fn check_tls(tls: &Value, errors: &mut Vec<FieldError>) {
     check("clientKey", "client key", Some("Using TLS requires requires clientKey"));
 }
 
-/// The proxy of a selection that is sound.
+/// Returns the proxy of a validated selection.
 fn proxy(service: &Value) -> Result<Option<Proxy>, String> {
     let transport = service.at(&["connection", "transport"]).unwrap_or(&Value::Null);
     let socket = member(transport, "uds").map(|uds| said(uds, &["udsName"]).into());

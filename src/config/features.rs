@@ -10,7 +10,7 @@ use registry::{
 use super::Findings;
 use crate::flags::Parsed;
 
-/// `--feature-gates`: gates as they are set, in the version that is emulated.
+/// Resolves `--feature-gates` for the emulated version.
 pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings) -> GateState {
     // The parser has checked that the values are booleans.
     let is_true = |value: String| matches!(value.as_bytes()[0], b'1' | b't' | b'T');
@@ -22,7 +22,7 @@ pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings)
     })
 }
 
-/// `--runtime-config`: which API versions are served, of those that the emulated version has.
+/// Resolves `--runtime-config`: which of the emulated version's API versions are served.
 pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, findings: &mut Findings) -> Enablement {
     let emulation = Emulation {
         minor: versions.emulated,
@@ -30,7 +30,7 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
         named_forward: flags.bool("runtime-config-emulation-forward-compatible"),
     };
     let apis = Enablement::parse(&flags.map("runtime-config"));
-    // Only emulation asks what there is: the rows are a sight to look through.
+    // Going through the rows is expensive, and only emulation needs them.
     let apis = apis.map_err(|error| error.to_string());
     let apis = match versions.emulates() {
         true => apis.and_then(|apis| apis.emulating(emulation, &rows(features)).map_err(|error| error.to_string())),
@@ -42,7 +42,7 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
     })
 }
 
-/// The rows of built-in resources whose features are on.
+/// Returns the rows of built-in resources whose features are enabled.
 fn rows(features: &GateState) -> Vec<Resource> {
     let is_on = |row: &Resource| row.availability.gate.is_none_or(|gate| features.is_on(gate));
     kube_core::resources().into_iter().filter(is_on).collect()

@@ -17,7 +17,7 @@ use registry::features::GateState;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// The flags that speak of one provider.
+/// The flags that configure a single provider.
 const FLAGS: [&str; 9] = [
     "oidc-issuer-url",
     "oidc-client-id",
@@ -33,13 +33,13 @@ const FLAGS: [&str; 9] = [
 /// The identity providers.
 #[derive(Clone, Debug, Default)]
 pub struct IdentityProviders {
-    /// `--authentication-config`, and what it holds; it is followed.
+    /// `--authentication-config` and its content. The file is watched for changes.
     pub file: Option<(PathBuf, Vec<u8>)>,
-    /// What it says, or the flags.
+    /// The configuration, from the file or the flags.
     pub config: AuthenticationConfiguration,
     /// The compiled expressions of each provider.
     pub compiled: Authenticators,
-    /// How tokens may be signed.
+    /// Allowed token signing algorithms.
     pub algorithms: Vec<Algorithm>,
 }
 
@@ -85,7 +85,7 @@ impl IdentityProviders {
         providers
     }
 
-    /// What configurations are judged by.
+    /// Returns the rules for validating configurations.
     pub(crate) fn rules(own_issuers: Vec<Str>, features: &GateState) -> IssuerRules {
         IssuerRules {
             own_issuers,
@@ -94,7 +94,7 @@ impl IdentityProviders {
         }
     }
 
-    /// Where requests may be anonymous, if the file says something about that.
+    /// Returns where anonymous requests are allowed, if the file configures that.
     pub(super) fn anonymous(&self) -> Option<Anonymous> {
         Some(match self.config.anonymous.as_ref()? {
             AnonymousConfig { enabled: false, .. } => Anonymous::Refused,
@@ -136,7 +136,7 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
     let text = |flag: &str| Str::from(flags.text(flag));
     let (url, claim, prefix) = (text("oidc-issuer-url"), text("oidc-username-claim"), text("oidc-username-prefix"));
     let prefix = match prefix.as_str() {
-        // Names of several providers must not be the same; addresses are.
+        // Usernames from different providers must not collide, but email addresses are global.
         "" if claim != "email" => format!("{url}#").into(),
         "-" => Str::default(),
         _ => prefix,

@@ -14,7 +14,7 @@ pub enum LogFormat {
     /// A line of text with key=value fields.
     #[default]
     Text,
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -23,15 +23,15 @@ pub enum LogFormat {
 pub struct Logging {
     /// `--v`.
     pub verbosity: i64,
-    /// `--vmodule`: levels of single modules.
+    /// `--vmodule`: per-module levels.
     pub modules: BTreeMap<String, i64>,
     /// `--logging-format`.
     pub format: LogFormat,
     /// `--log-text-split-stream`, `--log-json-split-stream`: errors go to standard error, the rest to standard output.
     pub split: bool,
-    /// `--log-text-info-buffer-size`, `--log-json-info-buffer-size`: bytes of the rest that are kept back.
+    /// `--log-text-info-buffer-size`, `--log-json-info-buffer-size`: buffer size for non-error lines, in bytes.
     pub buffer: usize,
-    /// `--log-flush-frequency`: how long they are kept back at most.
+    /// `--log-flush-frequency`: maximum time that lines stay buffered.
     pub flush_every: Duration,
 }
 
@@ -65,12 +65,12 @@ impl Logging {
     }
 }
 
-/// Whether the lines of a format are split by how bad they are, and how much of what is not bad is kept back.
+/// Returns whether a format's lines are split by severity, and the buffer size for non-error lines.
 fn streams(format: &str, flags: &Parsed, features: &GateState, findings: &mut Findings) -> (bool, usize) {
     const GATE: &str = "LoggingAlphaOptions";
     let split = flags.bool(&format!("log-{format}-split-stream"));
     let size = flags.text(&format!("log-{format}-info-buffer-size"));
-    // The parser has checked that it is a quantity, if it is there.
+    // The parser has checked that the value, if set, is a quantity.
     let bytes = Quantity::parse(&size).ok().map_or(0, |size| size.value());
     for (is_set, option) in [(split, "splitStream"), (bytes != 0, "infoBufferSize")] {
         if is_set && !features.is_on(GATE) {

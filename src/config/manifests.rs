@@ -12,12 +12,12 @@ use apimachinery::{
 use outbound::WebhookUsers;
 use registry::features::Features;
 
-/// What one plugin is told.
+/// The configuration kind of one plugin.
 struct Kind {
     plugin: &'static str,
     kind: &'static str,
     go_type: &'static str,
-    /// Where upstream has its registry of kinds, as its errors say.
+    /// The location of upstream's scheme, as shown in its errors.
     registry: &'static str,
 }
 
@@ -52,10 +52,10 @@ const KINDS: [Kind; 4] = [
     },
 ];
 
-/// What a plugin is told by its configuration; `None` if it is no plugin that judges writes by policies or webhooks.
+/// Parses a plugin's configuration; `None` if it is not a policy or webhook plugin.
 ///
 /// # Errors
-/// What is wrong with the configuration.
+/// The configuration is invalid.
 pub(super) fn read(plugin: &str, said: &Value, features: &Features) -> Result<Option<PluginConfig>, String> {
     let Some(kind) = KINDS.iter().find(|kind| kind.plugin == plugin) else { return Ok(None) };
     let untyped = Untyped::read(&json::encode(said)).map_err(|why| why.to_string())?;
@@ -124,7 +124,7 @@ mod tests {
         }
     }
 
-    /// The directory that a plugin is told to read.
+    /// Returns the directory that a plugin is configured to read.
     fn directory(plugin: &str, said: &Value, features: &Features) -> Result<Option<PathBuf>, String> {
         read(plugin, said, features).map(|config| config.unwrap_or_default().directory)
     }

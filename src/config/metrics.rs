@@ -8,7 +8,7 @@ use generic_server::metrics::MetricsFilter;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// What the flags say of metrics.
+/// Builds the metrics filter from the flags.
 pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
     let mut shown =
         MetricsFilter { disabled: flags.list("disabled-metrics").into_iter().collect(), ..Default::default() };
@@ -33,14 +33,14 @@ pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
     shown
 }
 
-/// The minor version before this one: no metric was hidden since.
+/// Returns the previous minor version. No metric has been hidden since then.
 fn previous_minor() -> String {
     let mut parts = env!("CARGO_PKG_VERSION").split('.');
     let (major, minor) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
     format!("{major}.{}", minor.parse::<u32>().map_or(0, |minor| minor.saturating_sub(1)))
 }
 
-/// `FAMILY,LABEL` may have these values, which commas part.
+/// Allows these comma-separated values for `FAMILY,LABEL`.
 fn allow(shown: &mut MetricsFilter, key: &str, values: &str, findings: &mut Findings) {
     let Some((family, label)) = key.split_once(',').filter(|(family, label)| !family.is_empty() && !label.is_empty())
     else {
@@ -50,7 +50,7 @@ fn allow(shown: &mut MetricsFilter, key: &str, values: &str, findings: &mut Find
     shown.allowed.insert((family.trim().to_owned(), label.trim().to_owned()), values);
 }
 
-/// The pairs of a manifest.
+/// Reads a manifest's key-value pairs.
 fn read(path: &str) -> Result<Vec<(String, String)>, String> {
     let text = std::fs::read(path).map_err(|error| error.to_string())?;
     let document = yaml::decode(&text).map_err(|error| error.to_string())?;

@@ -49,63 +49,63 @@ use crate::{VERSION, flags::Parsed};
 pub struct Config {
     /// `--data-dir`: the embedded store, certificates, keys, the admin's kubeconfig.
     pub data_dir: PathBuf,
-    /// The port, TLS, connections and their end.
+    /// Port, TLS, connection and shutdown settings.
     pub serving: Serving,
-    /// Limits and headers of requests.
+    /// Request limits and headers.
     pub requests: Requests,
-    /// Who a client is.
+    /// Authentication settings.
     pub authentication: Authentication,
-    /// What it may do.
+    /// Authorization settings.
     pub authorization: Authorization,
-    /// What is audited, and where the events go.
+    /// Audit policy and backends.
     pub audit: Audit,
-    /// Where objects are kept.
+    /// Storage settings.
     pub storage: Storage,
-    /// Which admission plugins run.
+    /// Enabled admission plugins.
     pub admission: Admission,
-    /// Which API versions are served.
+    /// Served API versions.
     pub apis: registry::resource::Enablement,
     /// Feature gates that were set.
     pub features: GateState,
-    /// Which version of Kubernetes the server behaves like, and which others must be able to work beside it.
+    /// The emulated and minimum compatibility versions of Kubernetes.
     pub versions: Versions,
-    /// Addresses and ports of services.
+    /// Service addresses and ports.
     pub services: Services,
-    /// How kubelets are reached.
+    /// Kubelet connection settings.
     pub kubelet: Kubelet,
-    /// How aggregated servers and webhooks are reached.
+    /// Connection settings for aggregated servers and webhooks.
     pub proxying: Proxying,
     /// The other API servers of the cluster.
     pub peers: Peers,
-    /// Which metrics are shown.
+    /// The filter for exposed metrics.
     pub shown_metrics: MetricsFilter,
     /// `--enable-garbage-collector`.
     pub collects_garbage: bool,
-    /// Which controllers run in this process.
+    /// In-process controllers.
     pub controllers: Controllers,
-    /// `--coordinated-leadership-…`: how long leases of coordinated leader election last.
+    /// `--coordinated-leadership-…`: lease timings for coordinated leader election.
     pub leadership: LeadershipTimers,
     /// `--allow-privileged`.
     pub allow_privileged: bool,
     /// `--version=v…`: the version that is reported.
     pub version: String,
-    /// `--egress-selector-config-file`: through which proxies connections leave.
+    /// `--egress-selector-config-file`: proxies for outbound connections.
     pub egress: Option<EgressSelections>,
-    /// `--tracing-config-file`: which requests are traced, and where that goes.
+    /// `--tracing-config-file`: trace sampling and destination.
     pub tracing: Option<Tracing>,
-    /// What is logged, and how.
+    /// Logging settings.
     pub logging: Logging,
-    /// `--profiling`: whether profiles and the verbosity of logs are served below `/debug`.
+    /// `--profiling`: whether profiles and log verbosity are served under `/debug`.
     pub profiling: bool,
-    /// `--debug-socket-path`: the Unix socket that serves them to whoever may open it.
+    /// `--debug-socket-path`: a Unix socket that serves the debug pages to anyone who can open it.
     pub debug_socket: Option<PathBuf>,
-    /// `--enable-logs-handler`: whether the host's logs are served below `/logs`.
+    /// `--enable-logs-handler`: whether the host's logs are served under `/logs`.
     pub shows_logs: bool,
     /// All flags with their values, as operators see them.
     pub flags: BTreeMap<&'static str, String>,
-    /// Flags that were given and have no effect: one warning each at start.
+    /// Flags that were set but have no effect. Each causes one warning at startup.
     pub without_effect: Vec<&'static str>,
-    /// What else the operator should know, said once at start.
+    /// Other warnings for the operator, logged once at startup.
     pub warnings: Vec<String>,
 }
 
@@ -114,7 +114,7 @@ pub struct Config {
 #[error("{}", if self.0.len() == 1 { self.0[0].clone() } else { format!("[{}]", self.0.join(", ")) })]
 pub struct ConfigError(pub Vec<String>);
 
-/// Collects what is wrong and what is worth a warning while the parts are read.
+/// Errors and warnings collected while reading the configuration.
 #[derive(Default)]
 struct Findings {
     errors: Vec<String>,
@@ -130,7 +130,7 @@ impl Findings {
         self.warnings.push(message.into());
     }
 
-    /// A duration that must not be negative.
+    /// Reads a non-negative duration.
     fn duration(&mut self, flags: &Parsed, name: &str) -> std::time::Duration {
         let duration = flags.duration(name);
         if duration.0 < 0 {
@@ -139,7 +139,7 @@ impl Findings {
         duration.positive()
     }
 
-    /// A number that must not be negative.
+    /// Reads a non-negative integer.
     fn count(&mut self, flags: &Parsed, name: &str) -> u64 {
         u64::try_from(flags.int(name)).unwrap_or_else(|_| {
             self.error(format!("--{name} can not be negative value"));
@@ -147,7 +147,7 @@ impl Findings {
         })
     }
 
-    /// A file that must be there when it is named.
+    /// Reads an optional path to a file that must exist.
     fn file(&mut self, flags: &Parsed, name: &str) -> Option<PathBuf> {
         let path = PathBuf::from(Some(flags.text(name)).filter(|text| !text.is_empty())?);
         self.check_file(name, &path);
@@ -160,7 +160,7 @@ impl Findings {
         }
     }
 
-    /// Two files that only make sense together.
+    /// Reads two file flags that must be set together.
     fn pair(
         &mut self,
         flags: &Parsed,
@@ -178,7 +178,8 @@ impl Findings {
     }
 }
 
-/// `--data-dir`. Where it is not given and etcd keeps the objects (so do test environments), what is left fits into `--cert-dir`.
+/// Returns `--data-dir`. If it is unset and etcd stores the objects (as in test environments), the remaining files go
+/// in `--cert-dir`.
 fn data_dir(flags: &Parsed) -> PathBuf {
     let beside_certificates =
         !flags.is_given("data-dir") && flags.is_given("cert-dir") && flags.is_given("etcd-servers");
@@ -186,10 +187,10 @@ fn data_dir(flags: &Parsed) -> PathBuf {
 }
 
 impl Config {
-    /// Checks the flags and makes a configuration of them. Reads no more than whether named files can be opened.
+    /// Validates the flags and builds a configuration, checking that named files can be opened.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// Returns all errors found.
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self, ConfigError> {
         let mut findings = Findings::default();
         let data_dir = data_dir(flags);

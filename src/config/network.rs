@@ -9,10 +9,10 @@ use registry::features::GateState;
 use super::{Cidr, Findings};
 use crate::flags::Parsed;
 
-/// The smallest network that still has addresses for services (upstream: the same).
+/// Host bits of the smallest network with room for services (same as upstream).
 const SMALLEST_FREE_BITS: u8 = 2;
 
-/// The largest network whose addresses a bitmap tells of (upstream: the same).
+/// Host bits of the largest network that a bitmap can track (same as upstream).
 const LARGEST_FREE_BITS: u8 = 20;
 
 /// Service IP and port settings.
@@ -29,7 +29,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// The address of the `kubernetes` service.
+    /// Returns the address of the `kubernetes` service.
     pub fn api_server_ip(&self) -> Option<IpAddr> {
         self.cluster_ip_ranges.first()?.nth(1)
     }
@@ -74,7 +74,7 @@ impl Services {
     }
 }
 
-/// Without a feature that came later addresses are in a bitmap, which must not become too large.
+/// Checks that the ranges fit the bitmap that tracks addresses when the newer feature is disabled.
 fn fit_for_bitmaps(ranges: &[Cidr], findings: &mut Findings) {
     for (range, place) in ranges.iter().zip(["", "[1]"]) {
         let bits: u8 = if range.network.is_ipv4() { 32 } else { 128 };
@@ -118,7 +118,7 @@ fn reconciler(flags: &Parsed, findings: &mut Findings) -> Reconciler {
 /// Settings for connecting to kubelets.
 #[derive(Clone, Debug)]
 pub struct Kubelet {
-    /// `--kubelet-certificate-authority`; `None`: their certificates are not checked, as upstream does.
+    /// `--kubelet-certificate-authority`; `None` skips certificate verification, as upstream does.
     pub ca: Option<PathBuf>,
     /// `--kubelet-client-certificate` and `--kubelet-client-key`; `None`: the server's own.
     pub certificate: Option<CertificateFiles>,
@@ -144,7 +144,7 @@ impl Kubelet {
             address_types: flags.list("kubelet-preferred-address-types"),
             port,
             timeout: findings.duration(flags, "kubelet-timeout"),
-            // As upstream: what is no limit is none, whatever its sign.
+            // As upstream, zero and negative values mean no limit.
             rate: u64::try_from(flags.int("max-connection-bytes-per-sec")).ok().and_then(NonZeroU64::new),
         }
     }

@@ -15,11 +15,12 @@ const GATE: &str = "UnknownVersionInteroperabilityProxy";
 /// Peer API server settings.
 #[derive(Clone, Debug, Default)]
 pub struct Peers {
-    /// Whether servers tell each other where they are.
+    /// Whether servers advertise their addresses to each other.
     pub meets: bool,
-    /// `--peer-ca-file`: whose certificates they have; `None`: nothing is handed on to them.
+    /// `--peer-ca-file`: the CA for peer certificates; `None` disables proxying to peers.
     pub authorities: Option<PathBuf>,
-    /// `--peer-advertise-ip` and `--peer-advertise-port`, if both are given: where they reach this server.
+    /// `--peer-advertise-ip` and `--peer-advertise-port`, if both are set: the address at which peers reach this
+    /// server.
     pub advertised: Option<SocketAddr>,
 }
 

@@ -8,21 +8,21 @@ use crate::flags::Parsed;
 /// Limits and headers of requests.
 #[derive(Clone, Debug)]
 pub struct Requests {
-    /// `--max-requests-inflight`: reads at once; 0: no limit.
+    /// `--max-requests-inflight`: maximum concurrent reads; 0 means no limit.
     pub max_reads: u64,
-    /// `--max-mutating-requests-inflight`: writes at once; 0: no limit.
+    /// `--max-mutating-requests-inflight`: maximum concurrent writes; 0 means no limit.
     pub max_writes: u64,
-    /// `--enable-priority-and-fairness`: whether requests take turns by priority levels and flows.
+    /// `--enable-priority-and-fairness`: whether requests are scheduled by priority level and flow.
     pub priority_and_fairness: bool,
     /// `--request-timeout`.
     pub timeout: Duration,
-    /// `--min-request-timeout`: the shortest time that a watch is given.
+    /// `--min-request-timeout`: the minimum watch timeout.
     pub min_watch_timeout: Duration,
     /// `--cors-allowed-origins`: regular expressions in Go's syntax; empty: CORS is off.
     pub cors_allowed_origins: Vec<String>,
     /// `--livez-grace-period`.
     pub livez_grace_period: Duration,
-    /// `--send-retry-after-while-not-ready-once`: whether requests are refused until the server is ready for the first time.
+    /// `--send-retry-after-while-not-ready-once`: whether requests are rejected until the server first becomes ready.
     pub refused_until_ready: bool,
     /// `--delete-collection-workers`, at least 1.
     pub delete_collection_workers: u64,
@@ -32,7 +32,7 @@ impl Requests {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
         let cors_allowed_origins = flags.list("cors-allowed-origins");
         for pattern in &cors_allowed_origins {
-            // Without anchors a pattern matches inside the origins of strangers; upstream warns in the same way.
+            // An unanchored pattern can match part of an untrusted origin. Upstream warns too.
             if !(pattern.starts_with('^') || pattern.contains("//")) || !pattern.ends_with('$') {
                 findings.warn(format!(
                     "--cors-allowed-origins: {pattern:?} is not anchored at both ends and may match more origins than meant"

@@ -10,7 +10,7 @@ use http::{HeaderValue, header};
 use super::{Findings, Requests};
 use crate::flags::Parsed;
 
-/// Cipher suites that Go knows and this server never speaks: accepted in lists, without effect.
+/// Cipher suites that Go supports but this server does not. They are accepted and ignored.
 const WEAK_SUITES: [&str; 16] = [
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -30,7 +30,7 @@ const WEAK_SUITES: [&str; 16] = [
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// Names without the hash that older releases used, and what they are called now.
+/// Legacy suite names without the hash, and their current names.
 const OLD_SUITES: [(&str, &str); 2] = [
     ("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"),
     ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"),
@@ -39,23 +39,23 @@ const OLD_SUITES: [(&str, &str); 2] = [
 /// Port, TLS, connection, and shutdown settings.
 #[derive(Clone, Debug)]
 pub struct Serving {
-    /// Where to listen.
+    /// Listener options.
     pub bind: BindOptions,
-    /// `--tls-cert-file` and its key; `None`: the server makes one.
+    /// `--tls-cert-file` and its key; if `None`, the server generates them.
     pub certificate: Option<CertificateFiles>,
-    /// `--cert-dir`, when it was given: where the certificate that the server makes is kept.
+    /// `--cert-dir`, if set: the directory for the generated certificate.
     pub certificate_dir: Option<PathBuf>,
     /// `--tls-sni-cert-key`.
     pub sni: Vec<SniCertificate>,
     /// `--tls-min-version=VersionTLS13`.
     pub only_tls13: bool,
-    /// `--tls-cipher-suites`, as far as this server has them; empty: all.
+    /// The supported suites in `--tls-cipher-suites`; empty means all.
     pub cipher_suites: Vec<String>,
     /// `--tls-curve-preferences`, IANA numbers; empty: all.
     pub curves: Vec<u16>,
-    /// Not `--disable-http2-serving`.
+    /// The inverse of `--disable-http2-serving`.
     pub http2: bool,
-    /// Streams, GOAWAY, headers of every response.
+    /// Settings for streams, GOAWAY and common response headers.
     pub connection: ConnectionOptions,
     /// The `--shutdown-*` flags.
     pub shutdown: ShutdownOptions,
@@ -68,8 +68,8 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// Where other members of the cluster reach this server: as the operator has said, else the address it listens on, else
-    /// the host's own. `None`: nowhere that is known.
+    /// Returns the address at which cluster members reach this server: the advertise address, else the bind address,
+    /// else the host's. `None` if unknown.
     pub fn public_address(&self) -> Option<IpAddr> {
         let is_public = |address: &IpAddr| !address.is_unspecified() && !address.is_loopback();
         self.advertise_address.or_else(|| Some(self.bind.address).filter(is_public)).or_else(host_address)
@@ -108,7 +108,7 @@ fn split_port(text: &str) -> (String, Option<u16>) {
     (host.trim_matches(['[', ']']).to_owned(), port)
 }
 
-/// The address that this host would send from to the outside. Asking for it sends nothing.
+/// Returns this host's source address for outbound traffic, without sending packets.
 fn host_address() -> Option<IpAddr> {
     let from = |own: &str, other: &str| {
         let socket = std::net::UdpSocket::bind((own, 0)).ok()?;
@@ -178,7 +178,7 @@ fn cipher_suites(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
 }
 
 fn curves(flags: &Parsed, findings: &mut Findings) -> Vec<u16> {
-    // P-256, P-384, P-521, X25519 and X25519MLKEM768: those that Go knows.
+    // The curves that Go supports: P-256, P-384, P-521, X25519 and X25519MLKEM768.
     const KNOWN: [u16; 5] = [23, 24, 25, 29, 4588];
     let mut curves = Vec::new();
     for number in flags.ints("tls-curve-preferences") {

@@ -10,9 +10,9 @@ use crate::flags::Parsed;
 /// Storage settings.
 #[derive(Clone, Debug)]
 pub struct Storage {
-    /// The etcd servers; `None`: the embedded store in the data folder.
+    /// The etcd servers; `None` uses the embedded store in the data directory.
     pub etcd: Option<Etcd>,
-    /// `--etcd-prefix`: what all keys start with, without a slash at the end.
+    /// `--etcd-prefix`: the prefix of all keys, without a trailing slash.
     pub prefix: String,
     /// `--etcd-compaction-interval`; zero: never.
     pub compaction_interval: Duration,
@@ -30,15 +30,15 @@ pub struct Storage {
     pub count_period: Duration,
     /// `--etcd-db-metric-poll-interval`; zero: never.
     pub size_period: Duration,
-    /// How values are encrypted.
+    /// Settings for encryption at rest.
     pub encryption: Option<Encryption>,
     /// `--etcd-servers-overrides`: other etcd servers for some resources.
     pub overrides: Vec<Override>,
     /// `--storage-media-type`: whether objects are written to etcd as protobuf.
     pub protobuf: bool,
-    /// `--history`: for how long what was can be read; zero: as compaction has it.
+    /// `--history`: how long past revisions stay readable; zero leaves it to compaction.
     pub history: Duration,
-    /// `--from-snapshot`: what the embedded store begins as.
+    /// `--from-snapshot`: the snapshot that initializes the embedded store.
     pub from_snapshot: Option<PathBuf>,
 }
 
@@ -107,7 +107,7 @@ impl Storage {
         if media_type == known[1] {
             findings.error(format!("--storage-media-type: this server does not write {media_type}"));
         }
-        // Nothing said is JSON here: what was written as it is sent is read without being converted.
+        // The default here is JSON, because objects stored in their wire format are read without conversion.
         let protobuf = flags.is_given("storage-media-type") && media_type == known[2];
         let event_ttl = findings.duration(flags, "event-ttl");
         if event_ttl.is_zero() {
@@ -158,7 +158,7 @@ fn overrides(flags: &Parsed, findings: &mut Findings) -> Vec<Override> {
     all
 }
 
-/// `group/resource#server1;server2`
+/// Parses `group/resource#server1;server2`.
 fn read_override(text: &str) -> Option<Override> {
     let (resource, servers) = text.split_once('#')?;
     let (group, resource) = resource.split_once('/').filter(|(_, resource)| !resource.contains('/'))?;

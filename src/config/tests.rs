@@ -62,7 +62,7 @@ fn a_file_tells_plugins_what_to_do() {
     );
 }
 
-/// The types of the authorizers.
+/// Returns the authorizer types.
 fn types(config: &Config) -> Vec<AuthorizerType> {
     config.authorization.authorizers.iter().map(|authorizer| authorizer.of_type).collect()
 }
@@ -415,7 +415,7 @@ fn authorities_of_clients_are_those_of_proxies_only_where_proxies_are_named() {
 
 #[test]
 fn every_flag_that_is_read_is_in_the_table_with_the_kind_that_is_read() {
-    // from_flags reads every flag it knows whatever was given; a wrong name or kind would panic.
+    // from_flags reads every known flag, whether set or not; a wrong name or kind would panic.
     let all = [
         "--advertise-address=10.1.2.3",
         "--oidc-issuer-url=https://x",

@@ -17,7 +17,7 @@ use traces::Destination;
 use super::Findings;
 use crate::flags::Parsed;
 
-/// OpenTelemetry's own place, where none is named.
+/// OpenTelemetry's default endpoint.
 const USUAL: &str = "localhost:4317";
 const MILLION: i64 = 1_000_000;
 
@@ -42,14 +42,14 @@ fn schema(version: &str) -> Schema {
 /// The parsed tracing configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tracing {
-    /// Of traces that nobody else has decided about so many of a million are kept.
+    /// Sampling rate per million, for traces without a prior sampling decision.
     pub per_million: u32,
-    /// Where they go.
+    /// The export destination.
     pub destination: Destination,
 }
 
 impl Tracing {
-    /// Without the feature nobody looks at the file.
+    /// Reads the tracing configuration. The file is ignored if the feature is disabled.
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Self> {
         let path = flags.text("tracing-config-file");
         if path.is_empty() || !features.is_on("APIServerTracing") {
@@ -74,7 +74,7 @@ impl Tracing {
 
 fn read(content: &[u8]) -> Result<Tracing, String> {
     if content.is_empty() {
-        return Ok(Tracing { per_million: 0, destination: Destination::Tcp(USUAL.to_owned()) }); // upstream: the same
+        return Ok(Tracing { per_million: 0, destination: Destination::Tcp(USUAL.to_owned()) }); // same as upstream
     }
     let config = KIND
         .read(content)
@@ -96,7 +96,7 @@ fn read(content: &[u8]) -> Result<Tracing, String> {
     }
 }
 
-/// `host:port`, `dns:///host:port`, `unix:///path` or `unix-abstract://name`.
+/// Parses `host:port`, `dns:///host:port`, `unix:///path` or `unix-abstract://name`.
 fn destination(endpoint: Option<&str>) -> Result<Destination, FieldError> {
     let Some(endpoint) = endpoint.filter(|text| !text.is_empty()) else {
         return Ok(Destination::Tcp(USUAL.to_owned()));
@@ -106,7 +106,7 @@ fn destination(endpoint: Option<&str>) -> Result<Destination, FieldError> {
     let parsed = GoUrl::parse(&url).map_err(|why| invalid(format!("parse {}: {why}", go_text::quote(&url))))?;
     let rest = endpoint.split_once("//").map_or(endpoint, |(_, rest)| rest);
     match parsed.scheme.as_str() {
-        // What stands between the slashes of a name is the DNS server that is asked for it.
+        // The part between the slashes names the DNS server to query.
         "dns" => Ok(Destination::Tcp(rest.split_once('/').map_or(rest, |(_, name)| name).to_owned())),
         "unix" => Ok(Destination::Unix(rest.into())),
         "unix-abstract" => Ok(Destination::Unix(format!("\0{rest}").into())),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Go's strconv.ParseBool.
+/// Parses like Go's strconv.ParseBool.
 pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
@@ -11,7 +11,7 @@ pub(crate) fn parse_bool(text: &str) -> Result<bool, String> {
     }
 }
 
-/// Go's strconv.ParseInt with base 0: a prefix chooses the base, underscores may separate digits after one.
+/// Parses like Go's strconv.ParseInt with base 0: a prefix selects the base and allows underscores between digits.
 pub(crate) fn parse_int(text: &str, bits: u32) -> Result<i64, String> {
     let fail = |what: &str| Err(format!("strconv.ParseInt: parsing {text:?}: {what}"));
     let (negative, unsigned) = match text.strip_prefix(['-', '+']) {
@@ -37,7 +37,7 @@ pub(crate) fn parse_int(text: &str, bits: u32) -> Result<i64, String> {
     }
 }
 
-/// Go's strconv.ParseFloat, as far as flags need it.
+/// Parses like Go's strconv.ParseFloat, to the extent that flags need.
 pub(crate) fn parse_float(text: &str) -> Result<f64, String> {
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok(number),
@@ -45,18 +45,18 @@ pub(crate) fn parse_float(text: &str) -> Result<f64, String> {
     }
 }
 
-/// A duration of Go in nanoseconds; negative ones exist.
+/// A Go duration in nanoseconds, which may be negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GoDuration(pub(crate) i64);
 
 impl GoDuration {
-    /// The duration, nothing when it is negative.
+    /// Returns the duration, or zero if it is negative.
     pub(crate) fn positive(self) -> Duration {
         Duration::from_nanos(u64::try_from(self.0).unwrap_or(0))
     }
 }
 
-/// Go's time.ParseDuration: `1h15m30.5s`, units ns, us, µs, ms, s, m, h.
+/// Parses like Go's time.ParseDuration: `1h15m30.5s`, with units ns, us, µs, ms, s, m, h.
 pub(crate) fn parse_duration(text: &str) -> Result<GoDuration, String> {
     let invalid = || format!("time: invalid duration {text:?}");
     let (negative, mut rest) = match text.strip_prefix(['-', '+']) {
@@ -89,7 +89,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<GoDuration, String> {
             "h" => 3_600_000_000_000,
             _ => return Err(format!("time: unknown unit {unit:?} in duration {text:?}")),
         };
-        // Beyond 18 digits nothing fits, and what a fraction has beyond them is below a nanosecond.
+        // More than 18 digits do not fit, and further fractional digits are below a nanosecond.
         let digits = |text: &str| text.parse::<i128>().ok().filter(|_| text.len() <= 18);
         let whole = if whole.is_empty() { 0 } else { digits(whole).ok_or_else(invalid)? };
         let fraction = &fraction[..fraction.len().min(18)];

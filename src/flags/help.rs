@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Section {
-    /// Its heading.
+    /// Returns the section heading.
     pub(crate) fn title(self) -> &'static str {
         match self {
             Self::Ours => "Own",
@@ -34,7 +34,7 @@ impl Section {
     }
 }
 
-/// What `--help` prints.
+/// Returns the `--help` output.
 pub(crate) fn help() -> String {
     let mut text = String::from(
         "The Kubernetes API server. Without flags it keeps everything in ./data, makes its own certificates\n\

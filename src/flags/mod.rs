@@ -15,7 +15,7 @@ use value::ValueKind;
 mod tests {
     use super::{table::Section, *};
 
-    /// Facts of kube-apiserver v1.36.2: section, flag, type, default.
+    /// The flags of kube-apiserver v1.36.2: section, flag, type, default.
     const UPSTREAM: &str = include_str!("upstream.tsv");
 
     #[test]

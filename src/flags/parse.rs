@@ -11,7 +11,7 @@ use super::{
     value::{PortRange, SniPair, Value},
 };
 
-/// A command line that cannot be used. The texts are upstream's.
+/// An invalid command line. The messages match upstream.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum FlagError {
     #[error("unknown flag: --{0}")]
@@ -28,13 +28,13 @@ pub(crate) enum FlagError {
     Syntax(String),
 }
 
-/// All flags with their values: as given, else their defaults.
+/// All flags with their given or default values.
 #[derive(Debug)]
 pub(crate) struct Parsed {
     given: BTreeMap<&'static str, Value>,
 }
 
-/// Reads the arguments (without the program's name).
+/// Parses the arguments, excluding the program name.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, FlagError> {
     let mut parser = lexopt::Parser::from_args(arguments);
     let mut given: BTreeMap<&'static str, Value> = BTreeMap::new();
@@ -44,7 +44,7 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Par
             Arg::Short('h') => find("help"),
             Arg::Short('v') => find("v"),
             Arg::Short(other) => return Err(FlagError::UnknownShort(other)),
-            // Upstream lets empty arguments pass.
+            // Upstream ignores empty arguments.
             Arg::Value(value) if value.is_empty() => continue,
             Arg::Value(value) => return Err(FlagError::Leftover(value.to_string_lossy().into_owned())),
         };
@@ -64,7 +64,7 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Par
     Ok(Parsed { given })
 }
 
-/// The next argument whatever it looks like: `--a -1` gives a the value -1, as pflag does.
+/// Returns the next argument even if it looks like a flag: as in pflag, `--a -1` sets the value to -1.
 fn next_argument(parser: &mut lexopt::Parser) -> Option<OsString> {
     parser.raw_args().ok()?.next()
 }
@@ -81,7 +81,8 @@ fn find(name: &str) -> &'static Flag {
     table::find(name).expect("config asks only for flags of the table; its tests read every one")
 }
 
-/// Panics when the table and config disagree on a flag's kind, which the tests of config would show.
+/// Defines a typed flag accessor. It panics if the table and config disagree on the flag's kind, which the config tests
+/// would catch.
 macro_rules! reader {
     ($name:ident, $variant:ident, $type:ty) => {
         pub(crate) fn $name(&self, flag: &str) -> $type {
@@ -106,12 +107,12 @@ impl Parsed {
     reader!(ints, Ints, Vec<i64>);
     reader!(pairs, Pairs, Vec<SniPair>);
 
-    /// Whether the flag was given.
+    /// Returns whether the flag was given.
     pub(crate) fn is_given(&self, flag: &str) -> bool {
         self.given.contains_key(flag)
     }
 
-    /// Flags that were given and do nothing, though they say something else than their default.
+    /// Returns the flags that are set to a non-default value but have no effect.
     pub(crate) fn without_effect(&self) -> impl Iterator<Item = &'static str> {
         let idle = FLAGS.iter().filter(|flag| flag.effect != Effect::Used && self.is_given(flag.name));
         idle.filter(|flag| self.value(flag.name) != Self::default_of(flag)).map(|flag| flag.name)
@@ -121,7 +122,7 @@ impl Parsed {
         flag.kind.default_value(flag.default).expect("a test reads every default")
     }
 
-    /// All flags, and their values as text.
+    /// Returns all flags with their values as strings.
     pub(crate) fn all(&self) -> BTreeMap<&'static str, String> {
         FLAGS.iter().map(|flag| (flag.name, self.value(flag.name).to_string())).collect()
     }

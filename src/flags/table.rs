@@ -3,7 +3,7 @@
 
 use super::ValueKind::{self, *};
 
-/// Where the help shows a flag.
+/// The help section of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Section {
     Ours,
@@ -30,17 +30,18 @@ pub(crate) enum Section {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Used,
-    /// Accepted and checked; the server says once that it has no effect: what it is about is not in this server, as its help says.
+    /// Accepted and validated, but not applicable to this server, as its help explains. The server warns once that it
+    /// has no effect.
     NotHere,
 }
 
-/// One flag.
+/// A flag definition.
 #[derive(Debug)]
 pub(crate) struct Flag {
     pub(crate) section: Section,
     pub(crate) name: &'static str,
     pub(crate) kind: ValueKind,
-    /// As the help shows it; empty: the kind's zero.
+    /// The default as shown in the help; empty means the kind's zero value.
     pub(crate) default: &'static str,
     pub(crate) effect: Effect,
     pub(crate) help: &'static str,
@@ -57,7 +58,7 @@ const fn row(
     Flag { section, name, kind, default, effect, help }
 }
 
-/// The flag of this name, written with `-` or `_`.
+/// Finds a flag by name, spelled with `-` or `_`.
 pub(crate) fn find(name: &str) -> Option<&'static Flag> {
     let dashed = name.replace('_', "-");
     FLAGS.iter().find(|flag| flag.name == dashed)
@@ -66,7 +67,7 @@ pub(crate) fn find(name: &str) -> Option<&'static Flag> {
 use Effect::*;
 use Section::*;
 
-/// All flags, in the order of the help.
+/// All flags, in help order.
 #[rustfmt::skip]
 pub(crate) static FLAGS: &[Flag] = &[
     // Ours: upstream has no such flags.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use super::go::{GoDuration, parse_bool, parse_duration, parse_float, parse_int};
 
-/// What a flag takes.
+/// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
     Bool,
@@ -14,15 +14,15 @@ pub(crate) enum ValueKind {
     Float32,
     Duration,
     Ip,
-    /// Comma separated; given again, it adds.
+    /// Comma-separated; repeated flags accumulate.
     Strings,
-    /// One value each time it is given.
+    /// One value per occurrence.
     StringArray,
     /// `from-to`, `from+size` or one port.
     PortRange,
-    /// `key=value,key`; given again, it adds.
+    /// `key=value,key`; repeated flags accumulate.
     Map,
-    /// `key=value`, commas and all; given again, it adds.
+    /// `key=value`, with literal commas; repeated flags accumulate.
     Claims,
     /// `key=value,key=value`.
     StringToString,
@@ -39,7 +39,7 @@ pub(crate) enum ValueKind {
     Version,
 }
 
-/// Inclusive ports; 0-0 when unset.
+/// An inclusive port range; 0-0 when unset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PortRange {
     pub(crate) first: u16,
@@ -54,7 +54,7 @@ pub(crate) struct SniPair {
     pub(crate) names: Vec<String>,
 }
 
-/// A value as typed.
+/// A parsed flag value.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
     Bool(bool),
@@ -95,7 +95,7 @@ impl std::fmt::Display for Value {
 }
 
 impl ValueKind {
-    /// The kind's name in the help; booleans have none.
+    /// Returns the kind's name in the help; empty for booleans.
     pub(crate) fn label(self) -> &'static str {
         match self {
             Self::Bool | Self::Help => "",
@@ -120,12 +120,12 @@ impl ValueKind {
         }
     }
 
-    /// The value of a flag that stands alone; `None`: it needs an argument.
+    /// Returns the value of a flag given without an argument; `None` if it requires one.
     pub(crate) fn bare(self) -> Option<&'static str> {
         matches!(self, Self::Bool | Self::Help | Self::Version).then_some("true")
     }
 
-    /// The value before the flag is given, from the table's text.
+    /// Parses a default value from the flag table.
     pub(crate) fn default_value(self, default: &str) -> Result<Value, String> {
         let empty = match self {
             Self::Bool | Self::Help => "false",
@@ -145,7 +145,7 @@ impl ValueKind {
         }
     }
 
-    /// Reads a value that was typed.
+    /// Parses a command-line value.
     pub(crate) fn read(self, text: &str) -> Result<Value, String> {
         Ok(match self {
             Self::Bool | Self::Help => Value::Bool(parse_bool(text)?),
@@ -177,7 +177,7 @@ impl ValueKind {
 }
 
 impl Value {
-    /// Adds a value that was given again: lists and maps grow, the rest is replaced.
+    /// Merges the value of a repeated flag: lists and maps are extended, other values replaced.
     pub(crate) fn add(&mut self, again: Self) {
         match (self, again) {
             (Self::List(list), Self::List(more)) => list.extend(more),
@@ -193,7 +193,7 @@ fn read_ip(text: &str) -> Result<IpAddr, String> {
     text.trim().parse().map_err(|_| format!("failed to parse IP: {text:?}"))
 }
 
-/// One line of CSV: commas separate, double quotes protect commas.
+/// Parses one line of CSV, in which double quotes protect commas.
 fn read_list(text: &str) -> Result<Vec<String>, String> {
     let mut list = Vec::new();
     let mut rest = text;
@@ -222,7 +222,7 @@ fn read_list(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
-/// What a quoted field holds (`""` is a quote), and what follows it.
+/// Returns a quoted field's content (`""` is a quote) and the remaining input.
 fn read_quoted(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut rest = text;
@@ -276,7 +276,7 @@ fn read_pairs(text: &str, value_optional: bool) -> Result<BTreeMap<String, Strin
     Ok(map)
 }
 
-/// One pair, in which commas are text, or a line of CSV with several.
+/// Parses a single pair with literal commas, or a CSV line of several pairs.
 fn read_texts_by_name(text: &str) -> Result<BTreeMap<String, String>, String> {
     let pairs = match text.matches('=').count() {
         0 => return Err(format!("{text} must be formatted as key=value")),

@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use super::{read, texts};
 use crate::config::{Config, IdentityProviders};
 
-/// Who knows bearer tokens, besides those of service accounts. Files are followed until `cancel`. `server` is this server's
-/// name in metrics.
+/// Builds the bearer token authenticators, other than for service accounts. Files are watched until `cancel`. `server`
+/// is this server's name in metrics.
 pub(crate) fn bearer_tokens(
     config: &Config,
     metrics: &Metrics,
@@ -52,7 +52,7 @@ pub(crate) fn bearer_tokens(
     })
 }
 
-/// The tokens of `--token-auth-file`.
+/// Builds the authenticator for `--token-auth-file`.
 fn static_tokens(config: &Config, cancel: &CancellationToken) -> Result<Option<Arc<dyn TokenAuthenticator>>> {
     let Some(path) = &config.authentication.token_file else { return Ok(None) };
     let file = path.display().to_string();
@@ -70,7 +70,7 @@ fn static_tokens(config: &Config, cancel: &CancellationToken) -> Result<Option<A
     Ok(Some(tokens))
 }
 
-/// The tokens of identity providers.
+/// Builds the authenticators for identity provider tokens.
 fn issuers(
     config: &Config,
     providers: &IdentityProviders,
@@ -104,7 +104,7 @@ fn issuers(
     Ok(issuers)
 }
 
-/// Takes another configuration's providers. Who may be anonymous stays as it was `first`.
+/// Replaces the providers with those of a new configuration. The anonymous settings stay as in `first`.
 async fn replace(
     issuers: Arc<Issuers>,
     first: AuthenticationConfiguration,

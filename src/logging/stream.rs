@@ -10,22 +10,22 @@ use std::{
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// What is kept back, if anything is.
+/// The log buffer, if buffering is enabled.
 static KEPT: OnceLock<Buffer> = OnceLock::new();
 
-/// Makes the writers of log lines.
+/// A factory for log writers.
 #[derive(Clone)]
 pub(super) enum Streams {
-    /// All go to standard error.
+    /// All lines go to standard error.
     One,
     /// Errors go to standard error, the rest to standard output.
     Two,
-    /// The same, but that the rest is kept back until there is this much of it, or its time has come.
+    /// Like `Two`, but standard output is buffered until the buffer fills or the flush interval elapses.
     Buffered(Buffer),
 }
 
 impl Streams {
-    /// As flags have it. `size` is in bytes: what is not an error is kept back until there is as much.
+    /// Creates the streams from flag values. `size` is the buffer size for non-error lines, in bytes.
     pub(super) fn new(split: bool, size: usize, flush_every: Duration) -> Self {
         match (split, size) {
             (false, _) => Streams::One,
@@ -33,7 +33,7 @@ impl Streams {
             (true, size) => {
                 let buffer = KEPT.get_or_init(|| Buffer::new(io::stdout(), size)).clone();
                 let flushed = buffer.clone();
-                // A thread of its own: logging begins before the runtime and ends after it.
+                // Use a dedicated thread, because logging starts before the runtime and outlives it.
                 let flush = move || loop {
                     std::thread::sleep(flush_every);
                     flushed.flush();
@@ -63,14 +63,14 @@ impl<'a> MakeWriter<'a> for Streams {
     }
 }
 
-/// Writes what is kept back.
+/// Flushes buffered lines.
 pub(super) fn flush() {
     if let Some(buffer) = KEPT.get() {
         buffer.flush();
     }
 }
 
-/// Lines that are kept back.
+/// Buffered log lines.
 #[derive(Clone)]
 pub(super) struct Buffer(Arc<Mutex<io::BufWriter<Box<dyn Write + Send>>>>);
 
@@ -79,7 +79,7 @@ impl Buffer {
         Buffer(Arc::new(Mutex::new(io::BufWriter::with_capacity(size, Box::new(inner)))))
     }
 
-    /// That nobody reads standard output any more is no reason to stop.
+    /// Flushes the buffer. A closed standard output is not fatal.
     fn flush(&self) {
         let _ = self.0.lock().unwrap_or_else(PoisonError::into_inner).flush();
     }
@@ -90,7 +90,7 @@ impl Write for Buffer {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
     }
 
-    /// Subscribers flush after each line, which is what the buffer is there to avoid.
+    /// Does nothing: subscribers flush after each line, which would defeat the buffer.
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }

@@ -9,7 +9,7 @@ use tracing_subscriber::{
     fmt::{FormatFields, format::Writer},
 };
 
-/// Writes the message as it is, but for control characters, and the other fields as `name=value` or `name="a value"`.
+/// Writes the message verbatim except for control characters, and other fields as `name=value` or `name="a value"`.
 pub(super) struct TextFields;
 
 impl<'writer> FormatFields<'writer> for TextFields {
@@ -59,7 +59,8 @@ impl Visit for Line {
     }
 }
 
-/// The text on one line of a log, whoever has written it: what a terminal or a reader of lines would obey is escaped.
+/// Makes untrusted text safe for a single log line by escaping characters that a terminal or line parser would
+/// interpret.
 pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -75,21 +76,21 @@ pub(crate) fn escaped(text: &str) -> String {
     out
 }
 
-/// Whether a character is no text: control characters, and those that end lines or turn the direction of writing.
+/// Returns whether a character is a control character, line separator or text direction control.
 fn commands(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Whether a value needs no quotes: it has no spaces, no quotes, and nothing that a name and a value are told apart by.
+/// Returns whether a value needs no quoting: it has no spaces, quotes or name-value separators.
 fn is_word(value: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'"' | b'=');
     let is_plain = |c: char| u8::try_from(c).is_ok_and(plain) || !(c.is_ascii() || c.is_whitespace() || commands(c));
-    // Each request begins with such words, and they are ASCII.
+    // Try ASCII first, because every request starts by formatting such values.
     !value.is_empty() && (value.bytes().all(plain) || value.chars().all(is_plain))
 }
 
-/// Whether a value is one quoted text, as `Debug` writes it.
+/// Returns whether a value is a single quoted string, as `Debug` writes it.
 fn is_quoted(value: &str) -> bool {
     let Some(inner) = value.strip_prefix('"').and_then(|value| value.strip_suffix('"')) else { return false };
     let mut escape = false;
@@ -116,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    /// What a text logger writes of what `log` says.
+    /// Captures the text logger's output for `log`.
     fn written(log: impl FnOnce()) -> String {
         #[derive(Clone, Default)]
         struct Sink(Arc<Mutex<Vec<u8>>>);

@@ -23,18 +23,18 @@ use super::store::{Folder, PkiError};
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const AUTHORITY_DAYS: u32 = 3650;
 const LEAF_DAYS: u32 = 365;
-/// Leaves are renewed when less than this is left of them.
+/// The remaining validity below which leaf certificates are renewed.
 const RENEW_BEFORE: Duration = DAY.saturating_mul(30);
 
-/// An authority with its key in hand.
+/// A CA with its private key.
 pub(super) struct Authority {
     certificate: PathBuf,
-    /// Identifies the key that signs: what it issued carries the same.
+    /// The signing key's identifier, which issued certificates also carry.
     key_identifier: Vec<u8>,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a certificate is good for.
+/// A certificate's usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
     Server,
@@ -64,7 +64,7 @@ impl Leaf {
 }
 
 impl Authority {
-    /// The authority that is kept under this name, or a new one when there is none or it has expired.
+    /// Loads the CA stored under this name, or creates one if it is missing or expired.
     pub(super) fn ensure(folder: &Folder, file: &str, common_name: &str) -> Result<Self, PkiError> {
         let (certificate, key) = (format!("{file}.crt"), format!("{file}.key"));
         if let (Some(pem), Some(key_pem)) = (folder.read(&certificate)?, folder.read(&key)?) {
@@ -98,19 +98,19 @@ impl Authority {
         set_validity(&mut params, AUTHORITY_DAYS);
         let made = params.self_signed(&pair).map_err(failed)?;
         let key_identifier = params.key_identifier(&pair);
-        // The key first: a certificate without its key would be taken for one that was kept elsewhere on purpose.
+        // Write the key first: a certificate without one would look as if its key were deliberately kept elsewhere.
         folder.write(key, &pair.serialize_pem())?;
         folder.write(certificate, &made.pem())?;
         Ok(Self { certificate: folder.path(certificate), key_identifier, issuer: Issuer::new(params, pair) })
     }
 
-    /// Where its certificate is.
+    /// Returns the path of the CA certificate.
     pub(super) fn certificate_path(&self) -> PathBuf {
         self.certificate.clone()
     }
 
-    /// The certificate that is kept under this name, or a new one when there is none, it is about to expire, another
-    /// authority issued it, or it lacks a name.
+    /// Returns the certificate stored under this name, or issues one if it is missing, about to expire, from another
+    /// CA, or lacks a name.
     pub(super) fn issue(&self, folder: &Folder, file: &str, leaf: &Leaf) -> Result<CertificateFiles, PkiError> {
         let (certificate, key) = (format!("{file}.crt"), format!("{file}.key"));
         let files = CertificateFiles { certificate: folder.path(&certificate), key: folder.path(&key) };
@@ -152,7 +152,8 @@ impl Authority {
     }
 }
 
-/// The key that signs service account tokens: made once, never renewed, for tokens outlive certificates.
+/// Returns the path of the service account signing key. It is generated once and never renewed, because tokens outlive
+/// certificates.
 pub(super) fn service_account_key(folder: &Folder) -> Result<PathBuf, PkiError> {
     if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {
         let made = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048);
@@ -163,10 +164,10 @@ pub(super) fn service_account_key(folder: &Folder) -> Result<PathBuf, PkiError> 
     Ok(folder.path(SERVICE_ACCOUNT_KEY))
 }
 
-/// The file of the key that signs service account tokens.
+/// File name of the service account signing key.
 pub(super) const SERVICE_ACCOUNT_KEY: &str = "sa.key";
 
-/// The common name of the first certificate in a file, empty without one; `None` when there is no certificate.
+/// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.
 pub(super) fn common_name(file: &std::path::Path) -> Option<String> {
     let pem = std::fs::read(file).ok()?;
     let pem = Pem::iter_from_buffer(&pem).next()?.ok()?;
@@ -184,7 +185,7 @@ fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     name
 }
 
-/// From yesterday (clocks differ) for so many days.
+/// Sets the validity from yesterday (to allow for clock skew) until `days` days from now.
 fn set_validity(params: &mut CertificateParams, days: u32) {
     let epoch = date_time_ymd(1970, 1, 1);
     params.not_before = epoch + (since_epoch() - DAY);
@@ -192,7 +193,7 @@ fn set_validity(params: &mut CertificateParams, days: u32) {
 }
 
 fn since_epoch() -> Duration {
-    // Whole seconds: certificates have no finer ones.
+    // Certificates have one-second resolution.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(DAY);
     Duration::from_secs(now.as_secs()).max(DAY)
 }

@@ -7,7 +7,7 @@ use generic_server::transport::CertificateFiles;
 
 use super::store::{PkiError, read};
 
-/// The text of a kubeconfig for the server at `host:port`.
+/// Renders a kubeconfig for the server at `host:port`.
 pub(super) fn admin(server: &str, server_ca: &Path, client: &CertificateFiles) -> Result<String, PkiError> {
     let encoded = |path: &Path| read(path).map(|content| STANDARD.encode(content));
     Ok(format!(

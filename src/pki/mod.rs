@@ -17,36 +17,37 @@ use crate::config::{Config, RequestHeader};
 /// The certificate and key files for serving and authentication.
 #[derive(Clone, Debug)]
 pub struct Pki {
-    /// What the listener shows.
+    /// The listener's TLS configuration.
     pub tls: TlsOptions,
-    /// Authorities of client certificates.
+    /// The CA bundle for client certificates.
     pub client_ca: PathBuf,
-    /// Authorities of front proxies.
+    /// The CA bundle for front proxies.
     pub front_proxy_ca: PathBuf,
-    /// Which front proxies to believe when they name a user in headers.
+    /// The front proxies trusted to identify users in headers.
     pub request_header: RequestHeader,
-    /// What this server shows aggregated servers and webhooks.
+    /// The client certificate for aggregated servers and webhooks.
     pub proxy_client: CertificateFiles,
-    /// What this server shows kubelets.
+    /// The client certificate for kubelets.
     pub kubelet_client: CertificateFiles,
-    /// Signs service account tokens; `None` when only keys to check them with were given. A key of our own is not there
-    /// before [`Pki::make_service_account_key`]: it takes longer than all the rest.
+    /// The service account signing key; `None` if only verification keys were given. A generated key does not exist
+    /// until [`Pki::make_service_account_key`] runs, because it takes longer than everything else.
     pub service_account_signing_key: Option<PathBuf>,
-    /// Check service account tokens (public keys, or private ones whose public half counts).
+    /// Service account verification keys (public keys, or private keys to derive them from).
     pub service_account_keys: Vec<PathBuf>,
-    /// What clients need to trust the serving certificate.
+    /// The CA bundle that clients need to trust the serving certificate.
     pub server_ca: PathBuf,
-    /// The authority that signs requests for certificates, if it is this server's own: clients with what it issues are known here.
+    /// The CA for certificate signing requests, if it is the server's own. This server accepts the client certificates
+    /// it issues.
     pub signer: Option<CertificateFiles>,
     admin: Option<CertificateFiles>,
     kubeconfig: PathBuf,
 }
 
 impl Pki {
-    /// Finds or makes every piece. Calling it again renews what is about to expire, under the same paths.
+    /// Loads or generates all certificates and keys. Calling it again renews those about to expire, at the same paths.
     ///
     /// # Errors
-    /// A folder or file that cannot be read or written, or does not hold what it should.
+    /// A directory or file cannot be read or written, or has invalid contents.
     pub fn ensure(config: &Config) -> Result<Self, PkiError> {
         let folder = Folder::open(&config.data_dir.join("pki"))?;
         let ca = Authority::ensure(&folder, "ca", "kubernetes")?;
@@ -67,7 +68,7 @@ impl Pki {
         let proxy_client = match &config.proxying.certificate {
             Some(given) => given.clone(),
             None => {
-                // A name that aggregated servers are told to believe.
+                // Use a name that aggregated servers are configured to trust.
                 let name = request_header.allowed_names.first().map_or(FRONT_PROXY_CLIENT, String::as_str);
                 front_proxy_ca.issue(&folder, FRONT_PROXY_CLIENT, &Leaf::client(name, None))?
             }
@@ -106,21 +107,21 @@ impl Pki {
         })
     }
 
-    /// Makes the key of our own that signs service account tokens, if there is none yet: RSA, which everybody who trusts
-    /// such tokens can check.
+    /// Generates the server's own service account signing key if missing. It uses RSA, which every relying party can
+    /// verify.
     ///
     /// # Errors
-    /// When a file cannot be read or written.
+    /// A file cannot be read or written.
     pub fn make_service_account_key(config: &Config) -> Result<(), PkiError> {
         let folder = Folder::open(&config.data_dir.join("pki"))?;
         authority::service_account_key(&folder).map(|_| ())
     }
 
-    /// Writes the admin's kubeconfig for a server that listens on this address. `None` when `--client-ca-file` names
-    /// another authority: then the admin's certificate is that authority's to make.
+    /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
+    /// another CA, which must then issue the admin certificate.
     ///
     /// # Errors
-    /// When a file cannot be read or written.
+    /// A file cannot be read or written.
     pub fn write_kubeconfig(&self, address: IpAddr, port: u16) -> Result<Option<PathBuf>, PkiError> {
         let Some(admin) = &self.admin else { return Ok(None) };
         let host = if address.is_unspecified() { IpAddr::from([127, 0, 0, 1]) } else { address };
@@ -130,12 +131,12 @@ impl Pki {
     }
 }
 
-/// The common name of serving certificates that this server makes; others it never replaces.
+/// The common name of generated serving certificates. The server never replaces any others.
 const SERVER: &str = "kube-apiserver (own)";
 const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
-/// The certificate of the flags, or the one that somebody put into `--cert-dir` (test environments do).
+/// Returns the certificate from the flags, or one placed in `--cert-dir` (as test environments do).
 fn given_serving_certificate(config: &Config) -> Option<CertificateFiles> {
     if let Some(given) = &config.serving.certificate {
         return Some(given.clone());
@@ -176,7 +177,7 @@ fn service_account_keys(config: &Config, folder: &Folder) -> (Option<PathBuf>, V
     (signing, keys)
 }
 
-/// The host's name, where the system tells it and it can be in a certificate.
+/// Returns the hostname, if it is available and valid in a certificate.
 pub(crate) fn host_name() -> Option<String> {
     let read = |path: &str| std::fs::read_to_string(path).ok();
     let name = read("/proc/sys/kernel/hostname")

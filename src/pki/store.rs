@@ -25,16 +25,16 @@ impl PkiError {
     }
 }
 
-/// A folder that only its owner can look into.
+/// A directory accessible only to its owner.
 #[derive(Debug)]
 pub(super) struct Folder(PathBuf);
 
 impl Folder {
-    /// Opens the folder, made with mode 0700 where it does not exist.
+    /// Opens the directory, creating it with mode 0700 if needed.
     pub(super) fn open(path: &Path) -> Result<Self, PkiError> {
         let open = || {
             make_dirs(path)?;
-            // What an earlier start has put there is used from now on, so it must not be lost with the power either.
+            // Files from an earlier run are about to be used, so they must survive a power loss too.
             sync_dir(path)
         };
         open().map_err(|error| PkiError::io(path, &error))?;
@@ -45,7 +45,7 @@ impl Folder {
         self.0.join(name)
     }
 
-    /// The file's text; `None` when there is no such file.
+    /// Reads a file; `None` if it does not exist.
     pub(super) fn read(&self, name: &str) -> Result<Option<String>, PkiError> {
         let path = self.path(name);
         match fs::read_to_string(&path) {
@@ -60,14 +60,14 @@ impl Folder {
     }
 }
 
-/// Makes a folder and those above it, as far as they are not there, so that they survive a loss of power.
+/// Durably creates a directory and any missing parents.
 fn make_dirs(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
     make_dirs(parent(path))?;
     match fs::DirBuilder::new().mode(0o700).create(path) {
-        // Somebody else may have made it meanwhile; what is there and no folder says so itself.
+        // It may have been created concurrently. Reading it fails if it is not a directory.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             fs::read_dir(path)?;
             sync_dir(parent(path))
@@ -77,7 +77,7 @@ fn make_dirs(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes the names in a folder durable.
+/// Makes a directory's entries durable.
 fn sync_dir(path: &Path) -> io::Result<()> {
     fs::File::open(path)?.sync_all()
 }
@@ -86,12 +86,12 @@ fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Writes the file with mode 0600: all of it or, after a crash, what was there before. Afterwards it stays, whatever
-/// happens: what is signed with a key outlives the process that made it.
+/// Writes the file with mode 0600, atomically and durably, because a key's signatures outlive the process that
+/// generated it.
 fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     let temporary = path.with_extension("new");
     let attempt = || {
-        // What a crash may have left must not keep its mode.
+        // A file left by a crash must not keep its mode.
         match fs::remove_file(&temporary) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => {}
@@ -105,7 +105,7 @@ fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     attempt().map_err(|error| PkiError::io(path, &error))
 }
 
-/// Writes the file unless it holds just this.
+/// Writes the file unless it already has this content.
 pub(super) fn write_if_changed(path: &Path, content: &[u8]) -> Result<(), PkiError> {
     if fs::read(path).is_ok_and(|old| old == content) { Ok(()) } else { write(path, content) }
 }

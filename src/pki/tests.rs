@@ -13,7 +13,7 @@ fn config(folder: &Path, more: &[&str]) -> Config {
     Config::from_flags(&flags).expect("is valid")
 }
 
-/// Every file below the folder, with its content.
+/// Returns every file under the directory, with its content.
 fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
     for entry in fs::read_dir(folder).expect("a folder") {
@@ -93,12 +93,12 @@ fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
     assert_eq!(fs::read(&after.client_ca).expect("a file"), authority);
     assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), serving);
 
-    // A key that is not its certificate's, as a crash between two writes may leave it.
+    // A key that does not match its certificate, as after a crash between two writes.
     fs::copy(&after.proxy_client.key, &after.tls.default.key).expect("copies");
     let mended = Pki::ensure(&other_network).expect("is mended");
     Tls::load(mended.tls).expect("can be served with");
 
-    // A new authority issues everything anew.
+    // A new CA reissues everything.
     fs::remove_file(folder.path().join("pki/ca.crt")).expect("removes");
     let admin = fs::read(folder.path().join("pki/admin.crt")).expect("a file");
     Pki::ensure(&other_network).expect("is made");
@@ -136,7 +136,7 @@ fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_
     let theirs = tempfile::tempdir().expect("a folder");
     let made = Pki::ensure(&config(theirs.path(), &[])).expect("is made");
     let dir = tempfile::tempdir().expect("a folder");
-    // Any certificate that is not one of ours for serving stands for a stranger's.
+    // Any certificate other than our serving certificates stands in for an externally provided one.
     fs::copy(&made.proxy_client.certificate, dir.path().join("apiserver.crt")).expect("copies");
     fs::copy(&made.proxy_client.key, dir.path().join("apiserver.key")).expect("copies");
     let before = files(dir.path());

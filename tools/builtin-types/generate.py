@@ -223,8 +223,8 @@ def definition_line(name, x, seen, facts, enums):
     return f"{short(name)}\t{gvks}\t{json.dumps(out, separators=(',', ':'), sort_keys=True)}"
 
 
-# Types that v1.36 knows but serves in no recording, since only emulated versions have them: the same as those of another
-# version. By package: the other version, the types, and members whose values are not named.
+# Types that v1.36 serves only in emulated versions, so no recording has them. They mirror another version.
+# By package: the other version, the types, and the members whose enum values are omitted.
 TWINS = {
     "admissionregistration.v1beta1": (
         "admissionregistration.v1",

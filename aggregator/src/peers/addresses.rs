@@ -12,11 +12,11 @@ use generic_server::tasks::Task;
 use registry::Backing;
 use storage::{Error, Expect, Range, Store};
 
-/// How long an address is good for that is not written again.
+/// The lifetime of an address that is not renewed.
 const TTL: Duration = Duration::from_secs(15);
-/// How often it is written.
+/// The renewal interval.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The label that says whose it is.
+/// The label that identifies the owning server.
 const OWNER: &str = "apiserverIdentity";
 
 /// The addresses in the store.
@@ -31,7 +31,7 @@ impl Addresses {
         Addresses { store: backing.store.clone(), prefix: format!("{}/peerserverleases/", backing.root) }
     }
 
-    /// Says for the time of a lease where a server is.
+    /// Publishes a server's address for the duration of a lease.
     async fn write(&self, name: &str, own: SocketAddr, count: i64) -> Result<(), Error> {
         let key = format!("{}{name}", self.prefix);
         let address = object! {
@@ -46,7 +46,7 @@ impl Addresses {
             let (found, _) = self.store.get(&key).await?;
             let expect = found.map_or(Expect::Absent, |kv| Expect::Revision(kv.mod_revision));
             match self.store.put(&key, Bytes::from(json::encode(&address)), expect, Some(TTL)).await {
-                Err(Error::Conflict { .. }) => {} // it has ended between the two
+                Err(Error::Conflict { .. }) => {} // expired between the get and the put
                 done => return done.map(|_| ()),
             }
         }
@@ -60,7 +60,7 @@ impl Addresses {
         }
     }
 
-    /// Where some servers are, as host and port; those that are gone are left out.
+    /// Returns the host and port of the named servers, omitting those that are gone.
     pub(super) async fn find(&self, names: &[Str]) -> Result<Vec<String>, Error> {
         let range = Range { prefix: self.prefix.clone(), ..Range::default() };
         let found = self.store.range(range).await?;
@@ -69,7 +69,7 @@ impl Addresses {
     }
 }
 
-/// Whose address it is, and what it is, in JSON or protobuf.
+/// Decodes the owner and address from JSON or protobuf.
 fn read(stored: &[u8]) -> Option<(Str, String)> {
     let stored = match stored.starts_with(b"k8s\0") {
         true => protobuf::decode(stored).ok()?,
@@ -84,7 +84,7 @@ fn read(stored: &[u8]) -> Option<(Str, String)> {
     Some((Str::from(name), format!("{host}:{port}")))
 }
 
-/// Tells the others where this server is, as long as it runs.
+/// Advertises this server's address to its peers while it runs.
 pub(super) fn announce(addresses: Addresses, name: String, own: SocketAddr) -> Task {
     Task::new("peer-endpoint-lease", move |cx| {
         let (addresses, name) = (addresses.clone(), name.clone());

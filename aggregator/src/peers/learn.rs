@@ -19,22 +19,22 @@ use storage::cache::{Everything, Scope};
 
 use super::{PROXIED, Peer, Peers};
 
-/// The largest discovery document that is believed, in bytes.
+/// The maximum size of a discovery document, in bytes.
 const LIMIT: usize = 8 << 20;
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long what is known is good for.
+/// The refresh interval of peer discovery data.
 const AGAIN: Duration = Duration::from_secs(30);
-/// How soon a server that did not answer is asked again, at first.
+/// The initial backoff before retrying a server that did not respond.
 const SOON: Duration = Duration::from_secs(1);
-/// What a server alone serves, in any form that its version knows.
+/// The Accept header for a server's own resources, in any format its version supports.
 const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList;profile=nopeer,\
                       application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
-/// As whom an API server asks.
+/// The user that an API server sends requests as.
 const USER: &str = "system:apiserver";
 const NAMESPACE: &str = "kube-system";
 const IDENTITY: (&str, &str) = ("apiserver.kubernetes.io/identity", "kube-apiserver");
 
-/// Keeps what is known of the peers up to date.
+/// Keeps the peers' discovery data up to date.
 pub(super) fn task(peers: Arc<Peers>) -> Task {
     Task::new("peer-discovery-workers", move |cx| {
         let peers = peers.clone();
@@ -69,7 +69,7 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
 }
 
 impl Peers {
-    /// The other servers that have a lease, and who holds it.
+    /// Returns the other servers that have a lease, with the lease holders.
     fn holders(&self) -> BTreeSet<(Str, String)> {
         let snapshot = self.leases.cache().latest();
         let leases = snapshot.range(&self.leases.namespace_prefix(NAMESPACE), None).filter_map(|entry| entry.object());
@@ -79,7 +79,7 @@ impl Peers {
         held.collect()
     }
 
-    /// Asks all of them. Answers whether all have answered.
+    /// Queries all peers. Returns whether all responded.
     async fn learn(&self, holders: &BTreeSet<(Str, String)>) -> bool {
         let (mut known, mut is_complete) = (BTreeMap::new(), true);
         for (name, _) in holders {
@@ -96,7 +96,8 @@ impl Peers {
         is_complete
     }
 
-    /// What a peer serves, but for what is registered in the cluster: custom resources and aggregated servers are known here.
+    /// Fetches what a peer serves, excluding custom resources and aggregated servers, which are registered in the
+    /// cluster and known locally.
     async fn ask(&self, name: &Str) -> Result<Peer, (&'static str, String)> {
         let found = self.addresses.find(std::slice::from_ref(name)).await;
         let found = found.map_err(|error| ("hostport_resolution", error.to_string()))?;
@@ -135,7 +136,7 @@ impl Peers {
         }
     }
 
-    /// Whether a version is served by definitions or APIServices, which all servers have.
+    /// Returns whether a version is served through CRDs or APIServices, which all servers share.
     fn is_registered(&self, group: &str, version: &str) -> bool {
         let custom = |table: &Arc<arc_swap::ArcSwap<generic_server::table::ResourceTable>>| {
             let table = table.load();

@@ -1,7 +1,7 @@
 //! Peer API servers, which may serve resources that this one does not (UnknownVersionInteroperabilityProxy). A request
 //! for such a resource is proxied to a peer, at most once, and discovery covers the resources of all peers.
 //!
-//! `addresses` are where they are reached, which each writes into the store; `learn` asks them what they serve.
+//! `addresses` holds the address that each server writes to the store; `learn` queries what they serve.
 
 mod addresses;
 mod learn;
@@ -40,30 +40,30 @@ use registry::{Backing, Lister};
 use self::{addresses::Addresses, metrics::PeerMetrics};
 use crate::{backends::Backends, proxy::identify};
 
-/// Set by the server that hands a request on: the next one serves it or nobody does.
+/// The header set by a forwarding server, so that a request is not forwarded again.
 const PROXIED: HeaderName = HeaderName::from_static("x-kubernetes-peer-proxied");
-/// The name that serving certificates of API servers are for.
+/// The name that API server serving certificates are issued for.
 const SERVER_NAME: &str = "kubernetes.default.svc";
 
 /// The options for discovering and reaching peers.
 pub struct PeerOptions<'a> {
-    /// What this server is called among them.
+    /// This server's name among its peers.
     pub name: String,
-    /// Where they reach it; `None`: they cannot.
+    /// The address at which peers reach this server; `None` if they cannot.
     pub address: Option<SocketAddr>,
-    /// Their identity leases.
+    /// The peers' identity leases.
     pub leases: Arc<Lister>,
-    /// Whose certificates they have, as PEM (`--peer-ca-file`); `None`: nothing is handed on.
+    /// The CAs of the peers' certificates, as PEM (`--peer-ca-file`); `None` disables forwarding.
     pub authorities: Option<Vec<u8>>,
-    /// The certificate that is shown to them.
+    /// The certificate presented to peers.
     pub identity: &'a Identity,
-    /// How they are reached; `None`: as usual.
+    /// The dialer for peers; `None` for the default.
     pub dial: Option<&'a Dial>,
-    /// What is counted.
+    /// The metrics registry.
     pub metrics: &'a prometheus::Registry,
 }
 
-/// What a peer serves.
+/// The resources a peer serves.
 #[derive(Debug, Default)]
 struct Peer {
     resources: HashSet<GroupVersionResource>,
@@ -76,7 +76,7 @@ pub(crate) struct Peers {
     leases: Arc<Lister>,
     addresses: Addresses,
     client: HttpsClient,
-    /// What this server serves itself.
+    /// The resources this server serves itself.
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     backends: Arc<Backends>,
     known: ArcSwap<BTreeMap<Str, Peer>>,
@@ -84,10 +84,11 @@ pub(crate) struct Peers {
     metrics: PeerMetrics,
 }
 
-/// The tasks that tell the others where this server is, and learn what they serve; and who hands requests on to them.
+/// Builds the tasks that advertise this server's address and discover what peers serve, and the proxy that forwards
+/// requests to them.
 ///
 /// # Errors
-/// Certificates that cannot be used.
+/// A certificate is unusable.
 pub(crate) fn build(
     options: PeerOptions<'_>,
     backing: &Backing,
@@ -116,7 +117,7 @@ pub(crate) fn build(
 }
 
 impl Peers {
-    /// Who serves what is asked for, if this server does not and a peer does.
+    /// Returns an endpoint for a request that a peer serves and this server does not.
     pub(crate) fn endpoint(self: &Arc<Self>, request: &Request) -> Option<Arc<dyn Endpoint>> {
         let info = &request.info;
         if !info.is_resource || request.headers.get(PROXIED).is_some_and(|value| value == "true") || self.is_own(info) {
@@ -134,12 +135,12 @@ impl Peers {
         self.tables.iter().any(has) || self.backends.get(&info.group, &info.version).is_some()
     }
 
-    /// A number that changes with what they serve.
+    /// Returns a counter that changes with what the peers serve.
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// What they serve below `/apis`.
+    /// Returns the groups that peers serve under `/apis`.
     pub(crate) fn groups(&self) -> Vec<Group> {
         self.known.load().values().flat_map(|peer| peer.groups.iter().cloned()).collect()
     }
@@ -162,7 +163,7 @@ impl Peers {
     }
 }
 
-/// Hands a request on to one of these servers.
+/// Forwards a request to one of these servers.
 struct Reroute {
     peers: Arc<Peers>,
     servers: Vec<Str>,

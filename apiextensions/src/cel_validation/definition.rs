@@ -12,18 +12,19 @@ use cel::Decl;
 
 use super::Compiled;
 
-/// What one expression may cost at most, times the number of values that it can be evaluated on.
+/// The limit on an expression's cost multiplied by the number of values it can be evaluated on.
 const RULE_LIMIT: u64 = 10_000_000;
-/// What all of a schema may cost together.
+/// The total cost limit of a schema.
 const SCHEMA_LIMIT: u64 = 100_000_000;
-/// How many of the dearest expressions are named where all together cost too much, and what they cost at least: a hundredth.
+/// The number of most expensive expressions reported when the total is over the limit. Each costs at least a hundredth
+/// of it.
 const NAMED: usize = 4;
 const DEAR: u64 = SCHEMA_LIMIT / 100;
-/// What a request has at most, in bytes.
+/// The maximum request size, in bytes.
 const MAX_REQUEST: u64 = 3 * 1024 * 1024;
 
-/// What is wrong with the rules' expressions in a sound schema that stands at `at`. `kept`: the schema is not new; what its
-/// rules cost is not looked at then. `faulty`: nodes whose schema is wrong, so that no rule is looked at there and above.
+/// Validates the rule expressions of a well-formed schema at `at`. `kept` means the schema is unchanged, which skips
+/// cost checks. `faulty` holds the nodes with an invalid schema; rules at and above them are skipped.
 pub(crate) fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
     let mut check = Check { kept, faulty, errors: Vec::new(), total: 0, dearest: Vec::new() };
     check.node(schema, true, Scope { count: Some(1), uncorrelatable: None }, at);
@@ -36,16 +37,16 @@ struct Check<'a> {
     faulty: &'a Faulty,
     errors: Vec<FieldError>,
     total: u64,
-    /// What costs most: the cost, and the place.
+    /// The most expensive expressions, as cost and path.
     dearest: Vec<(u64, String)>,
 }
 
-/// What the surroundings of a node say.
+/// The context a node inherits from its ancestors.
 #[derive(Clone, Copy)]
 struct Scope<'a> {
-    /// How many values of the node an object can have; `None` if only its size bounds that.
+    /// The maximum number of values of the node in one object; `None` if bounded only by object size.
     count: Option<u64>,
-    /// The list above whose items cannot be found again in an older object.
+    /// The enclosing list whose items cannot be correlated with the old object's.
     uncorrelatable: Option<&'a Path<'a>>,
 }
 
@@ -141,7 +142,7 @@ impl Check<'_> {
         }
     }
 
-    /// Notes what an expression costs, and tells if that is too much.
+    /// Records an expression's cost and reports an error if it is over the limit.
     fn observe(&mut self, what: &str, cost: u64, at: &Path<'_>) {
         if cost > RULE_LIMIT && !self.kept {
             self.errors.push(FieldError::forbidden(at, too_much(what, cost, RULE_LIMIT)));

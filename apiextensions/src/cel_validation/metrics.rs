@@ -4,7 +4,7 @@ use std::{sync::LazyLock, time::Duration};
 
 use prometheus::{Histogram, HistogramOpts, Registry, exponential_buckets};
 
-/// The families, which are one in a process.
+/// The process-wide metric families.
 static FAMILIES: LazyLock<[Histogram; 3]> = LazyLock::new(|| {
     let compilations =
         HistogramOpts::new("apiserver_cel_compilation_duration_seconds", "Time to compile rules, in seconds.");
@@ -18,24 +18,24 @@ static FAMILIES: LazyLock<[Histogram; 3]> = LazyLock::new(|| {
     [compilations, evaluations, comparisons].map(|opts| Histogram::with_opts(opts).expect("constant names are valid"))
 });
 
-/// Adds them to those that the server shows.
+/// Registers the metrics with the server.
 pub(crate) fn register(registry: &Registry) {
     for family in &*FAMILIES {
         registry.register(Box::new(family.clone())).expect("each name is registered once");
     }
 }
 
-/// The rules of a schema were compiled.
+/// Records the time taken to compile a schema's rules.
 pub(super) fn compiled(took: Duration) {
     FAMILIES[0].observe(took.as_secs_f64());
 }
 
-/// The rules of a schema were evaluated on a value.
+/// Records the time taken to evaluate a schema's rules on a value.
 pub(super) fn evaluated(took: Duration) {
     FAMILIES[1].observe(took.as_secs_f64());
 }
 
-/// What is wrong with an update was compared with what was there before.
+/// Records the time taken to ratchet an update's errors against the old object.
 pub(crate) fn compared(took: Duration) {
     FAMILIES[2].observe(took.as_secs_f64());
 }

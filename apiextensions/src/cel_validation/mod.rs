@@ -18,28 +18,28 @@ use generic_server::offload;
 pub(crate) use metrics::{compared, register as register_metrics};
 pub(crate) use run::run;
 
-/// What one evaluation may cost (upstream's PerCallLimit).
+/// The cost limit of one evaluation (upstream's PerCallLimit).
 const CALL_LIMIT: u64 = 1_000_000;
-/// What all rules together may cost for one object (upstream's RuntimeCELCostBudget).
+/// The cost budget of all rules for one object (upstream's RuntimeCELCostBudget).
 const OBJECT_LIMIT: u64 = 10_000_000;
-/// Rules that may cost more than this are run outside of the reactor. A million takes some forty milliseconds.
+/// The estimated cost above which rules run off the reactor. A cost of one million takes about 40 ms.
 const LONG: u64 = 100_000;
-/// The place of `oldSelf` among the variables; `self` is the first.
+/// The variable index of `oldSelf`; `self` comes first.
 const OLD_SELF: usize = 1;
 
-/// The rules of a schema and of what is below it; nodes without any are left out.
+/// The rules of a schema and its descendants, omitting nodes that have none.
 #[derive(Debug)]
 pub(crate) struct RuleTree {
     rules: Vec<Rule>,
     decl: Option<Arc<Decl>>,
-    /// The schema's type as it is written, which errors show in place of values; empty if it has none.
+    /// The schema's declared type, shown in errors instead of values; empty if it has none.
     type_name: Str,
     fields: Vec<(Str, RuleTree)>,
     values: Option<Box<RuleTree>>,
     items: Option<Box<RuleTree>>,
-    /// How items are found again in the old list.
+    /// How items are correlated with the old list.
     list_type: ListType,
-    /// What all rules may cost together for an object that is handled in the reactor.
+    /// The worst-case cost of all rules for an object handled on the reactor.
     cost: u64,
 }
 
@@ -47,16 +47,16 @@ pub(crate) struct RuleTree {
 #[derive(Debug)]
 struct Rule {
     text: Str,
-    /// What is told where it does not hold; empty if it says none.
+    /// The failure message; empty if unset.
     message: Str,
     reason: Option<Str>,
-    /// What is at fault, below where the rule stands.
+    /// The path of the offending field, relative to the rule.
     field_path: Vec<Segment>,
     optional_old: bool,
     compiled: Compiled,
 }
 
-/// The expressions of a rule. `Err`: why one cannot be evaluated.
+/// The expressions of a rule. `Err` holds the reason one cannot be evaluated.
 #[derive(Debug)]
 struct Compiled {
     rule: Result<Program, String>,
@@ -79,13 +79,13 @@ impl Compiled {
         Compiled { rule: compiled, message }
     }
 
-    /// What it may cost.
+    /// Returns the worst-case cost.
     fn cost(&self) -> u64 {
         let programs = [Some(&self.rule), self.message.as_ref()].into_iter().flatten().flatten();
         programs.map(|program| program.cost().max).fold(0, u64::saturating_add)
     }
 
-    /// Whether the rule looks at what was there before.
+    /// Returns whether the rule references the old value.
     fn uses_old(&self) -> bool {
         self.rule.as_ref().is_ok_and(|program| program.uses(OLD_SELF))
     }
@@ -126,26 +126,26 @@ impl Rule {
         })
     }
 
-    /// The rule as errors name it.
+    /// Returns the rule as shown in errors.
     fn shown(&self) -> &str {
         if self.message.is_empty() { &self.text } else { &self.message }
     }
 }
 
 impl RuleTree {
-    /// The rules of a schema. `root`: it is of a whole object. `None` if there are none.
+    /// Builds the rules of a schema, or `None` if there are none. `root` means the schema describes a whole object.
     pub(crate) fn of(schema: &Schema, root: bool) -> Option<RuleTree> {
         RuleTree::counted(schema, root, 1)
     }
 
-    /// Whether running them may take long even on a small object.
+    /// Returns whether evaluation may be slow even on a small object.
     pub(crate) fn takes_long(&self) -> bool {
         self.cost > LONG
     }
 
-    /// `count`: how many values of the schema a small object has at most.
+    /// Builds the tree; `count` is the maximum number of values of the schema in a small object.
     fn counted(schema: &Schema, root: bool, count: u64) -> Option<RuleTree> {
-        const MAX_ITEMS: u64 = offload::INLINE as u64; // of a byte each
+        const MAX_ITEMS: u64 = offload::INLINE as u64; // one byte each
         let limits = schema.validation.as_deref();
         let same = |schema: &Schema| RuleTree::counted(schema, schema.embedded_resource, count);
         let each = |schema: &Schema, most: Option<i64>| {
@@ -181,7 +181,7 @@ impl RuleTree {
     }
 }
 
-/// The rules of a schema, compiled.
+/// Compiles the rules of a schema.
 fn compiled(written: &[Value], schema: &Schema, decl: &Arc<Decl>) -> Vec<Rule> {
     let begun = Instant::now();
     let rules = written.iter().filter_map(|rule| Rule::of(rule, schema, decl)).collect();

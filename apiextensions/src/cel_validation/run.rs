@@ -13,28 +13,29 @@ use cel::{Error, Program, Value as CelValue, from_json};
 
 use super::{CALL_LIMIT, OBJECT_LIMIT, Rule, RuleTree, metrics};
 
-/// The longest message that an expression can make, in bytes.
+/// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
 
-/// The rules that do not hold for an object, or for a part of it. `old`: what it replaces; what it says of that too is tolerated.
+/// Returns the rule violations of an object or part of one. `old` is the value being replaced; violations carried over
+/// from it are tolerated.
 pub(crate) fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
     let mut run = Run { left: OBJECT_LIMIT, findings: Vec::new() };
-    // The budget is used up: what was found until then is all.
+    // If the budget runs out, return the errors found so far.
     let _ = run.node(tree, new, old, false, at);
     run.findings
 }
 
 struct Run {
-    /// What may still be spent.
+    /// The remaining cost budget.
     left: u64,
     findings: Vec<FieldError>,
 }
 
-/// No further rules are run.
+/// A signal to stop evaluating rules.
 struct Stop;
 
 impl Run {
-    /// `same`: what is above is as it was before.
+    /// Evaluates a node; `same` means the enclosing value is unchanged.
     fn node(
         &mut self,
         tree: &RuleTree,
@@ -117,7 +118,7 @@ impl Run {
         if uses_old && old.is_none() && !rule.optional_old {
             return Ok(());
         }
-        // What was there before, and is let be, is told as a warning.
+        // Violations in unchanged values are reported as warnings.
         let found = |error| FieldError { tolerated: !uses_old && (same || old == Some(new)), ..error };
         let kind = tree.type_name.as_str();
         let program = match &rule.compiled.rule {
@@ -147,7 +148,7 @@ impl Run {
         match holds {
             Ok(CelValue::Bool(true)) => {}
             Ok(_) => {
-                // Upstream gives messages the old value as it is, even where the rule has it as an optional one.
+                // Upstream passes the plain old value to messages, even if the rule gets it as an optional.
                 let variables = variables.ok().map(|(new, old)| [new, old.unwrap_or(CelValue::Null)]);
                 let message = variables.and_then(|variables| self.message(rule, &variables));
                 self.findings.push(found(failed(rule, new, message, at)));
@@ -192,7 +193,7 @@ impl Run {
         Ok(result)
     }
 
-    /// What a rule's message expression says, if it says something that can be told.
+    /// Evaluates a rule's message expression and returns the result if it is usable.
     fn message(&mut self, rule: &Rule, variables: &[CelValue]) -> Option<String> {
         let program = rule.compiled.message.as_ref()?.as_ref().ok()?;
         let (result, cost) = program.evaluate(variables, CALL_LIMIT.min(self.left));
@@ -204,7 +205,7 @@ impl Run {
     }
 }
 
-/// A rule that does not hold, as the error that it asks for.
+/// Builds the error that a failed rule specifies.
 fn failed(rule: &Rule, value: &Value, message: Option<String>, at: &Path<'_>) -> FieldError {
     let detail = message.unwrap_or_else(|| match rule.message.is_empty() {
         true => format!("failed rule: {}", rule.text),

@@ -17,16 +17,16 @@ use tokio::sync::oneshot;
 
 use crate::definition::{CLEANUP, Condition, Definition, ESTABLISHED, TERMINATING, is_true, set_condition};
 
-/// How long a DELETE waits for the objects to go; those with finalizers of their own may take for ever.
+/// The time a DELETE waits for the objects to be removed; those with their own finalizers may never be.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many objects are deleted at once.
+/// The number of concurrent deletions.
 const WORKERS: usize = 16;
 
-/// Between two tries after a fault.
+/// The delay before retrying after an error.
 const BACKOFF: Duration = Duration::from_secs(1);
 
-/// Starts to clear up. What is returned ends when all is done that need not wait for others.
+/// Starts the cleanup. The receiver resolves once all work that does not depend on others is done.
 pub(super) fn start(
     definitions: Arc<Registry>,
     registry: Option<Arc<Registry>>,
@@ -99,7 +99,7 @@ impl Cleanup {
         self.edit("status", |new| set_condition(new, &condition)).await
     }
 
-    /// Takes the finalizer away, upon which the definition goes.
+    /// Removes the finalizer, which completes the CRD's deletion.
     async fn finish(&self) -> Result<(), Status> {
         self.edit("status", |new| {
             MetaMut::of(new).remove_finalizer(CLEANUP);
@@ -123,7 +123,7 @@ impl Cleanup {
     }
 }
 
-/// Asks for the deletion of every object.
+/// Requests deletion of every object.
 async fn delete_each(registry: &Registry) -> Result<(), Status> {
     let snapshot = registry.cache().latest();
     let mut objects = Vec::with_capacity(snapshot.len());

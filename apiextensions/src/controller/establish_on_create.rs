@@ -1,8 +1,8 @@
 //! Accepts, establishes and serves a new CRD as part of the write that creates it.
 //!
-//! What the controller would write to the status of a new definition is known before it is stored. So it goes to the store
-//! together with the definition, as writes of their own in one commit. The resource is served from before the commit on:
-//! nobody can read that it is established and not find it.
+//! The controller's status updates for a new CRD are known before it is stored, so they are stored with it, as separate
+//! writes in one commit. Serving starts before the commit, so no client can see the CRD as established and fail to find
+//! the resource.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{
     state::Slot,
 };
 
-/// More writes than this do not follow a definition's first one.
+/// The maximum number of writes that follow a CRD's initial one.
 const MAX_WRITES: usize = 8;
 
 /// Accepts new definitions.
@@ -36,13 +36,13 @@ impl Reserve for Acceptances {
         Ok(Box::new(Acceptance { controller, taken: None }))
     }
 
-    /// The controller sees for itself that a definition is gone.
+    /// Does nothing: the controller detects deleted CRDs itself.
     async fn release(&self, _definition: &Value) {}
 }
 
-/// What one new definition has been given.
+/// The reservation for one new CRD.
 struct Acceptance {
-    /// None for writes that are no business of ours.
+    /// None for writes this does not apply to.
     controller: Option<Arc<Controller>>,
     taken: Option<Taken>,
 }
@@ -50,9 +50,9 @@ struct Acceptance {
 struct Taken {
     controller: Arc<Controller>,
     name: Str,
-    /// Nobody else acts on the definition meanwhile.
+    /// The lock that gives exclusive access to the CRD.
     slot: OwnedMutexGuard<Slot>,
-    /// The write is done or did not happen; otherwise nobody knows.
+    /// Whether the write is known to have either succeeded or not happened.
     settled: bool,
 }
 
@@ -63,7 +63,7 @@ impl Reservation for Acceptance {
         let name = Str::from(definition.str_at(&["metadata", "name"]).unwrap_or(""));
         let slot = controller.slots.get(&name).lock_owned().await;
         if !slot.is_empty() || controller.crds.get(&name).is_some() {
-            return Vec::new(); // the store will say so too, or the old one is not cleared up yet
+            return Vec::new(); // the store will conflict too, or the old one is not yet cleaned up
         }
         let mut taken = Taken { controller: controller.clone(), name, slot, settled: false };
         let states = taken.states(definition);
@@ -82,7 +82,7 @@ impl Reservation for Acceptance {
     }
 
     async fn commit(mut self: Box<Self>) {
-        // Dropped in peace: it is told that all is written.
+        // Dropping is enough: the write has already been recorded as complete.
     }
 
     async fn roll_back(mut self: Box<Self>) {
@@ -95,7 +95,7 @@ impl Reservation for Acceptance {
 }
 
 impl Taken {
-    /// What the definition becomes, write by write.
+    /// Returns the CRD's state after each write.
     fn states(&self, definition: &Value) -> Vec<Value> {
         let claim = self.controller.claims.claim(&self.name, definition);
         let (mut states, mut current) = (Vec::new(), definition.clone());
@@ -110,7 +110,7 @@ impl Taken {
 
     fn serve(&mut self, definition: &Value) {
         self.controller.crds.announce(&self.name, definition.clone());
-        // No object of it is older than what the store has now.
+        // None of its objects predates the store's current revision.
         let revision = self.controller.definitions.cache().latest().revision();
         self.controller.serve(&self.name, &mut self.slot, definition, revision);
     }
@@ -122,7 +122,7 @@ impl Drop for Taken {
         if self.settled {
             return;
         }
-        // The request was given up while the write was on its way, or the store could not say what came of it.
+        // The request was canceled mid-write, or the store could not report the outcome.
         self.slot.revision = 0;
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let (controller, name) = (self.controller.clone(), self.name.clone());

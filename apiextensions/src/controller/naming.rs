@@ -19,13 +19,13 @@ use crate::definition::{
 /// A change to a definition's status.
 pub(super) type Edit = Box<dyn Fn(&mut Value) + Send + Sync>;
 
-/// What comes next.
+/// The next action.
 pub(super) enum Step {
     Write(Edit),
     Done,
 }
 
-/// Who has which names: by group, and by the definitions' names.
+/// Name ownership, by group and CRD name.
 #[derive(Default)]
 pub(super) struct NameClaims(Mutex<HashMap<Str, Group>>);
 
@@ -34,11 +34,11 @@ type Group = HashMap<Str, Claim>;
 /// The names of one definition.
 struct Claim {
     accepted: Names,
-    /// Some of the names that it asks for belong to others.
+    /// Whether other CRDs hold some of its requested names.
     wanting: bool,
 }
 
-/// The names that a definition gets, and which of them it does not get.
+/// The names accepted for a CRD, and those that conflict.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Decision {
     pub(super) accepted: Names,
@@ -49,7 +49,7 @@ pub(super) struct Decision {
 /// The outcome of a claim.
 pub(super) struct Claimed {
     pub(super) names: Decision,
-    /// Definitions that wanted a name which is free now.
+    /// The CRDs that requested a name that is now free.
     pub(super) released: Vec<Str>,
 }
 
@@ -58,7 +58,7 @@ impl NameClaims {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes over the names that a stored definition has.
+    /// Restores the accepted names of a stored CRD.
     pub(super) fn restore(&self, object: &Object) {
         let part = |path: &[&str]| scan::field(object.bytes(), path).and_then(|raw| json::decode(raw).ok());
         let Some(group) = part(&["spec", "group"]).as_ref().and_then(Value::as_shared_str).cloned() else { return };
@@ -67,7 +67,7 @@ impl NameClaims {
         self.lock().entry(group).or_default().entry(Str::from(object.name())).or_insert(claim);
     }
 
-    /// Decides on the names of a definition, and keeps them for it.
+    /// Decides which names a CRD gets and reserves them.
     pub(super) fn claim(&self, name: &str, definition: &Value) -> Claimed {
         let definition = Definition(definition);
         let (has, asks) = (definition.accepted_names(), definition.asked_names());
@@ -84,7 +84,7 @@ impl NameClaims {
         Claimed { names: decision, released }
     }
 
-    /// The definition is gone: who wanted its names? Its name ends in its group.
+    /// Releases a deleted CRD's names and returns the CRDs waiting for them. A CRD's name ends in its group.
     pub(super) fn release(&self, name: &str) -> Vec<Str> {
         let Some((_, group)) = name.split_once('.') else { return Vec::new() };
         let mut claims = self.lock();
@@ -102,7 +102,7 @@ fn wanting(group: &Group, but: &str) -> Vec<Str> {
     others.map(|(name, _)| name.clone()).collect()
 }
 
-/// The names that a definition may have, given those of the others in its group. Every name is decided on alone.
+/// Returns the names a CRD may use, given the others in its group. Each name is decided independently.
 fn decide(asks: &Names, has: &Names, others: &[&Names]) -> Decision {
     let of_resources = others.iter().flat_map(|o| [&o.plural, &o.singular].into_iter().chain(&o.short_names));
     let resources: HashSet<&Str> = of_resources.collect();
@@ -146,7 +146,7 @@ fn decide(asks: &Names, has: &Names, others: &[&Names]) -> Decision {
     decision
 }
 
-/// The next write to a definition's status.
+/// Returns the next write to a CRD's status.
 pub(super) fn next(definition: &Value, names: &Decision) -> Step {
     naming(definition, names)
         .or_else(|| approval(definition))

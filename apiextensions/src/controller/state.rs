@@ -9,12 +9,12 @@ use apimachinery::Str;
 
 use crate::serving::Served;
 
-/// What is known of one definition. Whoever holds it is the only one to act on the definition.
+/// The state of one CRD. Only its holder may act on the CRD.
 #[derive(Default)]
 pub(super) struct Slot {
-    /// The revision up to which all is done; 0 for none.
+    /// The last fully synced revision; 0 for none.
     pub(super) revision: u64,
-    /// What is served.
+    /// The served resource.
     pub(super) served: Option<Served>,
     /// The uid of the definition whose objects are being removed.
     pub(super) clearing: Option<Str>,
@@ -26,7 +26,7 @@ impl Slot {
     }
 }
 
-/// The slots, by the definitions' names.
+/// The slots, by CRD name.
 #[derive(Default)]
 pub(super) struct Slots(Mutex<HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>>);
 
@@ -35,7 +35,7 @@ impl Slots {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The slot of a definition; made if there is none.
+    /// Returns a CRD's slot, creating it if needed.
     pub(super) fn get(&self, name: &str) -> Arc<tokio::sync::Mutex<Slot>> {
         let mut slots = self.lock();
         match slots.get(name) {
@@ -44,21 +44,21 @@ impl Slots {
         }
     }
 
-    /// The slot of a definition, if there is one.
+    /// Returns a CRD's slot, if any.
     pub(super) fn find(&self, name: &str) -> Option<Arc<tokio::sync::Mutex<Slot>>> {
         self.lock().get(name).cloned()
     }
 
-    /// Drops an empty slot that nobody else waits for.
+    /// Drops an empty slot that has no other waiters.
     pub(super) fn forget(&self, name: &str) {
         let mut slots = self.lock();
-        // Two: the one in the map, and the caller's.
+        // Two references: the map's and the caller's.
         if slots.get(name).is_some_and(|slot| Arc::strong_count(slot) <= 2) {
             slots.remove(name);
         }
     }
 
-    /// All names.
+    /// Returns all names.
     pub(super) fn names(&self) -> Vec<Str> {
         self.lock().keys().cloned().collect()
     }

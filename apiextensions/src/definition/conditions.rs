@@ -12,10 +12,10 @@ pub(crate) const NAMES_ACCEPTED: &str = "NamesAccepted";
 pub(crate) const ESTABLISHED: &str = "Established";
 /// The definition is being deleted.
 pub(crate) const TERMINATING: &str = "Terminating";
-/// A protected group's approval annotation is in order.
+/// A protected group's approval annotation is valid.
 pub(crate) const API_APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 
-/// A condition without its time.
+/// A condition without its timestamp.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Condition {
     pub(crate) kind: &'static str,
@@ -25,12 +25,12 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// A condition; `holds` is its status.
+    /// Creates a condition with the status `holds`.
     pub(crate) fn new(kind: &'static str, holds: bool, reason: &'static str, message: impl Into<String>) -> Self {
         Condition { kind, status: if holds { "True" } else { "False" }, reason, message: message.into() }
     }
 
-    /// Whether a definition has the condition already.
+    /// Returns whether a CRD already has the condition.
     pub(crate) fn is_in(&self, definition: &Value) -> bool {
         condition(definition, self.kind).is_some_and(|found| {
             found.str_at(&["status"]) == Some(self.status)
@@ -40,18 +40,18 @@ impl Condition {
     }
 }
 
-/// The condition of a type.
+/// Returns the condition of the given type.
 pub(crate) fn condition<'a>(definition: &'a Value, kind: &str) -> Option<&'a Value> {
     let conditions = definition.at(&["status", "conditions"])?.as_array()?;
     conditions.iter().find(|c| c.str_at(&["type"]) == Some(kind))
 }
 
-/// Whether a condition's status is True.
+/// Returns whether a condition's status is True.
 pub(crate) fn is_true(definition: &Value, kind: &str) -> bool {
     condition(definition, kind).and_then(|c| c.str_at(&["status"])) == Some("True")
 }
 
-/// Sets a condition. The time of its last transition stays if the status does.
+/// Sets a condition, keeping its last transition time if the status is unchanged.
 pub(crate) fn set_condition(definition: &mut Value, new: &Condition) {
     let old = condition(definition, new.kind).filter(|c| c.str_at(&["status"]) == Some(new.status));
     let since = old.and_then(|c| c.get("lastTransitionTime")).filter(|t| !t.is_null()).cloned();

@@ -8,15 +8,15 @@ use std::{
 use apimachinery::{Str, Value, codec::json};
 use registry::Lister;
 
-/// The definitions.
+/// Read access to CRDs.
 pub(crate) struct CrdLister {
     lister: Arc<Lister>,
-    /// Those that are served already, though their first write is not done.
+    /// The CRDs that are already served although their first write is still in flight.
     arriving: Mutex<HashMap<Str, Value>>,
 }
 
 impl CrdLister {
-    /// The definitions that a lister reads.
+    /// Wraps a lister of CRDs.
     pub(crate) fn new(lister: Arc<Lister>) -> Self {
         CrdLister { lister, arriving: Mutex::default() }
     }
@@ -25,7 +25,7 @@ impl CrdLister {
         self.arriving.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A definition as it is now.
+    /// Returns the current state of a CRD.
     pub(crate) fn get(&self, name: &str) -> Option<Value> {
         if let Some(definition) = self.arriving().get(name) {
             return Some(definition.clone());
@@ -35,12 +35,12 @@ impl CrdLister {
         json::decode(object.bytes()).ok()
     }
 
-    /// Shows a definition until it [has arrived](Shelf::arrived).
+    /// Exposes a CRD until it [has arrived](CrdLister::arrived).
     pub(crate) fn announce(&self, name: &str, definition: Value) {
         self.arriving().insert(name.into(), definition);
     }
 
-    /// The definition is in the cache, or will never be.
+    /// Records that the CRD is in the cache, or never will be.
     pub(crate) fn arrived(&self, name: &str) {
         self.arriving().remove(name);
     }

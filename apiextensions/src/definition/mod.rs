@@ -16,5 +16,5 @@ pub use row::row;
 pub(crate) use validate::{Approval, approval_of, approval_problem};
 pub(crate) use view::{Definition, Names, Version, storage_hash};
 
-/// The finalizer of a definition whose objects are not cleared up yet.
+/// The finalizer of a CRD whose objects have not been cleaned up yet.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";

@@ -30,7 +30,7 @@ pub fn row() -> Resource {
         categories: vec![Str::new_static("api-extensions")],
         namespaced: false,
         verbs: Verbs::STANDARD,
-        // Of the version that upstream says it prefers to store.
+        // Hash the version that upstream reports as its preferred storage version.
         storage_version_hash: Some(super::storage_hash(GvkRef::new(GROUP, "v1beta1", KIND))),
         subresources: vec![Subresource {
             name: Str::new_static("status"),
@@ -56,7 +56,7 @@ pub fn row() -> Resource {
     }
 }
 
-/// The name, and when the definition was made.
+/// Prints the CRD's name and creation time.
 struct Plain;
 
 static COLUMNS: LazyLock<[Column; 2]> = LazyLock::new(|| {

@@ -19,7 +19,7 @@ use super::{
     view::Definition,
 };
 
-/// The rules of definitions.
+/// The strategy for CRDs.
 pub(super) struct DefinitionStrategy;
 
 const TRAITS: KindTraits = KindTraits {
@@ -41,7 +41,7 @@ fn upgrade(definition: &mut Value) {
 
 fn mark_deletion(definition: &mut Value) {
     if definition.at(&["metadata", "deletionGracePeriodSeconds"]).is_some() {
-        return; // a second DELETE marks nothing more
+        return; // a second DELETE adds no marks
     }
     let finalizers = definition.at_mut(&["metadata", "finalizers"]);
     if finalizers.as_array().is_none() {
@@ -115,7 +115,7 @@ impl Strategy for DefinitionStrategy {
 
     fn reset_fields(&self, _version: &str, subresource: &str) -> ResetFields {
         match subresource {
-            // An update of the status may change the metadata.
+            // A status update may change the metadata.
             "status" => ResetFields::exclude(&[&["spec"]]),
             _ => ResetFields::exclude(&[&["status"]]),
         }
@@ -126,7 +126,7 @@ impl Strategy for DefinitionStrategy {
     }
 }
 
-/// Names that follow from the kind.
+/// Defaults the names that derive from the kind.
 fn default_names(definition: &mut Value) {
     let kind = definition.str_at(&["spec", "names", "kind"]).unwrap_or_default().to_owned();
     let missing = |key: &str| definition.str_at(&["spec", "names", key]).unwrap_or_default().is_empty();
@@ -142,14 +142,14 @@ fn default_names(definition: &mut Value) {
     }
 }
 
-/// A status that says nothing.
+/// Resets the status to empty.
 fn reset_status(definition: &mut Value) {
     let names = object! { "plural" => "", "kind" => "" };
     let status = object! { "conditions" => Value::Null, "acceptedNames" => names, "storedVersions" => Value::Null };
     definition.set(&["status"], status);
 }
 
-/// Objects may from now on be stored in the storage version.
+/// Records that objects may now be stored in the storage version.
 fn note_storage_version(definition: &mut Value) {
     let Some(name) = Definition(definition).storage_version().map(|v| v.name()) else { return };
     let stored: Vec<Str> = definition
@@ -165,7 +165,8 @@ fn note_storage_version(definition: &mut Value) {
     }
 }
 
-/// Formats in the schemas that mean nothing, in the order of a walk through them. Versions with the same schema say it once.
+/// Returns the unrecognized formats in the schemas, in traversal order. A schema shared by several versions is reported
+/// once.
 fn unknown_formats(definition: &Value) -> Vec<Str> {
     let mut found = Vec::new();
     let mut seen = Seen::default();

@@ -3,7 +3,7 @@
 
 use apimachinery::{Value, object};
 
-/// What stands in the spec of v1beta1, and its name in each version of v1.
+/// The v1beta1 spec fields, with their per-version names in v1.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),
@@ -11,7 +11,7 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Brings a definition of v1beta1 into v1, but for its apiVersion.
+/// Converts a v1beta1 CRD to v1, except for its apiVersion.
 pub(super) fn from_v1beta1(definition: &mut Value) {
     let Some(mut spec) = definition.get("spec").filter(|spec| spec.as_object().is_some()).cloned() else { return };
     let members = spec.make_object();
@@ -42,7 +42,7 @@ pub(super) fn from_v1beta1(definition: &mut Value) {
     definition.make_object().insert("spec", spec);
 }
 
-/// A column's path has another name.
+/// Renames a column's path field.
 fn column(mut column: Value) -> Value {
     if let Some(path) = column.make_object().remove("JSONPath") {
         column.make_object().insert("jsonPath", path);
@@ -50,7 +50,7 @@ fn column(mut column: Value) -> Value {
     column
 }
 
-/// What concerns the webhook stands beside the strategy in v1beta1.
+/// Nests the webhook settings, which are siblings of the strategy in v1beta1.
 fn webhook(mut conversion: Value) -> Value {
     let members = conversion.make_object();
     let mut webhook = Value::object();

@@ -1,7 +1,7 @@
 //! Validates apiextensions.k8s.io/v1 CustomResourceDefinitions, with upstream's messages and error order.
 //!
-//! Upstream judges an internal form of it: what all versions have in common stands once at the top (`spec.validation`,
-//! `spec.subresources`, …), and its errors name that place.
+//! Upstream validates an internal form in which parts common to all versions are hoisted to the top (`spec.validation`,
+//! `spec.subresources`, …), and its errors use those paths.
 
 mod columns;
 mod conversion;
@@ -29,7 +29,7 @@ use super::{
     view::{Definition, Names, Version},
 };
 
-/// What is wrong with a definition's name: it follows from the names that are asked for.
+/// Validates a CRD's name, which must derive from the requested names.
 pub(super) fn name(definition: &Value, name: &str, prefix: bool) -> Vec<String> {
     let mut errors = names::name_is_dns_subdomain(name, prefix);
     let asked = Definition(definition).asked_names();
@@ -39,7 +39,7 @@ pub(super) fn name(definition: &Value, name: &str, prefix: bool) -> Vec<String> 
     errors
 }
 
-/// What is wrong with a new definition, beyond its metadata.
+/// Validates a new CRD, excluding its metadata.
 pub(super) fn create(definition: &Value) -> Vec<FieldError> {
     let rules = Rules { known_review_version: true, any_ca_bundle: true, ..Rules::default() };
     let mut errors = spec(definition, &rules);
@@ -50,7 +50,7 @@ pub(super) fn create(definition: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// What is wrong with an update, beyond the metadata.
+/// Validates an update, excluding the metadata.
 pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     let mut rules = Rules {
         known_review_version: conversion::knows_a_review_version(old),
@@ -60,7 +60,7 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     };
     let mut errors = spec(new, &rules);
     if !errors.is_empty() {
-        // What was stored when rules were fewer may stay as it is.
+        // Values stored under laxer validation may remain.
         rules.tolerate(new, old);
         errors = spec(new, &rules);
     }
@@ -81,23 +81,23 @@ pub(super) fn update(new: &Value, old: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// What depends on what was there before.
+/// Validation options that depend on the old object.
 #[derive(Default)]
 struct Rules<'a> {
-    /// conversionReviewVersions must name one that this server sends.
+    /// Whether conversionReviewVersions must include one that this server sends.
     known_review_version: bool,
-    /// A caBundle that cannot be read is let pass.
+    /// Whether an unparsable caBundle is allowed.
     any_ca_bundle: bool,
-    /// What an update replaces.
+    /// The object that an update replaces.
     old: Option<&'a Value>,
-    /// What schemas need not follow.
+    /// The checks that schemas are exempt from.
     tolerance: Tolerance,
-    /// Versions may be without a schema.
+    /// Whether versions may omit the schema.
     schemaless: bool,
 }
 
 impl Rules<'_> {
-    /// Tolerates what did not hold of the old definition either.
+    /// Relaxes the checks that the old CRD also failed.
     fn tolerate(&mut self, new: &Value, old: &Value) {
         let tolerances = Definition(old).versions().filter_map(Version::schema).map(Tolerance::of);
         self.tolerance = tolerances.fold(Tolerance::default(), Tolerance::or);
@@ -106,7 +106,7 @@ impl Rules<'_> {
         self.tolerance.structure &= preserves_all(new) && !needed;
     }
 
-    /// Whether a version had the same schema before.
+    /// Returns whether a version's schema is unchanged.
     fn keeps_schema(&self, version: Version<'_>) -> bool {
         let same = |old: Version<'_>| old.name() == version.name() && old.schema() == version.schema();
         self.old.is_some_and(|old| Definition(old).versions().any(same))
@@ -154,7 +154,7 @@ fn spec(definition: &Value, rules: &Rules<'_>) -> Vec<FieldError> {
     if stored != 1 {
         errors.push(FieldError::invalid(versions, shown(), "must have exactly one version marked as storage version"));
     }
-    // The internal form still has the one version that there was once: the first.
+    // The internal form still has the legacy single version field, set to the first version.
     if let Some(first) = Definition(definition).versions().next().map(|v| v.name()).filter(|v| !v.is_empty()) {
         let problems = names::dns1035_label(&first);
         if !problems.is_empty() {
@@ -183,7 +183,7 @@ fn group(definition: &Value, at: &Path<'_>) -> Vec<FieldError> {
     Vec::new()
 }
 
-/// A text that must be there and be one of these.
+/// Validates that a string is present and one of the allowed values.
 fn one_of(value: Option<&str>, allowed: &[&str], at: &Path<'_>) -> Option<FieldError> {
     match value.unwrap_or_default() {
         "" => Some(FieldError::required(at, "")),
@@ -205,7 +205,7 @@ fn asked_names(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     errors
 }
 
-/// The grammar of names; empty ones are no matter here.
+/// Validates the syntax of names, skipping empty ones.
 fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut label = |place: String, name: &str, mixed_case: bool| {
@@ -241,7 +241,7 @@ fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     errors
 }
 
-/// Whether unknown fields are kept whatever the schemas say: so it was in v1beta1.
+/// Returns whether unknown fields are preserved regardless of the schemas, as in v1beta1.
 fn preserves_all(definition: &Value) -> bool {
     definition.at(&["spec", "preserveUnknownFields"]).and_then(Value::as_bool) == Some(true)
 }

@@ -4,7 +4,7 @@ use apimachinery::{Str, Value, meta::GvkRef};
 use aws_lc_rs::digest;
 use base64::{Engine, engine::general_purpose::STANDARD};
 
-/// The names of a resource, as spec.names and status.acceptedNames have them.
+/// The names of a resource, as in spec.names and status.acceptedNames.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Names {
     pub(crate) plural: Str,
@@ -33,7 +33,7 @@ impl Names {
         }
     }
 
-    /// As the API has them.
+    /// Returns the API representation.
     pub(crate) fn to_value(&self) -> Value {
         let mut value = Value::object();
         let map = value.make_object();
@@ -57,11 +57,11 @@ fn shared(value: Option<&Value>) -> Str {
     value.and_then(Value::as_shared_str).cloned().unwrap_or_default()
 }
 
-/// A definition, for reading.
+/// A read-only view of a CRD.
 #[derive(Clone, Copy)]
 pub(crate) struct Definition<'a>(pub(crate) &'a Value);
 
-/// One of its versions.
+/// A version of a CRD.
 #[derive(Clone, Copy)]
 pub(crate) struct Version<'a>(pub(crate) &'a Value);
 
@@ -145,7 +145,7 @@ impl<'a> Version<'a> {
     }
 }
 
-/// The hash by which discovery tells which version is stored.
+/// Returns the hash that identifies the storage version in discovery.
 pub(crate) fn storage_hash(GvkRef { group, version, kind }: GvkRef<'_>) -> Str {
     let digest = digest::digest(&digest::SHA256, format!("{group}/{version}/{kind}").as_bytes());
     STANDARD.encode(&digest.as_ref()[..8]).into()

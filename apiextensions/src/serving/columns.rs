@@ -16,12 +16,12 @@ use crate::definition::Version;
 /// The columns of one version.
 pub(super) struct Columns {
     columns: Vec<Column>,
-    /// Of all columns but the first.
+    /// The paths of all columns but the first.
     paths: Vec<JsonPath>,
 }
 
 impl Columns {
-    /// The columns that a version names; the age if it names none. A path that cannot be read ends the list.
+    /// Returns a version's columns, defaulting to the age. An unparsable path ends the list.
     pub(super) fn of(version: Version<'_>) -> Self {
         let name = printer::NAME.column();
         let mut columns = Columns { columns: vec![name], paths: Vec::new() };
@@ -63,7 +63,7 @@ impl Printer for Columns {
     }
 }
 
-/// A value as a cell of a type; null if it does not fit.
+/// Converts a value to a cell of the given type; null on a mismatch.
 fn cell(kind: &str, value: &Value, now: i64) -> Value {
     match (kind, value) {
         ("string", value) => Value::from(text(value)),
@@ -77,13 +77,13 @@ fn cell(kind: &str, value: &Value, now: i64) -> Value {
     }
 }
 
-/// As Go makes an integer of a number: one that is out of range becomes the least.
+/// Converts a float to an integer as Go does: out-of-range values become the minimum.
 fn whole(number: f64) -> i64 {
     const LIMIT: f64 = 9_223_372_036_854_775_808.0; // 2^63
     if (-LIMIT..LIMIT).contains(&number) { number as i64 } else { i64::MIN }
 }
 
-/// As Go prints a value.
+/// Formats a value as Go does.
 fn text(value: &Value) -> Str {
     match value {
         Value::String(text) => text.clone(),
@@ -93,7 +93,7 @@ fn text(value: &Value) -> Str {
     }
 }
 
-/// How long ago a time was. Texts that stand for no time, and Go's zero time, have no age.
+/// Formats the age of a timestamp. Strings that denote no time, and Go's zero time, have no age.
 fn age(text: &str, now: i64) -> String {
     const ZERO: i64 = -62_135_596_800; // the first second of the year 1
     if matches!(text, "" | "null") {
@@ -106,7 +106,7 @@ fn age(text: &str, now: i64) -> String {
     }
 }
 
-/// Seconds with two or three digits of precision, as kubectl prints ages.
+/// Formats seconds with two or three digits of precision, as kubectl prints ages.
 fn human_duration(seconds: i64) -> String {
     const MINUTE: i64 = 60;
     const HOUR: i64 = 60 * MINUTE;

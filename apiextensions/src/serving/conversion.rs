@@ -1,25 +1,25 @@
 //! Conversion between versions.
 //!
-//! What another version does not specify is lost on the way to it, as when the object was sent in that version.
+//! Fields that the target version does not specify are pruned, as if the object had been sent in that version.
 
 use apimachinery::{Str, Value, schema, schema::LazySchema};
 use registry::resource::Conversion;
 
-/// Conversion `None`: versions differ in their apiVersion alone.
+/// The `None` conversion: versions differ only in apiVersion.
 pub(super) struct Rename {
     served: (Str, LazySchema),
     stored: (Str, LazySchema),
 }
 
 impl Rename {
-    /// Between two versions of a group, with their schemas.
+    /// Creates a conversion between two versions of a group, given their schemas.
     pub(super) fn new(group: &str, served: (&str, LazySchema), stored: (&str, LazySchema)) -> Self {
         let named = |(version, schema): (&str, LazySchema)| (format!("{group}/{version}").into(), schema);
         Rename { served: named(served), stored: named(stored) }
     }
 }
 
-/// Gives an object another apiVersion; answers whether it had a different one.
+/// Sets an object's apiVersion. Returns whether it changed.
 fn rename(object: &mut Value, version: &Str) -> bool {
     if object.str_at(&["apiVersion"]) == Some(version) {
         return false;
@@ -45,7 +45,7 @@ impl Conversion for Rename {
         object
     }
 
-    /// Who manages which fields is found out with the fields of both versions.
+    /// Keeps the fields of both versions, which field ownership is computed from.
     fn to_sibling(&self, object: Value) -> Value {
         object
     }

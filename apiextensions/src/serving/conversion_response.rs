@@ -14,21 +14,21 @@ use outbound::{MemberType, ReviewKind, check_response, read_review, stated_kind}
 
 use super::strategy::go_type;
 
-/// What is wrong with a converted object.
+/// An error in a converted object.
 #[derive(Debug, PartialEq)]
 pub(super) enum Problem {
-    /// It is none: upstream says no more than that.
+    /// Not a decodable object; upstream adds no context.
     Unread(String),
-    /// Its version or kind: upstream tells the place in the review even of a single object.
+    /// A wrong version or kind; upstream reports the index in the review even for a single object.
     Type(String),
-    /// It is another object.
+    /// A different object than the original.
     Object(String),
-    /// Its labels and annotations.
+    /// Invalid labels or annotations.
     Metadata(String),
 }
 
 impl Problem {
-    /// The error of a webhook that has converted `what`.
+    /// Formats the error for a webhook that converted `what`.
     pub(super) fn of(&self, what: &str) -> String {
         let returned = format!("conversion webhook for {what} returned invalid");
         match self {
@@ -47,12 +47,12 @@ const MEMBERS: [(&str, MemberType); 3] = [
     ("result", MemberType::Object("v1.Status")),
 ];
 
-/// The converted objects of an answered review. `version` and `uid` are the question's.
+/// Returns the converted objects of a review response. `version` and `uid` are those of the request.
 pub(super) fn of_review(body: &[u8], version: &str, uid: &str) -> Result<Vec<Value>, String> {
     let asked = ReviewKind { group: "apiextensions.k8s.io", version, kind: "ConversionReview" };
     let review = read_review(body, asked).map_err(|why| why.to_string())?;
     check_response(&review, "Conversion", &MEMBERS).map_err(|why| why.to_string())?;
-    // Reviews of the old version were never looked at so closely.
+    // The older review version was never validated this strictly.
     let (expected, stated) = ("apiextensions.k8s.io/v1, Kind=ConversionReview", stated_kind(&review));
     if version == "v1" && stated != expected {
         return Err(format!("expected webhook response of {expected}, got {stated}"));
@@ -72,7 +72,7 @@ pub(super) fn of_review(body: &[u8], version: &str, uid: &str) -> Result<Vec<Val
     Ok(response.get("convertedObjects").and_then(Value::as_array).unwrap_or_default().to_vec())
 }
 
-/// A converted object with the metadata of the original, but for labels and annotations.
+/// Returns the converted object with the original's metadata, except for labels and annotations.
 pub(super) fn checked(original: &Value, mut object: Value, api_version: &str) -> Result<Value, Problem> {
     let text = |object: &Value, path: &[&str]| object.str_at(path).unwrap_or("").to_owned();
     let unread = |why: String| Err(Problem::Unread(why));
@@ -110,7 +110,7 @@ pub(super) fn checked(original: &Value, mut object: Value, api_version: &str) ->
     Ok(object)
 }
 
-/// The original's metadata with the labels and annotations of the converted object.
+/// Returns the original's metadata with the converted object's labels and annotations.
 fn metadata(original: &Value, object: &Value) -> Result<Value, String> {
     let converted = object.get("metadata").ok_or("missing metadata in converted object")?;
     let Value::Object(converted) = converted else {

@@ -2,14 +2,14 @@
 
 use apimachinery::{Str, Value};
 
-/// A path that was read.
+/// A parsed path.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct JsonPath(Vec<Step>);
 
 #[derive(Clone, Debug, PartialEq)]
 enum Step {
     Member(Str),
-    /// `..`: this and everything below.
+    /// `..`: this value and all its descendants.
     Recurse,
     /// `*`
     All,
@@ -43,18 +43,18 @@ enum Compare {
     GreaterOrEqual,
 }
 
-/// How many values a path may find on its way; more are not looked at.
+/// The maximum number of intermediate matches; any more are ignored.
 const MAX_VALUES: usize = 10_000;
 
 impl JsonPath {
-    /// Reads a path; `None` if it is malformed.
+    /// Parses a path; `None` if it is malformed.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let mut reader = Reader { rest: text };
         let steps = reader.steps()?;
         reader.rest.is_empty().then_some(JsonPath(steps))
     }
 
-    /// The first value that the path finds.
+    /// Returns the first matching value.
     pub(super) fn first<'a>(&self, root: &'a Value) -> Option<&'a Value> {
         self.find(root).into_iter().next()
     }
@@ -146,7 +146,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Steps until something that is none.
+    /// Parses steps until the input no longer starts with one.
     fn steps(&mut self) -> Option<Vec<Step>> {
         let mut steps = Vec::new();
         loop {
@@ -182,7 +182,7 @@ impl Reader<'_> {
         self.rest = self.rest.trim_start();
     }
 
-    /// A name up to the next step; a backslash takes the next character as it is.
+    /// Parses a name up to the next step; a backslash escapes the next character.
     fn member(&mut self) -> Option<Step> {
         let mut name = String::new();
         let mut letters = self.rest.char_indices();
@@ -225,7 +225,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What stands in brackets: a name in quotes, `*`, an index or a slice.
+    /// Parses the contents of brackets: a quoted name, `*`, an index or a slice.
     fn part(&mut self) -> Option<Step> {
         self.spaces();
         if self.take("*") {

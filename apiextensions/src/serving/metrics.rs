@@ -7,7 +7,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exp
 
 use crate::cel_validation;
 
-/// What went wrong with a conversion.
+/// The kind of a conversion failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Call,
@@ -54,7 +54,7 @@ impl ConversionMetrics {
         }
     }
 
-    /// Adds them, and those of custom resources' rules, to those that the server shows.
+    /// Registers these metrics and those of custom resource rules with the server.
     pub fn register(&self, registry: &Registry) {
         cel_validation::register_metrics(registry);
         let collectors: [Box<dyn prometheus::core::Collector>; 3] =
@@ -73,11 +73,11 @@ impl ConversionMetrics {
         self.by_definition.with_label_values(&[definition, from, to, succeeded]).observe(elapsed.as_secs_f64());
     }
 
-    /// Forgets the series of a definition that is gone.
+    /// Removes the series of a deleted CRD.
     pub(crate) fn forget(&self, definition: &str, versions: &[Str]) {
         for (from, to) in versions.iter().flat_map(|from| versions.iter().map(move |to| (from, to))) {
             for succeeded in ["true", "false"] {
-                // Most of them never were.
+                // Most of these series never existed.
                 let _ = self.by_definition.remove_label_values(&[definition, from.as_str(), to.as_str(), succeeded]);
             }
         }

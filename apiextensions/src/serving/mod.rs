@@ -22,25 +22,25 @@ pub(crate) use tables::Tables;
 use self::{strategy::CustomStrategy, webhook::Webhook};
 use crate::definition::{CrdLister, Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
 
-/// What serving takes.
+/// The dependencies for serving custom resources.
 #[derive(Clone)]
 pub(crate) struct Dependencies {
-    /// Where definitions are found.
+    /// The CRD lister.
     pub(crate) crds: Arc<CrdLister>,
-    /// Where objects are kept.
+    /// The storage for objects.
     pub(crate) backing: Backing,
-    /// Who admits writes.
+    /// The admission chain for writes.
     pub(crate) admission: Arc<dyn Admission>,
-    /// Where webhooks are found.
+    /// The service resolver for webhooks.
     pub(crate) services: Arc<Resolver>,
     pub(crate) metrics: Arc<ConversionMetrics>,
 }
 
-/// What one definition serves.
+/// The resource that one CRD serves.
 pub(crate) struct Served {
     uid: Str,
     group: Str,
-    /// Counts what changes the rows' schemas.
+    /// A counter of changes that affect the rows' schemas.
     generation: i64,
     names: Names,
     terminating: bool,
@@ -51,7 +51,7 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// What a definition serves; `None` as long as its names are not accepted. `revision` is the definition's.
+    /// Builds a CRD's served resource; `None` until its names are accepted. `revision` is the CRD's.
     pub(crate) fn new(definition: &Value, revision: u64, dependencies: &Dependencies) -> Option<Self> {
         if !is_true(definition, NAMES_ACCEPTED) && !is_true(definition, ESTABLISHED) {
             return None;
@@ -79,7 +79,7 @@ impl Served {
         })
     }
 
-    /// Takes over a change of the definition. Answers whether the rows are others now.
+    /// Applies a change to the CRD. Returns whether the rows changed.
     pub(crate) fn update(&mut self, definition: &Value, revision: u64, dependencies: &Dependencies) -> bool {
         let view = Definition(definition);
         if view.generation() != self.generation {
@@ -101,22 +101,22 @@ impl Served {
         true
     }
 
-    /// The uid of the definition.
+    /// Returns the CRD's UID.
     pub(crate) fn uid(&self) -> Str {
         self.uid.clone()
     }
 
-    /// The names of the versions, if there are several.
+    /// Returns the version names, if there are several.
     pub(crate) fn versions(&self) -> Vec<Str> {
         self.registry.versions().iter().map(|row| row.version.clone()).collect()
     }
 
-    /// The objects.
+    /// Returns the registry of its objects.
     pub(crate) fn registry(&self) -> &Arc<Registry> {
         &self.registry
     }
 
-    /// Ends the watches and the cache, once requests that have begun are through.
+    /// Stops the watches and the cache after a grace period for in-flight requests.
     pub(crate) fn stop(self) {
         tokio::spawn(async move {
             tokio::time::sleep(rows::GRACE).await;
@@ -125,7 +125,7 @@ impl Served {
     }
 }
 
-/// Rows, as discovery shows them with the features of this server.
+/// Adjusts how rows appear in discovery to this server's feature gates.
 fn shown(mut rows: Vec<Resource>, dependencies: &Dependencies) -> Vec<Resource> {
     rows.iter_mut().for_each(|row| row.show_hash(&dependencies.backing.settings.features));
     rows

@@ -22,13 +22,13 @@ use registry::{
 use super::{columns::Columns, conversion::Rename, strategy::CustomStrategy, webhook::Webhook};
 use crate::definition::{Definition, Names, Version, storage_hash};
 
-/// How long requests that have begun may go on with a registry that was replaced.
+/// The grace period for in-flight requests on a replaced registry.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
 
-/// What discovery lists of a resource that is being removed.
+/// The verbs that discovery lists for a terminating resource.
 const TERMINATING: Verbs = Verbs::of(&[Verb::Delete, Verb::DeleteCollection, Verb::Get, Verb::List, Verb::Watch]);
 
-/// The rows of all versions, served or not; none if none is stored.
+/// Builds the rows of all versions, served or not; empty if there is no storage version.
 pub(super) fn rows(
     definition: Definition<'_>,
     names: &Names,
@@ -82,7 +82,7 @@ pub(super) fn rows(
     definition.versions().map(row).collect()
 }
 
-/// The entries of the served versions' rows, which share a registry.
+/// Builds the table entries of the served versions, which share a registry.
 pub(super) fn entries(
     definition: Definition<'_>,
     rows: Vec<Resource>,
@@ -127,12 +127,12 @@ fn subresources(version: Version<'_>, (group, name, kind): (&Str, &Str, &Str)) -
     subresources
 }
 
-/// The steps of a simple path such as `.spec.replicas`.
+/// Splits a simple path such as `.spec.replicas` into segments.
 pub(super) fn split(path: &str) -> Vec<Str> {
     path.strip_prefix('.').unwrap_or(path).split('.').map(Str::from).collect()
 }
 
-/// The fields that any version selects by. One list for all, since the objects are the same.
+/// Returns the selectable fields of all versions as one list, since the versions share their objects.
 fn selectable_fields(definition: Definition<'_>) -> Vec<SelectableField> {
     let mut seen = HashSet::new();
     let fields = definition.versions().flat_map(own_fields).filter(|field| seen.insert(field.name.clone()));
@@ -140,7 +140,7 @@ fn selectable_fields(definition: Definition<'_>) -> Vec<SelectableField> {
     fields.map(|field| SelectableField { indexed: field.name == "spec.nodeName", ..field }).collect()
 }
 
-/// All fields, those hidden that the version does not select by.
+/// Returns all fields, hiding those that are not selectable in this version.
 fn fields_of(version: Version<'_>, all: &[SelectableField]) -> Vec<SelectableField> {
     let own: HashSet<Str> = own_fields(version).map(|field| field.name).collect();
     let known = |field: &SelectableField| SelectableField { hidden: !own.contains(&field.name), ..field.clone() };
@@ -154,7 +154,7 @@ fn own_fields(version: Version<'_>) -> impl Iterator<Item = SelectableField> {
     })
 }
 
-/// The warning that requests for a deprecated version get; `best`: the first of the versions that are not.
+/// Returns the warning for requests to a deprecated version. `best` is the first non-deprecated version.
 fn deprecation(group: &str, version: Version<'_>, kind: &str, best: Option<&Str>) -> Option<Str> {
     if !version.is_deprecated() {
         return None;

@@ -28,7 +28,7 @@ use crate::{
     definition::{CrdLister, Definition, Version},
 };
 
-/// The rules of one definition's objects, in all versions.
+/// The strategy for one CRD's objects, in all versions.
 pub(super) struct CustomStrategy {
     traits: KindTraits,
     versions: Vec<Rules>,
@@ -41,11 +41,11 @@ struct Rules {
     schema: LazySchema,
     has_status: bool,
     scale: Option<Scale>,
-    /// Its `x-kubernetes-validations`, compiled when they are first needed.
+    /// Its `x-kubernetes-validations`, compiled on first use.
     rules: OnceLock<Option<RuleTree>>,
 }
 
-/// Where the numbers of a scale are, as the definition writes the paths.
+/// The field paths of the scale subresource, as written in the CRD.
 struct Scale {
     replicas: Str,
     status_replicas: Str,
@@ -53,8 +53,8 @@ struct Scale {
 }
 
 impl CustomStrategy {
-    /// The rules of a definition. Schemas are read, from where the definition is kept, when they are needed; versions with
-    /// the same one share it.
+    /// Creates the strategy for a CRD. Schemas are loaded lazily from the stored CRD; versions with identical schemas
+    /// share one.
     pub(super) fn new<'a>(definition: Definition<'a>, crds: &Arc<CrdLister>) -> Self {
         let name = Str::from(definition.0.str_at(&["metadata", "name"]).unwrap_or(""));
         let mut known: HashMap<Content<'a>, LazySchema> = HashMap::new();
@@ -87,12 +87,12 @@ impl CustomStrategy {
         CustomStrategy { traits, versions, terminating: AtomicBool::new(false) }
     }
 
-    /// Whether the definition is being deleted.
+    /// Sets whether the CRD is being deleted.
     pub(super) fn set_terminating(&self, terminating: bool) {
         self.terminating.store(terminating, Ordering::Release);
     }
 
-    /// A version's schema.
+    /// Returns a version's schema.
     pub(super) fn schema(&self, version: &str) -> Option<LazySchema> {
         self.rules(version).map(|r| r.schema.clone())
     }
@@ -101,14 +101,14 @@ impl CustomStrategy {
         self.versions.iter().find(|r| r.version == version)
     }
 
-    /// Whether the version of the request has a status that only the subresource writes.
+    /// Returns whether the requested version's status is writable only through the subresource.
     fn guards_status(&self, cx: &WriteContext<'_>) -> bool {
         self.rules(cx.version).is_some_and(|r| r.has_status)
     }
 }
 
-/// The schema of a version, as the definition has it now. Should it be another than when the rules were made, then other
-/// rules are about to take their place.
+/// Reads a version's schema from the current CRD. If it has changed since the strategy was built, the strategy is about
+/// to be replaced.
 fn read_schema(crds: &CrdLister, name: &str, version: &str) -> Option<Schema> {
     let definition = crds.get(name)?;
     let found = Definition(&definition).versions().find(|v| v.name() == version)?;
@@ -143,7 +143,7 @@ impl Scale {
     }
 }
 
-/// The value at a path, or the error of something on the way to it that is no object.
+/// Returns the value at a path, or an error if an intermediate value is not an object.
 fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String> {
     let (mut value, mut at) = (object, String::new());
     for key in split(path) {
@@ -206,7 +206,7 @@ impl Rules {
         scale.flat_map(|scale| scale.spec_errors(object).into_iter().chain(scale.status_errors(object))).collect()
     }
 
-    /// What is wrong with a new object.
+    /// Validates a new object.
     fn create(&self, object: &Value) -> Vec<FieldError> {
         let mut errors = schema::validate(&self.schema, object, &Path::ROOT);
         errors.extend(self.scale_errors(object));
@@ -216,7 +216,7 @@ impl Rules {
         errors
     }
 
-    /// Adds what the rules say, if what is wrong already lets them be run.
+    /// Appends rule violations, unless the existing errors prevent evaluation.
     fn run_rules(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
         let Some(tree) = self.rules.get_or_init(|| RuleTree::of(&self.schema, true)) else { return };
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
@@ -230,7 +230,7 @@ impl Rules {
         errors.extend(cel_validation::run(tree, new, old, &Path::ROOT));
     }
 
-    /// What an update makes wrong.
+    /// Returns the errors that an update introduces.
     fn update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = ratchet(&self.schema, old, new, &Path::ROOT);
         errors.extend(self.scale_errors(new));
@@ -242,7 +242,7 @@ impl Rules {
         errors
     }
 
-    /// What an update of the status makes wrong.
+    /// Returns the errors that a status update introduces.
     fn status(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut errors = Vec::new();
         if let (Some(status), Some(schema)) = (new.get("status"), self.status_schema()) {
@@ -265,7 +265,7 @@ impl Rules {
     }
 }
 
-/// What an update makes wrong that was not so before, counted.
+/// Returns the errors that are new in an update, and records the ratcheting metric.
 fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let (errors, compared) = schema::ratchet(schema, old, new, at);
     cel_validation::compared(compared);
@@ -302,7 +302,7 @@ impl Strategy for CustomStrategy {
         self.rules(cx.version).map(|rules| rules.update(new, old)).unwrap_or_default()
     }
 
-    /// Only the status is taken from an update of the status; of the metadata only who manages which fields.
+    /// Keeps only the status and the managed fields from a status update.
     fn prepare_status_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         let status = new.get("status").cloned();
         let managed = new.at(&["metadata", "managedFields"]).cloned();
@@ -324,7 +324,7 @@ impl Strategy for CustomStrategy {
         self.rules(cx.version).map(|rules| rules.status(new, old)).unwrap_or_default()
     }
 
-    /// What rules may cost is known when they are compiled, and that takes long itself.
+    /// Treats uncompiled rules as slow: their cost is unknown until compilation, which is itself slow.
     fn takes_long(&self, version: &str) -> bool {
         self.rules(version).is_some_and(|rules| match rules.rules.get() {
             Some(tree) => tree.as_ref().is_some_and(RuleTree::takes_long),
@@ -336,7 +336,7 @@ impl Strategy for CustomStrategy {
         finalizer_warnings(new, old)
     }
 
-    /// A status that a write may not set goes, and readers find the schema's default in its place.
+    /// Returns whether readers see the schema's default in place of a status dropped from a write.
     fn leaves_defaults_to_readers(&self, version: &str) -> bool {
         let guarded = self.rules(version).filter(|r| r.has_status);
         guarded.and_then(Rules::status_schema).is_some_and(|s| s.default.as_ref().is_some_and(|d| !d.is_null()))
@@ -356,7 +356,7 @@ impl Strategy for CustomStrategy {
     }
 }
 
-/// Warnings about finalizers that name no domain.
+/// Returns warnings for finalizers without a domain.
 fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let known: HashSet<&str> = old.into_iter().flat_map(|o| Meta::of(o).finalizers()).collect();
     let mut added: Vec<&str> = Meta::of(new).finalizers().filter(|f| !known.contains(f)).collect();

@@ -11,10 +11,10 @@ use generic_server::table::{ResourceTable, TableEntry};
 
 use super::Served;
 
-/// The rows of the definitions of a group, by the definitions' names.
+/// The rows of a group's CRDs, by CRD name.
 type Group = BTreeMap<Str, Vec<Arc<TableEntry>>>;
 
-/// Puts rows into the table and takes them out, a group at a time.
+/// Adds and removes rows in the table, one group at a time.
 pub(crate) struct Tables {
     table: Arc<ArcSwap<ResourceTable>>,
     groups: Mutex<Groups>,
@@ -23,7 +23,7 @@ pub(crate) struct Tables {
 #[derive(Default)]
 struct Groups {
     all: HashMap<Str, Group>,
-    /// The groups that are to be published later, while that is put off.
+    /// The groups awaiting publication while it is deferred.
     held: Option<HashSet<Str>>,
 }
 
@@ -32,12 +32,12 @@ impl Tables {
         Tables { table, groups: Mutex::default() }
     }
 
-    /// Puts off the publication of changes until [`Tables::release`]: there will be many.
+    /// Defers publication until [`Tables::release`], to batch many changes.
     pub(crate) fn hold(&self) {
         self.lock().held.get_or_insert_default();
     }
 
-    /// Publishes what was put off.
+    /// Publishes the deferred changes.
     pub(crate) fn release(&self) {
         let mut groups = self.lock();
         let mut table = ResourceTable::clone(&self.table.load());
@@ -51,14 +51,14 @@ impl Tables {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Serves the rows of the definition `name`, in place of those it had.
+    /// Serves the rows of the CRD `name`, replacing its previous ones.
     pub(crate) fn set(&self, name: &str, served: &Served) {
         let mut groups = self.lock();
         groups.all.entry(served.group.clone()).or_default().insert(name.into(), served.entries.clone());
         self.publish(&mut groups, &served.group);
     }
 
-    /// Serves the definition's rows no more.
+    /// Stops serving the CRD's rows.
     pub(crate) fn remove(&self, name: &str, served: &Served) {
         let mut groups = self.lock();
         if let Some(group) = groups.all.get_mut(&served.group) {
@@ -82,7 +82,7 @@ impl Tables {
 }
 
 impl Groups {
-    /// The rows of a group: those of built-in types, which are always there, and those of its definitions.
+    /// Returns a group's rows: the permanent built-in ones and those of its CRDs.
     fn entries(&self, group: &Str, table: &ResourceTable) -> Vec<Arc<TableEntry>> {
         let before = table.group(group).into_iter().flat_map(|rows| rows.entries());
         let fixed = before.filter(|entry| entry.row.built_in);

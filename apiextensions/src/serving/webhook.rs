@@ -1,7 +1,7 @@
 //! The `Webhook` conversion strategy: sends `ConversionReview` requests over HTTPS.
 //!
-//! A webhook may hang, fail or lie: a call has a deadline, few are under way at once, the answer has a limit, and what it
-//! says is believed only where it may say something. Errors are of the one request that needed the conversion.
+//! A webhook may hang, fail or misbehave, so calls have a deadline, a concurrency limit and a response size limit, and
+//! only permitted changes are accepted. Errors affect only the request that needed the conversion.
 
 use std::{
     pin::pin,
@@ -22,11 +22,11 @@ use super::{
 };
 use crate::definition::Definition;
 
-/// Upstream's time for a call.
+/// Upstream's call timeout.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// How many calls of one webhook are under way at once; the others wait.
+/// The maximum number of concurrent calls to one webhook; further calls wait.
 const CALLS: usize = 8;
-/// An answer may be so many times as large as its question, and so many bytes larger.
+/// The response size limit: a multiple of the request size, plus a fixed number of bytes.
 const GROWTH: usize = 4;
 const ROOM: usize = 1 << 20;
 const GROUP: &str = "apiextensions.k8s.io";
@@ -35,7 +35,7 @@ const GROUP: &str = "apiextensions.k8s.io";
 pub(super) struct Webhook {
     definition: Str,
     group: Str,
-    /// The first version of the review that both sides know.
+    /// The first review version that both sides support.
     review: Option<&'static str>,
     strategy: Arc<CustomStrategy>,
     hook: outbound::Webhook,
@@ -43,11 +43,11 @@ pub(super) struct Webhook {
     metrics: Arc<ConversionMetrics>,
 }
 
-/// Why a review came to nothing: which kind of failure, and upstream's text.
+/// A failed review: the kind of failure and upstream's message.
 struct Refusal(Failure, String);
 
 impl Webhook {
-    /// The webhook of a definition, if it converts by one.
+    /// Returns a CRD's conversion webhook, if it uses one.
     pub(super) fn of(
         definition: Definition<'_>,
         strategy: &Arc<CustomStrategy>,
@@ -79,7 +79,7 @@ impl Webhook {
         };
         let uid = uuid::Uuid::new_v4().to_string();
         let request = object! { "uid" => uid.as_str(), "desiredAPIVersion" => to, "objects" => objects.to_vec() };
-        // Upstream asks with its answer's type, which is written down empty.
+        // Upstream's request includes an empty serialized response.
         let answer = object! {
             "uid" => "", "convertedObjects" => Value::Null, "result" => object! { "metadata" => Value::object() },
         };
@@ -126,7 +126,7 @@ impl Webhook {
     }
 }
 
-/// What is converted, as errors name it: objects are, also those of a list.
+/// Describes the converted objects for errors, using the item kind even for a list.
 fn shown(objects: &[Value]) -> String {
     let text = |key: &str| objects.first().and_then(|o| o.str_at(&[key])).unwrap_or("");
     format!("{}, Kind={}", text("apiVersion"), text("kind"))

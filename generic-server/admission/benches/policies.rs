@@ -1,4 +1,4 @@
-//! What admission policies cost a write: none at all, one whose rules are about other writes, and one that is evaluated.
+//! Measures the overhead of admission policies on a write: no policy, a non-matching policy, and an evaluated policy.
 
 use std::hint::black_box;
 

@@ -1,5 +1,5 @@
-//! Compiles the expression of an admission policy, or says what is wrong with it as the API server does:
-//! `cargo run -p policies --example compile -- "object.spec.replicas <= 5"`.
+//! Compiles an admission policy expression, or reports its errors as the API server does: `cargo run -p admission
+//! --example compile -- "object.spec.replicas <= 5"`.
 
 use std::{env, process::ExitCode};
 

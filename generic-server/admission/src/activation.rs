@@ -17,25 +17,25 @@ use crate::{
     declarations::place,
 };
 
-/// What one evaluation may cost (upstream's PerCallLimit).
+/// The cost limit of one evaluation (upstream's PerCallLimit).
 const CALL_LIMIT: u64 = 1_000_000;
-/// What costs no more is evaluated where it is: it takes some four milliseconds.
+/// The maximum cost evaluated inline, which takes about 4 ms.
 const CHEAP: u64 = 100_000;
-/// What the expressions of a policy may cost together for one write (upstream's RuntimeCELCostBudget).
+/// The cost budget of a policy's expressions for one write (upstream's RuntimeCELCostBudget).
 pub(crate) const BUDGET: u64 = 10_000_000;
-/// What its match conditions may cost together (upstream's RuntimeCELCostBudgetMatchConditions).
+/// The cost budget of its match conditions (upstream's RuntimeCELCostBudgetMatchConditions).
 pub(crate) const CONDITIONS_BUDGET: u64 = BUDGET / 4;
 
-/// More was spent than there was.
+/// The error for an exhausted cost budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{OUT_OF_BUDGET}")]
 pub(crate) struct OutOfBudget;
 
-/// How upstream says so.
+/// Upstream's message for an exhausted budget.
 pub(crate) const OUT_OF_BUDGET: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
-/// An expression with its text, which errors show.
+/// An expression with its source, for error messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Expression {
     pub(crate) text: Str,
@@ -56,7 +56,7 @@ pub(crate) struct Variable {
 }
 
 impl Variable {
-    /// The variables of a policy's spec, by name; of several of one name the last counts.
+    /// Compiles the variables of a policy spec, sorted by name; the last duplicate wins.
     pub(crate) fn all_of(spec: &Value, compiler: &mut Compiler) -> Vec<Variable> {
         let mut variables: BTreeMap<Str, Variable> = BTreeMap::new();
         for variable in spec.get("variables").and_then(Value::as_array).unwrap_or_default() {
@@ -68,7 +68,7 @@ impl Variable {
     }
 }
 
-/// What has come of a variable so far.
+/// The evaluation state of a variable.
 #[derive(Clone, Debug, Default)]
 enum Memo {
     #[default]
@@ -77,33 +77,33 @@ enum Memo {
     Known(cel::Result),
 }
 
-/// What expressions see of one write.
+/// The evaluation context for one write.
 #[derive(Clone, Copy)]
 pub(crate) struct Scene<'a> {
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) object: &'a Value,
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) old: &'a Value,
     /// The namespace; null for cluster-scoped resources.
     pub(crate) namespace: &'a Value,
-    /// Null where there are none.
+    /// Null if absent.
     pub(crate) params: &'a Value,
     pub(crate) request: &'a Request<'a>,
-    /// Who is asked what users may do; `None`: nobody.
+    /// The authorizer; `None` if unavailable.
     pub(crate) asker: Option<&'a Arc<CachingAuthorizer>>,
 }
 
-/// The values of names. Variables are evaluated when they are first named, once.
+/// The name bindings of an evaluation. Each variable is evaluated once, on first use.
 pub(crate) struct Activation<'a> {
     scene: Scene<'a>,
-    /// By name.
+    /// Sorted by name.
     variables: &'a [Variable],
     memos: RefCell<Vec<Memo>>,
-    /// What variables have cost since that was last taken off the budget.
+    /// The cost of variables not yet charged to the budget.
     spent: Cell<u64>,
 }
 
-/// The shape of everything: expressions are not told the types of objects.
+/// The dynamic type, used because expressions have no type information for objects.
 static ANYTHING: LazyLock<Arc<Decl>> = LazyLock::new(|| Arc::new(Decl::dynamic()));
 
 fn seen(json: &Value) -> cel::Result {
@@ -112,7 +112,7 @@ fn seen(json: &Value) -> cel::Result {
 
 #[cfg(test)]
 impl<'a> Scene<'a> {
-    /// A write without objects.
+    /// Creates a context without objects.
     pub(crate) fn of(request: &'a Request<'a>) -> Self {
         const NONE: &Value = &Value::Null;
         Scene { object: NONE, old: NONE, namespace: NONE, params: NONE, request, asker: None }
@@ -120,12 +120,12 @@ impl<'a> Scene<'a> {
 }
 
 impl<'a> Activation<'a> {
-    /// With variables that can be named.
+    /// Creates an activation with the given variables in scope.
     pub(crate) fn new(scene: Scene<'a>, variables: &'a [Variable]) -> Self {
         Activation { scene, variables, memos: RefCell::new(vec![Memo::Unknown; variables.len()]), spent: Cell::new(0) }
     }
 
-    /// The value of an expression, or upstream's text of why it has none. What it costs is taken off `left`.
+    /// Returns an expression's value or upstream's error message, and deducts its cost from `left`.
     pub(crate) fn evaluate(
         &self,
         expression: &Expression,
@@ -141,7 +141,7 @@ impl<'a> Activation<'a> {
         Ok(result.map_err(|error| format!("expression '{}' resulted in error: {error}", expression.text)))
     }
 
-    /// Evaluates a program, outside of the reactor if that is dear.
+    /// Evaluates a program, off the reactor if it is expensive.
     fn run(&self, program: &Program) -> (cel::Result, u64) {
         match program.evaluate(self, CHEAP) {
             (Err(cel::Error::CostLimit), _) => offload::once(usize::MAX, || program.evaluate(self, CALL_LIMIT)),

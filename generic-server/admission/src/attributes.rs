@@ -16,15 +16,15 @@ use registry::{
     resource::Resource,
 };
 
-/// What is the same for all policies about one write.
+/// The attributes of a write that all policies share.
 pub(crate) struct WriteAttributes<'a> {
     pub(crate) a: &'a Attributes<'a>,
-    /// The kind of the document that the request brings.
+    /// The kind of the request body.
     pub(crate) kind: GroupVersionKind,
     pub(crate) resource: GroupVersionResource,
-    /// The namespace; of a namespace that is there already, its own name.
+    /// The namespace; for an existing Namespace, its own name.
     pub(crate) namespace: &'a str,
-    /// The object's name, as far as it is known.
+    /// The object's name, if known.
     pub(crate) name: &'a str,
 }
 
@@ -45,7 +45,7 @@ impl<'a> WriteAttributes<'a> {
         }
     }
 
-    /// Whether it is about a namespace itself.
+    /// Returns whether the write targets a namespace itself.
     pub(crate) fn is_of_namespaces(&self) -> bool {
         is_namespaces(self.a.row)
     }
@@ -55,20 +55,20 @@ fn is_namespaces(row: &Resource) -> bool {
     row.group.is_empty() && row.plural == "namespaces"
 }
 
-/// The resource of a row.
+/// Returns the resource of a row.
 pub(crate) fn resource_of(row: &Resource) -> GroupVersionResource {
     GroupVersionResource { group: row.group.clone(), version: row.version.clone(), resource: row.plural.clone() }
 }
 
-/// The kind of the documents of a subresource, or of the row itself.
+/// Returns the kind of a subresource, or of the row itself.
 pub(crate) fn kind_through(row: &Resource, subresource: &str) -> GroupVersionKind {
     row.subresource(subresource).map_or_else(|| row.gvk().to_owned(), |found| found.response_kind.clone())
 }
 
-/// The request, made a value when an expression names it.
+/// The request, converted to a value when an expression first uses it.
 pub(crate) struct Request<'a> {
     subject: Option<&'a WriteAttributes<'a>>,
-    /// What the policy has matched, which may be another version than that of the request.
+    /// The kind the policy matched, whose version may differ from the request's.
     kind: &'a GroupVersionKind,
     resource: &'a GroupVersionResource,
     value: OnceCell<Value>,
@@ -88,18 +88,18 @@ impl<'a> Request<'a> {
         Request { subject: Some(subject), kind, resource, value: OnceCell::new() }
     }
 
-    /// No request at all.
+    /// Returns an empty request.
     #[cfg(test)]
     pub(crate) fn none() -> Self {
         Request { subject: None, kind: &NO_KIND, resource: &NO_RESOURCE, value: OnceCell::new() }
     }
 
-    /// As upstream writes it down: what is empty is left out.
+    /// Returns the request as upstream serializes it, omitting empty fields.
     pub(crate) fn value(&self) -> &Value {
         self.value.get_or_init(|| self.subject.map_or_else(Value::object, |subject| self.describe(subject)))
     }
 
-    /// The question whether the user may do something with the resource of the request.
+    /// Builds an authorization query for the request's resource.
     pub(crate) fn question(&self) -> Question {
         let Some(subject) = self.subject else { return Question::default() };
         Question {

@@ -1,7 +1,7 @@
 //! Caches the authorizer queries that expressions make.
 //!
-//! Evaluation does not wait, but an authorizer may have to ask somebody else. Then the expression is told that the answer is
-//! not known yet, and the evaluation runs once more when it is.
+//! Evaluation is synchronous, but an authorizer may need a remote call. In that case the expression sees a pending
+//! decision, and is evaluated again once it is known.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,12 +13,12 @@ use auth::{Attributes, Authorizer, User, Verdict};
 use cel::{Authorize, AuthorizerError, AuthorizerVerdict, Question};
 use futures_util::FutureExt;
 
-/// More often than this an evaluation is not repeated for answers.
+/// The maximum number of re-evaluations for pending decisions.
 const MAX_ROUNDS: usize = 64;
 
 type Answer = Result<AuthorizerVerdict, AuthorizerError>;
 
-/// Asks for one write; each question once.
+/// An authorizer for one write that runs each query once.
 pub(crate) struct CachingAuthorizer {
     user: User,
     authorizer: Arc<dyn Authorizer>,
@@ -42,7 +42,7 @@ impl CachingAuthorizer {
         Arc::new(CachingAuthorizer { user: user.clone(), authorizer: authorizer.clone(), answers: Mutex::default() })
     }
 
-    /// Evaluates with all answers that it needs.
+    /// Evaluates with all required authorization decisions resolved.
     pub(crate) async fn with_answers<T>(&self, evaluate: impl Fn() -> T) -> T {
         for _ in 0..MAX_ROUNDS {
             let result = evaluate();
@@ -122,7 +122,7 @@ mod tests {
 
     use super::*;
 
-    /// Takes its time.
+    /// A slow authorizer.
     struct Slow(AtomicUsize);
 
     #[async_trait]
@@ -151,7 +151,7 @@ mod tests {
         let evaluate = || [asker.authorize(&question("pods")), asker.authorize(&question("secrets"))];
         let answers = asker.with_answers(evaluate).await;
         assert_eq!(answers, [told(true, "because"), told(false, "")]);
-        // Each is begun when it is first asked, and once more when it is waited for.
+        // Each query starts once on first use and again when awaited.
         assert_eq!(slow.0.load(Ordering::Relaxed), 4);
         assert_eq!(evaluate()[0], told(true, "because"));
         assert_eq!(slow.0.load(Ordering::Relaxed), 4);

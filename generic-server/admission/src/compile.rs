@@ -11,20 +11,20 @@ use crate::declarations::{JSON_PATCH, Names, OBJECT, environment};
 pub enum ExpectedType {
     /// A condition or validation: a bool.
     Condition,
-    /// The text of a refusal. It cannot ask the authorizer.
+    /// A rejection message. It cannot use the authorizer.
     Message,
-    /// The value of an audit annotation: a text, or null for none.
+    /// The value of an audit annotation: a string, or null for none.
     Annotation,
-    /// A variable: anything.
+    /// A variable: any type.
     Anything,
-    /// What a mutation applies: an `Object`.
+    /// An apply mutation: an `Object`.
     Apply,
-    /// What a mutation patches: a list of `JSONPatch`.
+    /// A patch mutation: a list of `JSONPatch`.
     JsonPatch,
 }
 
 impl ExpectedType {
-    /// The types that the value may be of; none: any.
+    /// Returns the allowed result types; empty means any.
     fn types(self) -> Vec<Type> {
         match self {
             ExpectedType::Condition => vec![Type::Bool],
@@ -49,10 +49,10 @@ impl ExpectedType {
 /// An expression compile error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompileError {
-    /// It is wrong as it is written.
+    /// An invalid expression.
     #[error("{0}")]
     Invalid(String),
-    /// It cannot be made ready to run.
+    /// A failure to prepare the expression for evaluation.
     #[error("{0}")]
     Internal(String),
 }
@@ -63,31 +63,31 @@ pub enum CompileError {
 pub struct Compiler {
     params: bool,
     selectors: SelectorSupport,
-    /// The variables so far; `None` where there is no such thing.
+    /// The variables declared so far; `None` if variables are unsupported.
     variables: Option<Arc<Decl>>,
 }
 
 impl Compiler {
-    /// For a policy. `params`: it has parameters; `composes`: it has variables.
+    /// Creates a compiler for a policy. `params` enables parameters; `composes` enables variables.
     pub fn new(params: bool, composes: bool) -> Self {
         Compiler { params, selectors: SelectorSupport::default(), variables: composes.then(no_variables) }
     }
 
-    /// For expressions that can ask the authorizer about selectors, or not.
+    /// Sets whether authorizer checks support selectors.
     #[must_use]
     pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
         self.selectors = selectors;
         self
     }
 
-    /// Compiles a variable. Wrong or not, it can be named from now on.
+    /// Compiles a variable and brings it into scope, even if it is invalid.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The expression does not compile.
     pub fn variable(&mut self, name: &str, text: &str) -> Result<Program, CompileError> {
         let program = self.compile(text, ExpectedType::Anything);
         let decl = Arc::new(program.as_ref().map_or_else(|_| Decl::dynamic(), |p| Decl::of_type(p.result())));
-        // Names that expressions cannot spell are as good as not there.
+        // Names that expressions cannot spell are effectively absent.
         self.variables = Some(self.variables.take().unwrap_or_else(no_variables).with_field(name, decl));
         program
     }
@@ -95,7 +95,7 @@ impl Compiler {
     /// Compiles an expression.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The expression does not compile.
     pub fn compile(&mut self, text: &str, wanted: ExpectedType) -> Result<Program, CompileError> {
         let env = environment(wanted.names(self.params, self.selectors), self.variables.as_ref());
         let program =
@@ -187,7 +187,7 @@ mod tests {
         let compiler = &mut Compiler::new(false, true);
         assert!(compiler.variable("a", "variables.b").is_err());
         assert!(compiler.variable("b", "[1]").is_ok());
-        check(compiler, "variables.a == 'x'", ExpectedType::Condition, Ok(())); // it may be anything
+        check(compiler, "variables.a == 'x'", ExpectedType::Condition, Ok(())); // may have any type
         check(compiler, "variables.b[0] == 1", ExpectedType::Condition, Ok(()));
         let wrong =
             "compilation failed: ERROR: <input>:1:16: found no matching overload for '_==_' applied to '(int, string)'";

@@ -8,23 +8,23 @@ use crate::{
     compile::{Compiler, ExpectedType},
 };
 
-/// The conditions, in their order.
+/// The conditions, in order.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Conditions(Vec<Expression>);
 
-/// What conditions say of a write.
+/// The result of evaluating conditions on a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// All hold.
+    /// All conditions are true.
     Matches,
-    /// One does not hold, or some cannot be evaluated and failures are ignored.
+    /// A condition is false, or some could not be evaluated and failures are ignored.
     Differs,
-    /// Some cannot be evaluated, and that counts as a failure: why.
+    /// An evaluation error that counts as a failure, with its message.
     Fails(String),
 }
 
 impl Conditions {
-    /// Those of a policy's spec or of a webhook.
+    /// Compiles the conditions of a policy spec or a webhook.
     pub(crate) fn of(holder: &Value, params: bool, selectors: SelectorSupport) -> Self {
         let mut compiler = Compiler::new(params, false).with_selectors(selectors);
         let condition = |condition: &Value| {
@@ -39,7 +39,8 @@ impl Conditions {
         self.0.is_empty()
     }
 
-    /// Whether they hold. `fail`: what cannot be evaluated is a failure. One that does not hold makes failures of others good.
+    /// Evaluates the conditions. With `fail`, evaluation errors are failures. A false condition overrides errors in
+    /// others.
     pub(crate) fn judge(&self, activation: &Activation<'_>, fail: bool) -> Verdict {
         let mut left = CONDITIONS_BUDGET;
         let mut failures: Vec<String> = Vec::new();
@@ -50,7 +51,7 @@ impl Conditions {
                 Ok(Ok(_)) => {}
                 Ok(Err(why)) if failures.contains(&why) => {}
                 Ok(Err(why)) => failures.push(why),
-                // What was found before does not count then.
+                // Running out of budget discards earlier results.
                 Err(spent) if fail => return Verdict::Fails(spent.to_string()),
                 Err(_) => return Verdict::Differs,
             }

@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use cel::{Decl, Env, SelectorSupport, Structs, Type};
 
-/// The places of the variables, which are the same in all environments.
+/// The variable indices, which are the same in all environments.
 pub(crate) mod place {
     pub(crate) const OBJECT: usize = 0;
     pub(crate) const OLD_OBJECT: usize = 1;
@@ -16,23 +16,23 @@ pub(crate) mod place {
     pub(crate) const VARIABLES: usize = 7;
 }
 
-/// What must not be named has a name that nobody can write.
+/// An unspellable name for variables that must not be referenced.
 const UNNAMED: &str = "@unnamed";
 
-/// What an environment has beyond what all have.
+/// The optional declarations of an environment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Names {
     /// `params`
     pub(crate) params: bool,
     /// `authorizer`
     pub(crate) authorizer: bool,
-    /// Whether that can be asked about selectors.
+    /// Whether the authorizer supports selectors.
     pub(crate) selectors: SelectorSupport,
-    /// `Object{}`, `JSONPatch{}` and what helps to write them.
+    /// `Object{}`, `JSONPatch{}` and their helpers.
     pub(crate) patches: bool,
 }
 
-/// The environment of expressions; `variables`: what earlier expressions are called, with their types.
+/// Builds the expression environment. `variables` holds the names and types of earlier expressions.
 pub(crate) fn environment(names: Names, variables: Option<&Arc<Decl>>) -> Env {
     let named = |name, is: bool| if is { name } else { UNNAMED };
     let env = Env::new()
@@ -51,13 +51,13 @@ pub(crate) fn environment(names: Names, variables: Option<&Arc<Decl>>) -> Env {
     if names.patches { env.with_structs(Arc::new(PatchTypes)).with_patch_functions() } else { env }
 }
 
-/// The structs that mutations make.
+/// The struct types that mutations construct.
 #[derive(Debug)]
 struct PatchTypes;
 
-/// The struct of one operation of a JSON patch.
+/// The type name of a JSON patch operation.
 pub(crate) const JSON_PATCH: &str = "JSONPatch";
-/// The struct of an object; those of its parts are called by their path below it.
+/// The type name of an object; nested types are named by their path under it.
 pub(crate) const OBJECT: &str = "Object";
 
 impl Structs for PatchTypes {
@@ -79,7 +79,7 @@ fn object(name: &str, fields: &[(&str, &Arc<Decl>)]) -> Arc<Decl> {
     Arc::new(Decl::object(name, fields.iter().map(|(name, decl)| (*name, (*decl).clone())).collect()))
 }
 
-/// An `AdmissionRequest`, without the objects, which have names of their own.
+/// An `AdmissionRequest` without the objects, which are separate variables.
 static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| {
     let text = Arc::new(Decl::string());
     let texts = Arc::new(Decl::list_of(Decl::string()));
@@ -108,7 +108,7 @@ static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| {
     )
 });
 
-/// A Namespace, without its owners and managers.
+/// A Namespace without owner references and managed fields.
 static NAMESPACE: LazyLock<Arc<Decl>> = LazyLock::new(|| {
     let (text, time, int) = (Arc::new(Decl::string()), Arc::new(Decl::timestamp()), Arc::new(Decl::int()));
     let texts = Arc::new(Decl::list_of(Decl::string()));

@@ -25,18 +25,18 @@ use crate::{
     source::{Binding, Hook, Policy},
 };
 
-/// What policies of both kinds need of the server.
+/// The server dependencies of both policy kinds.
 pub(crate) struct Engine {
     pub(crate) tables: RestMapper,
     pub(crate) namespaces: Arc<Lister>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
-/// Something to do about a write, in order.
+/// One step in the ordered evaluation of a write.
 pub(crate) enum EvaluationStep<'h, W> {
-    /// A policy is evaluated for a binding and one of its parameters.
+    /// An evaluation of a policy for a binding and one of its parameters.
     Evaluate(Invocation<'h, W>),
-    /// A policy or its binding cannot be evaluated: why.
+    /// A policy or binding that cannot be evaluated, with the reason.
     Misconfigured(&'h Policy<W>, Option<&'h Binding>, String),
 }
 
@@ -52,13 +52,13 @@ pub(crate) struct Invocation<'h, W> {
 /// The objects of a write, in one version.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Documents {
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) object: Value,
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) old: Value,
 }
 
-/// What the expressions of one invocation see.
+/// The values visible to the expressions of one invocation.
 pub(crate) struct BoundContext<'a> {
     pub(crate) documents: &'a Documents,
     pub(crate) namespace: &'a Value,
@@ -66,7 +66,7 @@ pub(crate) struct BoundContext<'a> {
 }
 
 impl<'a> BoundContext<'a> {
-    /// The same, as it is evaluated.
+    /// Builds the evaluation context.
     pub(crate) fn scene<W>(&self, request: &'a Request<'a>, invocation: &'a Invocation<'_, W>) -> Scene<'a> {
         Scene {
             object: &self.documents.object,
@@ -78,7 +78,7 @@ impl<'a> BoundContext<'a> {
         }
     }
 
-    /// What the policy's conditions say. They see no namespace, and the resource as it was asked for.
+    /// Evaluates the policy's conditions. They see no namespace, and the resource as requested.
     pub(crate) fn judge<W>(&self, found: &MatchedWrite<'_>, invocation: &Invocation<'_, W>) -> Verdict {
         let policy = invocation.policy;
         if policy.conditions.is_empty() {
@@ -90,18 +90,18 @@ impl<'a> BoundContext<'a> {
     }
 }
 
-/// A write with what was found out about it so far.
+/// A write and the data resolved for it so far.
 pub(crate) struct MatchedWrite<'a> {
     pub(crate) subject: WriteAttributes<'a>,
-    /// The objects as the request has them.
+    /// The objects in the request's version.
     pub(crate) documents: Documents,
-    /// The namespace, once it was looked up; null if the write is in none.
+    /// The namespace, once looked up; null for a cluster-scoped write.
     namespace: Option<Result<Value, Status>>,
     asker: Option<Arc<CachingAuthorizer>>,
 }
 
 impl MatchedWrite<'_> {
-    /// Brings what plugins have made of the document into the object that the registry has; `before`: what it was.
+    /// Copies the plugins' changes into the registry's object. `before` is the object before mutation.
     pub(crate) fn write_back(self, before: &Value, object: &mut Value) {
         let (a, after) = (self.subject.a, self.documents.object);
         if after != *before {
@@ -112,7 +112,7 @@ impl MatchedWrite<'_> {
         }
     }
 
-    /// Why nothing is known of the write's namespace.
+    /// Returns the error from looking up the write's namespace.
     pub(crate) fn no_namespace(&self) -> Status {
         let status = self.namespace.as_ref().and_then(|namespace| namespace.as_ref().err());
         status.cloned().unwrap_or_else(|| Status::internal_error("the namespace is not known"))
@@ -120,10 +120,10 @@ impl MatchedWrite<'_> {
 }
 
 impl Engine {
-    /// Begins with a write; `None` if policies have no say in it.
+    /// Starts admission of a write; `None` if it is exempt from policies.
     ///
     /// # Errors
-    /// What a webhook that converts answers.
+    /// A conversion webhook fails.
     pub(crate) async fn begin<'a>(
         &self,
         a: &'a Attributes<'a>,
@@ -136,10 +136,10 @@ impl Engine {
         }
     }
 
-    /// Begins with a write, whatever it asks.
+    /// Starts admission of a write, ignoring exemptions.
     ///
     /// # Errors
-    /// What a webhook that converts answers.
+    /// A conversion webhook fails.
     pub(crate) async fn begin_any<'a>(
         &self,
         a: &'a Attributes<'a>,
@@ -158,7 +158,7 @@ impl Engine {
         Ok(MatchedWrite { subject, documents, namespace: None, asker: None })
     }
 
-    /// The steps that `hooks` take, in order.
+    /// Returns the evaluation steps for `hooks`, in order.
     pub(crate) async fn plan<'h, W>(
         &self,
         found: &mut MatchedWrite<'_>,
@@ -206,10 +206,10 @@ impl Engine {
         steps
     }
 
-    /// Whether rules and selectors are about the write, and as what.
+    /// Returns whether the rules and selectors match the write, and as which resource.
     ///
     /// # Errors
-    /// What cannot be found out about the namespace, where all else matches.
+    /// Everything else matches, but the namespace lookup fails.
     pub(crate) async fn matched(
         &self,
         matches: &crate::matching::Matches,
@@ -228,10 +228,10 @@ impl Engine {
         matches.matched(&found.subject, &Labelled { object, old, namespace }, &self.tables)
     }
 
-    /// The objects in the version that has matched.
+    /// Returns the objects in the matched version.
     ///
     /// # Errors
-    /// What a webhook that converts answers.
+    /// A conversion webhook fails.
     pub(crate) async fn documents(&self, found: &MatchedWrite<'_>, matched: &Matched) -> Result<Documents, Status> {
         let Some(entry) = &matched.entry else { return Ok(found.documents.clone()) };
         let sub = found.subject.a.subresource;
@@ -241,10 +241,10 @@ impl Engine {
         })
     }
 
-    /// An object in the version that has matched, as the request would have it.
+    /// Converts an object from the matched version to the request's.
     ///
     /// # Errors
-    /// What a webhook that converts answers.
+    /// A conversion webhook fails.
     pub(crate) async fn in_request(
         &self,
         found: &MatchedWrite<'_>,
@@ -257,8 +257,8 @@ impl Engine {
         }
     }
 
-    /// A document as a row has it through a subresource. The registry judges built-in kinds in their stored version, and of
-    /// scales it knows only the objects that are scaled.
+    /// Converts an object to its form in a row's subresource. The registry admits built-in kinds in their storage
+    /// version, and for a scale has only the scaled object.
     async fn document(&self, row: &Resource, subresource: &str, document: &Value) -> Result<Value, Status> {
         if document.is_null() || document.str_at(&["kind"]) != Some(&row.kind) {
             return Ok(document.clone());
@@ -288,10 +288,11 @@ impl Engine {
         json::decode(object.bytes()).map_err(Status::internal_error)
     }
 
-    /// The namespace as expressions see it: without owners and managers; null for what is in none, and for namespaces.
+    /// Returns the namespace as expressions see it, without owner references and managed fields; null for
+    /// cluster-scoped objects and namespaces.
     ///
     /// # Errors
-    /// 404 if it is not there.
+    /// 404 if the namespace does not exist.
     pub(crate) async fn namespace_object(&self, found: &mut MatchedWrite<'_>) -> Result<Value, Status> {
         if found.subject.is_of_namespaces() {
             return Ok(Value::Null);
@@ -307,13 +308,13 @@ impl Engine {
         Ok(namespace)
     }
 
-    /// Whom the expressions about a write ask.
+    /// Returns the authorizer for a write's expressions.
     pub(crate) fn asker(&self, found: &mut MatchedWrite<'_>) -> Arc<CachingAuthorizer> {
         found.asker.get_or_insert_with(|| CachingAuthorizer::new(found.subject.a.user, &self.authorizer)).clone()
     }
 }
 
-/// Whether documents of a subresource are scales.
+/// Returns whether a subresource serves scales.
 pub(crate) fn is_scale(row: &Resource, subresource: &str) -> bool {
     row.subresource(subresource).is_some_and(|s| matches!(s.kind, SubresourceKind::Scale { .. }))
 }

@@ -1,13 +1,13 @@
 //! User-defined admission control: CEL admission policies and admission webhooks.
 //!
-//! [`Compiler`] turns an expression into a program, or says what is wrong with it in upstream's words; validation of the kinds
-//! and evaluation use the same one.
+//! [`Compiler`] turns an expression into a program, or reports upstream's error message. API validation and evaluation
+//! use the same compiler.
 //!
-//! The plugins ValidatingAdmissionPolicy and MutatingAdmissionPolicy ([`Policies`]) share an engine. A `source` holds the
-//! policies that have bindings, compiled. For a write, the `engine` finds those that are about it (`matching`), their
-//! parameters (`params`) and the objects in the version that has matched; then `conditions` are judged and expressions
-//! evaluated (`activation`). What an expression asks the authorizer goes through `authz_cache`. The plugins that call
-//! webhooks (`webhook`) match writes with the same engine. Both may stand in files, too (`manifest`).
+//! The ValidatingAdmissionPolicy and MutatingAdmissionPolicy plugins ([`Policies`]) share an engine. A `source` holds
+//! the compiled policies that have bindings. For each write, the `engine` finds the applicable policies (`matching`),
+//! their parameters (`params`) and the objects in the matched version, then evaluates `conditions` and expressions
+//! (`activation`). Authorizer checks in expressions go through `authz_cache`. The webhook plugins (`webhook`) match
+//! writes with the same engine. Policies and webhooks can also be loaded from files (`manifest`).
 //!
 //! ```
 //! use admission::{Compiler, ExpectedType};
@@ -59,7 +59,7 @@ pub struct Policies {
     webhooks: webhook::Metrics,
 }
 
-/// The plurals of the kinds that policies and webhooks are made of.
+/// The plurals of the kinds that configure policies and webhooks.
 const KINDS: [&str; 6] = [
     "validatingadmissionpolicies",
     "validatingadmissionpolicybindings",
@@ -70,8 +70,8 @@ const KINDS: [&str; 6] = [
 ];
 
 impl Policies {
-    /// With the listers of the built-in groups, the tables of all servers, who is asked what users
-    /// may do, and who knows where services are.
+    /// Creates the plugins from the built-in groups' listers, all servers' tables, an authorizer and a service
+    /// resolver.
     pub fn new(
         listers: &Listers,
         tables: RestMapper,
@@ -89,17 +89,17 @@ impl Policies {
         }
     }
 
-    /// Adds what is counted to what the server shows.
+    /// Registers the metrics with the server.
     pub fn register(&self, registry: &prometheus::Registry) {
         self.validating.register(registry);
         self.mutating.register(registry);
         self.webhooks.register(registry);
     }
 
-    /// The plugin called `name`, with what it reads of `manifests`; `None` if it is none of these.
+    /// Builds the plugin `name` with its part of `manifests`; `None` if the name is unknown.
     ///
     /// # Errors
-    /// What is wrong with a manifest.
+    /// A manifest is invalid.
     pub fn plugin(&self, name: &str, manifests: &Manifests) -> Result<Option<Arc<dyn Admission>>, ManifestError> {
         let lister = |plural: &str| self.listers[plural].clone();
         let selectors = source::selector_support(&self.listers[KINDS[0]]);

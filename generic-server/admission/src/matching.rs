@@ -25,11 +25,11 @@ pub(crate) struct Matches {
     objects: LabelSelector,
     rules: Vec<Rule>,
     excluded: Vec<Rule>,
-    /// Only the version that the request names counts.
+    /// Whether only the requested version matches.
     exact: bool,
 }
 
-/// Operations on resources, perhaps only of some names. `*` stands for all.
+/// Operations on resources, optionally limited by name. `*` matches all.
 #[derive(Clone, Debug)]
 struct Rule {
     operations: Vec<Str>,
@@ -41,23 +41,23 @@ struct Rule {
     scope: Str,
 }
 
-/// What has matched: the request's own resource, or another one that its objects are served as.
+/// The matched resource: the request's own, or an equivalent one.
 #[derive(Clone)]
 pub(crate) struct Matched {
     pub(crate) kind: GroupVersionKind,
     pub(crate) resource: GroupVersionResource,
-    /// What objects are converted to; `None`: they stay what they are in the request.
+    /// The conversion target; `None` if objects stay in the request's version.
     pub(crate) entry: Option<Arc<TableEntry>>,
 }
 
-/// What is known of a write beside its request.
+/// The matching inputs beyond the request attributes.
 #[derive(Clone, Copy)]
 pub(crate) struct Labelled<'a> {
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) object: &'a Value,
-    /// Null where there is none.
+    /// Null if absent.
     pub(crate) old: &'a Value,
-    /// The labels of the namespace; for a namespace that is written, its own. Upstream's text of why they are not known.
+    /// The namespace's labels (its own, when a namespace is written), or upstream's message for a failed lookup.
     pub(crate) namespace: Result<Option<&'a Map>, &'a str>,
 }
 
@@ -82,7 +82,7 @@ impl Rule {
         }
     }
 
-    /// Whether it can be about a write in some version of the resource, all of which have the same plural.
+    /// Returns whether the rule can match the write in some version of the resource; all versions share a plural.
     fn may_be_about(&self, subject: &WriteAttributes<'_>) -> bool {
         let resource = &subject.resource.resource;
         self.operations.iter().any(|o| o == "*" || o == subject.a.operation.name())
@@ -92,7 +92,7 @@ impl Rule {
     fn is_about(&self, subject: &WriteAttributes<'_>, resource: &GroupVersionResource) -> bool {
         let has = |list: &[Str], item: &str| list.iter().any(|i| i == "*" || i == item);
         let is = |pattern: &str, text: &str| pattern == "*" || pattern == text;
-        // What has no namespace, and namespaces themselves, are in the cluster's scope.
+        // Objects without a namespace, and namespaces themselves, are cluster-scoped.
         let is_core_namespaces =
             resource.group.is_empty() && resource.version == "v1" && resource.resource == "namespaces";
         let in_cluster = is_core_namespaces || subject.namespace.is_empty();
@@ -114,7 +114,7 @@ impl Rule {
 }
 
 impl Matches {
-    /// Reads a `MatchResources`. Selectors were validated when it was written; one that cannot be read matches nothing.
+    /// Parses a `MatchResources`. Selectors were validated on write; an unparsable one matches nothing.
     pub(crate) fn of(resources: &Value) -> Self {
         Self::with(resources, &["resourceRules", "excludeResourceRules"])
     }
@@ -124,7 +124,7 @@ impl Matches {
         Self::with(webhook, &["rules", ""])
     }
 
-    /// `keys`: where the rules are, and those that exclude.
+    /// Parses the match criteria; `keys` names the fields with the rules and the exclusion rules.
     fn with(resources: &Value, keys: &[&str; 2]) -> Self {
         let selector = |key: &str| match resources.get(key).filter(|s| !s.is_null()) {
             None => LabelSelector::everything(),
@@ -142,20 +142,20 @@ impl Matches {
         }
     }
 
-    /// Whether the namespace's labels matter, so that they are to be looked up.
+    /// Returns whether the namespace's labels must be looked up.
     pub(crate) fn asks_namespaces(&self) -> bool {
         !self.namespaces.is_everything()
     }
 
-    /// Whether any rule can be about the write, whatever its labels are: cheap.
+    /// Returns whether any rule can match the write, as a cheap check that ignores labels.
     pub(crate) fn may_match(&self, subject: &WriteAttributes<'_>) -> bool {
         self.rules.is_empty() || self.rules.iter().any(|rule| rule.may_be_about(subject))
     }
 
-    /// Whether it is about a write, and as what.
+    /// Returns whether the write matches, and as which resource.
     ///
     /// # Errors
-    /// What cannot be found out about the namespace, where all else matches.
+    /// Everything else matches, but the namespace lookup fails.
     pub(crate) fn matched(
         &self,
         subject: &WriteAttributes<'_>,
@@ -182,7 +182,7 @@ impl Matches {
     }
 
     fn in_namespace(&self, subject: &WriteAttributes<'_>, labelled: &Labelled<'_>) -> Result<bool, String> {
-        // What is in no namespace is exempt from nothing; namespaces are known by their own labels.
+        // Cluster-scoped objects always match; namespaces are matched by their own labels.
         if !self.asks_namespaces() || (subject.namespace.is_empty() && !subject.is_of_namespaces()) {
             return Ok(true);
         }
@@ -221,7 +221,7 @@ impl Matches {
     }
 }
 
-/// Whether a row is of what configures admission.
+/// Returns whether a row is an admission configuration resource.
 pub(crate) fn is_configuration(row: &Resource) -> bool {
     let is_webhooks = |row: &Resource| {
         matches!(row.plural.as_str(), "mutatingwebhookconfigurations" | "validatingwebhookconfigurations")
@@ -229,7 +229,7 @@ pub(crate) fn is_configuration(row: &Resource) -> bool {
     is_of_policies(row) || (row.group == "admissionregistration.k8s.io" && is_webhooks(row))
 }
 
-/// Whether a row is of policies or their bindings.
+/// Returns whether a row is a policy or policy binding resource.
 pub(crate) fn is_of_policies(row: &Resource) -> bool {
     const POLICIES: [&str; 4] = [
         "mutatingadmissionpolicies",
@@ -240,7 +240,7 @@ pub(crate) fn is_of_policies(row: &Resource) -> bool {
     row.group == "admissionregistration.k8s.io" && POLICIES.contains(&row.plural.as_str())
 }
 
-/// Whether policies have no say in a write, wherever they stand: it only asks.
+/// Returns whether a write is only a review, and so exempt from policies of any source.
 pub(crate) fn is_exempt(subject: &WriteAttributes<'_>) -> bool {
     const REVIEWS: [(&str, &str); 6] = [
         ("authentication.k8s.io", "selfsubjectreviews"),
@@ -254,7 +254,7 @@ pub(crate) fn is_exempt(subject: &WriteAttributes<'_>) -> bool {
     REVIEWS.contains(&(resource.group.as_str(), resource.resource.as_str()))
 }
 
-/// Whether a namespace that is written is known by the labels that it is written with.
+/// Returns whether a namespace write is matched by the labels in the request.
 pub(crate) fn brings_namespace(subject: &WriteAttributes<'_>) -> bool {
     subject.is_of_namespaces()
         && subject.a.subresource.is_empty()

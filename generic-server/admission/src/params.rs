@@ -21,18 +21,18 @@ pub(crate) struct ParamKind {
     kind: Str,
 }
 
-/// Which objects a binding takes as parameters.
+/// A binding's selection of parameter objects.
 #[derive(Clone, Debug)]
 pub(crate) struct ParamRef {
     name: Str,
     namespace: Str,
     selector: Option<LabelSelector>,
-    /// Where there are none, the write is refused.
+    /// Whether the write is rejected if none are found.
     deny: bool,
 }
 
 impl ParamKind {
-    /// That of a policy's spec.
+    /// Reads the parameter kind from a policy spec.
     pub(crate) fn of(spec: &Value) -> Option<Self> {
         let kind = spec.get("paramKind").filter(|kind| !kind.is_null())?;
         let version = kind.str_at(&["apiVersion"]).unwrap_or_default();
@@ -41,10 +41,10 @@ impl ParamKind {
         Some(ParamKind { group: group.into(), version: version.into(), kind: kind.into() })
     }
 
-    /// Where such objects are.
+    /// Returns the table entry for this kind.
     ///
     /// # Errors
-    /// Upstream's text, if there is no such kind.
+    /// Returns upstream's message if the kind does not exist.
     pub(crate) fn find(&self, tables: &RestMapper) -> Result<Arc<TableEntry>, String> {
         tables.kind(GvkRef::new(&self.group, &self.version, &self.kind)).ok_or_else(|| {
             let ParamKind { group, version, kind } = self;
@@ -54,7 +54,7 @@ impl ParamKind {
 }
 
 impl ParamRef {
-    /// That of a binding's spec.
+    /// Reads the parameter reference from a binding spec.
     pub(crate) fn of(spec: &Value) -> Option<Self> {
         let param = spec.get("paramRef").filter(|param| !param.is_null())?;
         let text = |key: &str| Str::from(param.str_at(&[key]).unwrap_or_default());
@@ -67,10 +67,10 @@ impl ParamRef {
         })
     }
 
-    /// The objects, in the version of the entry. `namespace`: that of the write.
+    /// Returns the parameter objects in the entry's version. `namespace` is that of the write.
     ///
     /// # Errors
-    /// Upstream's text of what is wrong with the binding, or with what is stored.
+    /// Returns upstream's message for a problem with the binding or the stored objects.
     pub(crate) async fn collect(&self, entry: &TableEntry, namespace: &str) -> Result<Vec<Value>, String> {
         let registry = entry.registry.as_ref().expect("only stored kinds are found");
         let namespace = match (entry.row.namespaced, self.namespace.as_str()) {

@@ -17,16 +17,16 @@ use crate::{
     declarations::{JSON_PATCH, OBJECT},
 };
 
-/// Why a mutation was not made.
+/// The reason a mutation was not applied.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// By the policy's doing: its failure policy decides.
+    /// An error caused by the policy, subject to its failure policy.
     Refused(String),
-    /// The request ends with this, whatever the policy says.
+    /// An error that fails the request regardless of the policy.
     Status(Box<Status>),
 }
 
-/// The object of a row, in a kind that it has there, with a mutation made: defaulted as what clients send is.
+/// Applies a mutation to an object of one of a row's kinds, and defaults the result like client input.
 pub(crate) fn patched(
     row: &Resource,
     kind: &GroupVersionKind,
@@ -42,14 +42,14 @@ pub(crate) fn patched(
     let mut problems = Vec::new();
     let internal = |status: Status| Failure::Status(Box::new(status));
     let conformed = conformed(row, kind, patched, &mut problems).map_err(internal)?;
-    // Built-in types are decoded strictly; what a custom resource does not know is dropped.
+    // Built-in types are decoded strictly; unknown fields of custom resources are pruned.
     if (row.built_in || kind.kind != row.kind) && !problems.is_empty() {
         return Err(internal(Status::internal_error(format!("strict decoding error: {}", problems.join(", ")))));
     }
     Ok(conformed)
 }
 
-/// A changed document in its type again, and defaulted. What the type does not know is dropped and noted.
+/// Conforms a mutated object to its type and defaults it. Unknown fields are dropped and reported.
 pub(crate) fn conformed(
     row: &Resource,
     kind: &GroupVersionKind,
@@ -77,7 +77,7 @@ fn applied(row: &Resource, kind: &GroupVersionKind, object: &Value, value: &CelV
     apply_plain(object, &config, schema).map_err(|error| Failure::Refused(format!("error applying patch: {error}")))
 }
 
-/// `None`: a test of the patch has failed, and the object stays as it is.
+/// Applies a JSON patch; `None` if a test operation failed, which leaves the object unchanged.
 fn json_patched(object: &Value, value: &CelValue) -> Result<Option<Value>, Failure> {
     let CelValue::List(items) = value else {
         let why = "type mismatch: JSONPatchType.expression should evaluate to array";
@@ -118,7 +118,7 @@ fn operation(item: &CelValue) -> Result<Value, String> {
     Ok(operation)
 }
 
-/// Structs in an object are called by their path in it.
+/// Checks that nested structs are named after their path in the object.
 fn check_names(value: &CelValue, path: &str) -> Result<(), String> {
     let mut wrong = Vec::new();
     find_misnamed(value, path, &mut wrong);

@@ -12,12 +12,12 @@ use registry::resource::Resource;
 pub struct RestMapper(pub Vec<Arc<ArcSwap<ResourceTable>>>);
 
 impl RestMapper {
-    /// The entry of a resource in a version.
+    /// Returns the entry of a resource in a version.
     pub(crate) fn resource(&self, resource: GvrRef<'_>) -> Option<Arc<TableEntry>> {
         self.0.iter().find_map(|table| table.load().get(resource).cloned())
     }
 
-    /// The entry of a stored kind in a version.
+    /// Returns the entry of a stored kind in a version.
     pub fn kind(&self, kind: GvkRef<'_>) -> Option<Arc<TableEntry>> {
         self.0.iter().find_map(|table| {
             let table = table.load();
@@ -26,7 +26,7 @@ impl RestMapper {
         })
     }
 
-    /// What else the objects of a row are served as through a subresource (the same one): in other versions or groups.
+    /// Returns the entries in other versions or groups that serve a row's objects through the same subresource.
     pub(crate) fn equivalents(&self, row: &Resource, subresource: &str) -> Vec<Arc<TableEntry>> {
         let Some(entry) = self.resource(row.gvr()) else { return Vec::new() };
         let Some(registry) = &entry.registry else { return Vec::new() };

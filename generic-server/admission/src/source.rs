@@ -1,7 +1,7 @@
 //! The compiled policies and bindings currently in effect.
 //!
-//! They are read from the watch caches, so that a policy counts for the next request after the one that made it. A policy is
-//! compiled by the first request that finds it, and held as long as its spec stays and a binding names it.
+//! They are read from the watch caches, so a policy takes effect on the first request after its creation. A policy is
+//! compiled on first use and cached while its spec is unchanged and a binding references it.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -26,16 +26,16 @@ use crate::{
     params::{ParamKind, ParamRef},
 };
 
-/// What one kind of policies does with the writes that it is about.
+/// The program that one policy kind runs on matching writes.
 pub(crate) trait PolicyProgram: Send + Sync + Sized {
-    /// Compiles it.
+    /// Compiles the program.
     fn of(spec: &Value, compiler: &mut Compiler) -> Self;
 }
 
 /// A compiled policy.
 pub(crate) struct Policy<W> {
     pub(crate) name: Str,
-    /// What cannot be evaluated is a refusal.
+    /// Whether evaluation errors reject the write.
     pub(crate) fail: bool,
     pub(crate) matches: Matches,
     pub(crate) param_kind: Option<ParamKind>,
@@ -45,7 +45,7 @@ pub(crate) struct Policy<W> {
 }
 
 impl<W: PolicyProgram> Policy<W> {
-    /// Compiles a policy, whose expressions can ask about selectors or not.
+    /// Compiles a policy, with or without selector support in its expressions.
     pub(crate) fn of(policy: &Value, selectors: SelectorSupport) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
         let param_kind = ParamKind::of(spec);
@@ -70,7 +70,7 @@ pub(crate) struct Binding {
     policy: Str,
     pub(crate) matches: Option<Matches>,
     pub(crate) param_ref: Option<ParamRef>,
-    /// What is done about findings; empty for mutations.
+    /// The validation actions; empty for mutations.
     pub(crate) actions: Vec<Str>,
 }
 
@@ -101,7 +101,7 @@ impl<W> Clone for Hook<W> {
 }
 
 impl<W: PolicyProgram> Hook<W> {
-    /// The policies of files, with their bindings.
+    /// Compiles the manifest policies, with their bindings.
     pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport) -> Vec<Self> {
         let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of));
         let hooks = loaded.objects.iter().map(|policy| {
@@ -112,7 +112,7 @@ impl<W: PolicyProgram> Hook<W> {
     }
 }
 
-/// Whether expressions of the objects that a lister reads can ask about selectors.
+/// Returns whether expressions in a lister's objects can authorize with selectors.
 pub(crate) fn selector_support(lister: &Lister) -> SelectorSupport {
     SelectorSupport::of(lister.settings().features.is_on("AuthorizeWithSelectors"))
 }
@@ -129,7 +129,7 @@ fn by_policy(bindings: impl Iterator<Item = Binding>) -> HashMap<Str, Vec<Bindin
 pub(crate) struct PolicySource<W> {
     policies: Arc<Lister>,
     bindings: Arc<Lister>,
-    /// Policies of files.
+    /// The policies from manifests.
     files: Option<Arc<Static<Hook<W>>>>,
     state: ArcSwapOption<State<W>>,
     /// Held while policies are compiled, so that each is compiled once.
@@ -138,17 +138,17 @@ pub(crate) struct PolicySource<W> {
 
 type Hooks<W> = Arc<Vec<Hook<W>>>;
 
-/// What the caches and the files held, and what was made of it.
+/// A snapshot of the caches and manifests, and the policies compiled from it.
 struct State<W> {
     policies: Snapshot,
     bindings: Snapshot,
     files: Option<Hooks<W>>,
     hooks: Hooks<W>,
-    /// By name.
+    /// The compiled policies, by name.
     compiled: HashMap<Str, Compiled<W>>,
 }
 
-/// A policy with the uid and generation that was compiled.
+/// A policy with the UID and generation it was compiled from.
 struct Compiled<W>(Str, i64, Arc<Policy<W>>);
 
 impl<W: PolicyProgram> PolicySource<W> {
@@ -156,11 +156,11 @@ impl<W: PolicyProgram> PolicySource<W> {
         PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), compiling: Mutex::new(()) }
     }
 
-    /// The policies that may have a say in writes of a row, those of files first, then those that have bindings, by name;
-    /// `None` if there are none. About policies themselves only those of files have: nobody may lock themselves out.
+    /// Returns the policies that may apply to writes of a row: manifest policies first, then bound policies by name;
+    /// `None` if there are none. Only manifest policies apply to policies themselves, to prevent lockout.
     ///
     /// # Errors
-    /// 503 and the like while the caches are not filled.
+    /// 503 or similar until the caches have synced.
     pub(crate) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks<W>>, Status> {
         let files = manifest::current(self.files.as_ref());
         if is_of_policies(row) {
@@ -169,7 +169,7 @@ impl<W: PolicyProgram> PolicySource<W> {
         self.bindings.ready().await?;
         let bindings = self.bindings.cache().latest();
         if bindings.is_empty() {
-            // What was compiled for bindings that are gone is let go.
+            // Release the policies compiled for deleted bindings.
             if self.state.load().is_some() {
                 self.state.store(None);
             }
@@ -196,7 +196,7 @@ impl<W: PolicyProgram> PolicySource<W> {
         if let Some(state) = before.as_ref().filter(|state| shows(state)) {
             return state.hooks.clone();
         }
-        // A binding takes about as much time as so many bytes of a document.
+        // Estimate the work per binding as an equivalent object size in bytes.
         let compile = || self.compile(bindings, policies, files.clone(), before.as_deref());
         let state = offload::once(bindings.len() << 10, compile);
         let hooks = state.hooks.clone();

@@ -1,4 +1,4 @@
-//! Which writes admission policies are about, and what they make of them.
+//! Tests which writes admission policies match, and how they handle them.
 
 mod policed;
 
@@ -34,7 +34,7 @@ const PLAIN: &str = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":
 const CREATE: Asked<'_> =
     Asked { operation: Operation::Create, resource: ("", "v1", "configmaps"), name: "c", object: LABELLED, old: None };
 
-/// The text with which a policy with these constraints refuses a write, by an expression that never holds.
+/// Returns the rejection message that an always-false policy with these constraints gives for a write.
 async fn refusal(constraints: &str, asked: &Asked<'_>) -> Option<String> {
     let spec = object! {
         "failurePolicy" => "Fail", "matchConstraints" => value(constraints),

@@ -1,4 +1,4 @@
-//! The codecs on a pod of 3 kB.
+//! Benchmarks the codecs on a 3 kB pod.
 
 use std::hint::black_box;
 

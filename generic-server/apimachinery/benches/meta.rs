@@ -1,4 +1,4 @@
-//! The costs that every object of a list or watch may bear: label matches, quantities, names.
+//! Benchmarks per-object costs of lists and watches: label matching, quantities and names.
 
 use std::hint::black_box;
 

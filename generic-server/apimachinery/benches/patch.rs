@@ -1,5 +1,5 @@
-//! What patches and field management cost: a strategic merge of a deployment (goal: 40 us), and the managers of a pod
-//! update beside the reading and writing of its JSON (goal: 40 % of the update).
+//! Benchmarks patches and field management: a strategic merge of a deployment (goal: 40 us), and managed fields in a
+//! pod update relative to its JSON decoding and encoding (goal: 40% of the update).
 
 use std::hint::black_box;
 
@@ -15,7 +15,7 @@ use apimachinery::{
 };
 use criterion::{Criterion, criterion_group, criterion_main};
 
-/// A container as the server keeps it, defaults included.
+/// Builds a container as stored, including defaults.
 fn container(name: &str) -> String {
     format!(
         r#"{{"name":"{name}","image":"registry.example/team/{name}:1.2.3","args":["--listen=:8080","--verbose"],
@@ -135,7 +135,7 @@ fn managers(c: &mut Criterion) {
     });
 }
 
-/// What an applier that owns a whole deployment does most: the same again, and another image.
+/// Benchmarks the most common applies by the owner of a whole deployment: a no-op and an image change.
 fn applies(c: &mut Criterion) {
     let schema = builtin::schema_of(GvkRef::new("apps", "v1", "Deployment")).expect("a built-in");
     let kind = GroupVersionKind::new("apps", "v1", "Deployment");
@@ -163,7 +163,7 @@ fn applies(c: &mut Criterion) {
     }
 }
 
-/// A copy that shares nothing below its top and has no managers.
+/// Returns a copy that shares nothing below the top level and has no managed fields.
 fn pod_of(pod: &Value) -> Value {
     let mut pod = pod.clone();
     pod.remove_at(&["metadata", "managedFields"]);

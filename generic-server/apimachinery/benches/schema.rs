@@ -1,4 +1,5 @@
-//! What a write costs before it is stored: decoding and defaulting a pod, reading and validating a custom resource.
+//! Benchmarks the cost of a write before storage: decoding and defaulting a pod, and decoding and validating a custom
+//! resource.
 
 use std::hint::black_box;
 
@@ -16,7 +17,7 @@ fn builtins(c: &mut Criterion) {
     let pod = builtin::schema_of(GvkRef::new("", "v1", "Pod")).expect("Pod");
     let bytes = include_bytes!("pod.json");
     let value = || json::decode(bytes).expect("a pod");
-    decode(pod, value()).expect("a pod"); // reads the definitions
+    decode(pod, value()).expect("a pod"); // loads the definitions
     c.bench_function("pod, decode against the schema", |b| {
         b.iter_batched(value, |v| decode(black_box(pod), v), BatchSize::SmallInput);
     });
@@ -29,7 +30,7 @@ fn builtins(c: &mut Criterion) {
     });
 }
 
-/// A schema of 300 members, and a resource that has all of them.
+/// Benchmarks a schema of 300 members with a resource that sets all of them.
 fn customs(c: &mut Criterion) {
     let groups = (0..30).map(|g| {
         let members = (0..10).map(|m| {

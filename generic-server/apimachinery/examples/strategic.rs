@@ -1,4 +1,4 @@
-//! Applies a strategic merge patch to a built-in object, and shows the object as JSON and how long it is in protobuf.
+//! Applies a strategic merge patch to a built-in object, and prints the result as JSON along with its protobuf size.
 
 use std::error::Error;
 

@@ -1,5 +1,5 @@
-//! Writes what the fuzzers begin with: `fuzz-seeds FOLDER` makes a folder for each target. Everything is made of a few
-//! objects and texts, so that no corpus has to be kept.
+//! Writes the fuzzers' seeds: `fuzz-seeds FOLDER` creates a directory per target. All seeds derive from a few objects
+//! and strings, so no corpus has to be stored.
 
 use std::path::PathBuf;
 
@@ -53,7 +53,7 @@ fn id_of(object: &Value) -> apimachinery::schema::TypeId {
     builtin::by_gvk(kind.as_ref()).expect("a built-in kind")
 }
 
-/// The two bytes by which targets choose a type.
+/// Prepends the two bytes that select the type in a target.
 fn chosen(object: &Value, bytes: &[u8]) -> Vec<u8> {
     let place = builtin::definitions().position(|id| id == id_of(object)).expect("a definition");
     [&u16::try_from(place).expect("a few hundred").to_le_bytes(), bytes].concat()

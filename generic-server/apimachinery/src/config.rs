@@ -20,13 +20,13 @@ pub struct ConfigKind {
     pub group: &'static str,
     /// The kind.
     pub kind: &'static str,
-    /// The versions that can be read.
+    /// The supported versions.
     pub versions: &'static [&'static str],
-    /// The other kinds of the group, with the versions that each has: files of those are told as such.
+    /// The group's other kinds and their versions, so that errors can identify files of those kinds.
     pub siblings: &'static [(&'static str, &'static [&'static str])],
-    /// Where upstream has its registry of kinds, as its errors say.
+    /// The source location of upstream's scheme, as shown in its errors.
     pub registry: &'static str,
-    /// The shape of a version.
+    /// The schema of each version.
     pub schema: fn(version: &str) -> Schema,
 }
 
@@ -52,13 +52,13 @@ pub struct Config {
 /// An error decoding a configuration file as the expected kind. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// There is nothing.
+    /// Empty input.
     #[error("empty config data")]
     Empty,
-    /// It is no document.
+    /// A malformed document.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// It does not say what it is.
+    /// A document that does not declare its type.
     #[error("Object '{field}' is missing in '{content}'")]
     TypeMissing {
         /// `apiVersion` or `Kind`.
@@ -66,21 +66,21 @@ pub enum ConfigError {
         /// The whole content.
         content: String,
     },
-    /// Its type is one that nobody knows.
+    /// An unregistered type.
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
-    /// It is of another kind.
+    /// An unexpected kind.
     #[error("expected {expected}, got *apiserver.{found}")]
     OtherKind {
-        /// The kind that is read.
+        /// The expected kind.
         expected: &'static str,
-        /// What it is.
+        /// The actual kind.
         found: String,
     },
-    /// A value is not of the type that its place has.
+    /// A value of the wrong type.
     #[error(transparent)]
     Shape(DecodeError),
-    /// Fields that are unknown or stand twice.
+    /// Unknown or duplicate fields.
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
 }
@@ -90,21 +90,21 @@ pub enum ConfigError {
 pub struct Untyped {
     /// The document.
     pub document: Value,
-    /// What it says that it is.
+    /// The declared API version.
     pub api_version: String,
-    /// What it says that it is.
+    /// The declared kind.
     pub kind: String,
-    /// As JSON, in which members may be repeated.
+    /// The document as JSON, possibly with duplicate members.
     text: Vec<u8>,
-    /// What stands twice in YAML.
+    /// The duplicate keys found in YAML.
     repeated: Option<String>,
 }
 
 impl Untyped {
-    /// Reads a document that says what it is.
+    /// Parses a document that declares its type.
     ///
     /// # Errors
-    /// It is none, or does not say what it is.
+    /// The content is not a document, or does not declare its type.
     pub fn read(content: &[u8]) -> Result<Self, ConfigError> {
         let is_json = document::is_json(content);
         let (document, repeated) = if is_json {
@@ -129,10 +129,10 @@ impl Untyped {
         Ok(Untyped { document, api_version, kind, text, repeated })
     }
 
-    /// The document in a shape, as a strict reader takes it.
+    /// Decodes the document strictly against a schema.
     ///
     /// # Errors
-    /// What does not fit.
+    /// The document does not match the schema.
     pub fn shaped(self, shape: &Schema) -> Result<Value, ConfigError> {
         let (document, _) = schema::decode_text(shape, self.document, Some(&self.text)).map_err(ConfigError::Shape)?;
         let findings = json::strict_findings(&self.text, shape).map_err(DocumentError::Json)?;
@@ -143,7 +143,7 @@ impl Untyped {
         }
     }
 
-    /// What is wrong with a document of a type that nobody knows; `registry`: where upstream has its registry of kinds.
+    /// Builds the error for an unregistered type. `registry` is the source location of upstream's scheme.
     pub fn unregistered(self, registry: &'static str) -> Unregistered {
         Unregistered { api_version: self.api_version, kind: self.kind, registry }
     }
@@ -153,7 +153,7 @@ impl ConfigKind {
     /// Reads a file's content, JSON or YAML.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The content is invalid.
     pub fn read(&self, content: &[u8]) -> Result<Config, ConfigError> {
         if content.is_empty() {
             return Err(ConfigError::Empty);
@@ -165,7 +165,7 @@ impl ConfigKind {
         }
     }
 
-    /// The version that a document is in; `None` if its type is unknown.
+    /// Returns a document's version; `None` if its type is unknown.
     fn version(&self, untyped: &Untyped) -> Result<Option<&'static str>, ConfigError> {
         let Untyped { api_version, kind, .. } = untyped;
         let version = api_version.strip_prefix(self.group).and_then(|rest| rest.strip_prefix('/')).unwrap_or_default();

@@ -40,7 +40,7 @@ pub fn is_print(c: char) -> bool {
     if c < '\u{80}' {
         return (' '..='~').contains(&c);
     }
-    // Rust's own escaping knows the printable ranges; behind a letter it leaves combining marks alone, as Go does.
+    // Rust's escaping knows the printable ranges, and after a letter it leaves combining marks unescaped, as Go does.
     let mut buffer = [b'a', 0, 0, 0, 0];
     let len = 1 + c.encode_utf8(&mut buffer[1..]).len();
     let text = std::str::from_utf8(&buffer[..len]).expect("a letter and an encoded char");
@@ -79,14 +79,14 @@ pub fn json_type_name(value: &Value) -> &'static str {
     }
 }
 
-/// A document that has no type, for it is no object. Shown, it is what Go says where it looks for the type.
+/// The error for a document that has no type because it is not an object. Displays as Go's type detection error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go value of type struct {{ APIVersion \
      string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}"
 )]
 pub struct NotAnObject {
-    /// What it is, as Go names it.
+    /// The actual type, as Go names it.
     pub found: &'static str,
 }
 
@@ -94,23 +94,23 @@ pub struct NotAnObject {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("json: cannot unmarshal {found} into Go struct field {field} of type {expected}")]
 pub struct WrongType {
-    /// What it is, as Go names it.
+    /// The actual type, as Go names it.
     pub found: &'static str,
-    /// Its place, as Go names it: `Policy.spec`.
+    /// The field, as Go names it: `Policy.spec`.
     pub field: String,
-    /// The type that it should be of, as Go names it.
+    /// The expected Go type.
     pub expected: String,
 }
 
 impl WrongType {
-    /// A value that stands in a field whose type is another one.
+    /// Creates the error for a value that does not match its field's type.
     pub fn of(found: &Value, field: impl Into<String>, expected: impl Into<String>) -> Self {
         WrongType { found: json_type_name(found), field: field.into(), expected: expected.into() }
     }
 }
 
 impl NotAnObject {
-    /// A document that is none.
+    /// Creates the error for a non-object document.
     pub fn of(document: &Value) -> Self {
         NotAnObject { found: json_type_name(document) }
     }

@@ -1,7 +1,7 @@
 //! Thread-local scratch stacks that hold partially decoded values and are reused across documents.
 //!
-//! They are the only large blocks that reading takes for itself; taking and freeing such for every document costs the
-//! allocator more than all the small ones (it tidies up whenever one is freed).
+//! They are the only large temporary allocations in decoding. Allocating and freeing them per document costs more than
+//! all the small ones, because each such free triggers allocator cleanup.
 
 use std::{
     cell::RefCell,
@@ -10,29 +10,29 @@ use std::{
 
 use crate::{Str, Value};
 
-/// The stacks of one decoder. Whatever is on them when they are dropped is dropped too.
+/// The stacks of one decoder. Dropping them drops their contents.
 #[derive(Default)]
 pub(super) struct Stacks {
-    /// Values that wait for others: the items of lists, the members of messages.
+    /// Pending list items and message members.
     pub(super) values: Vec<Value>,
     /// The members of objects.
     pub(super) members: Vec<(Str, Value)>,
 }
 
-/// Stacks on loan: they go back to the thread in the end.
+/// Borrowed stacks, returned to the thread on drop.
 pub(super) struct Lent(Stacks);
 
-/// So many decoders work inside each other (JSON in a message), each with its own stacks.
+/// The number of decoders that can nest (JSON inside a message), each with its own stacks.
 const SPARE: usize = 2;
 
-/// What is larger than this is not kept: a few kilobytes for each thread are enough for most objects.
+/// The size of the largest stack kept for reuse. A few kilobytes per thread suffice for most objects.
 const MAX_KEPT: usize = 256;
 
 thread_local! {
     static STACKS: RefCell<Vec<Stacks>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Empty stacks.
+/// Borrows empty stacks.
 pub(super) fn borrow() -> Lent {
     let kept = STACKS.try_with(|stacks| stacks.borrow_mut().pop()).ok().flatten();
     Lent(kept.unwrap_or_else(|| Stacks { values: Vec::with_capacity(32), members: Vec::with_capacity(64) }))
@@ -60,7 +60,7 @@ impl Drop for Lent {
         }
         stacks.values.clear();
         stacks.members.clear();
-        // A thread that is ending keeps nothing any more.
+        // An exiting thread no longer keeps stacks.
         let _ = STACKS.try_with(|kept| {
             let mut kept = kept.borrow_mut();
             if kept.len() < SPARE {

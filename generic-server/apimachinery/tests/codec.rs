@@ -1,4 +1,4 @@
-//! What is written by a codec is read again as it was: any value in JSON and YAML, any object of a built-in type in protobuf.
+//! Codec round-trip tests: arbitrary values in JSON and YAML, and arbitrary built-in objects in protobuf.
 
 mod typed;
 
@@ -11,7 +11,7 @@ use apimachinery::{
 use proptest::{prelude::*, sample::select, strategy::ValueTree as _, test_runner::TestRunner};
 use typed::{object, typed};
 
-/// Texts that YAML must quote, fold or escape, among others.
+/// Generates strings, including ones that YAML must quote, fold or escape.
 fn text() -> impl Strategy<Value = String> {
     prop_oneof![
         4 => "[a-z0-9./:_-]{0,20}",
@@ -48,7 +48,8 @@ fn value() -> impl Strategy<Value = Value> {
     })
 }
 
-/// What YAML can hold as upstream writes it: not every character, and no member called `<<`, which would be a merge.
+/// Returns whether upstream's YAML encoding can represent a value. This excludes some characters and the merge key
+/// `<<`.
 fn fits_yaml(value: &Value) -> bool {
     let fits = |s: &str| !s.contains(['\u{fffe}', '\u{ffff}']);
     match value {
@@ -112,10 +113,10 @@ proptest! {
     }
 }
 
-/// So many values of each type.
+/// The number of values per type.
 const EACH: u32 = 3;
 
-/// Runs `check` on values of every built-in type that has a message, the same ones each time.
+/// Runs `check` on deterministic values of every built-in type that has a protobuf message.
 fn of_every_type(check: impl Fn(TypeId, Value)) {
     let mut runner = TestRunner::deterministic();
     for id in builtin::definitions().filter(|id| protobuf::has_message(*id)) {

@@ -1,4 +1,4 @@
-//! What holds of names, selectors, quantities, times and durations for any text and any number.
+//! Property tests for names, selectors, quantities, times and durations.
 
 use std::cmp::Ordering;
 
@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use proptest::prelude::*;
 
-/// Texts that are quantities: all signs, suffixes and lengths.
+/// Generates quantity strings with all signs, suffixes and lengths.
 fn quantity_text() -> impl Strategy<Value = String> {
     let suffix = prop_oneof![
         Just(""),
@@ -42,7 +42,7 @@ fn quantity() -> impl Strategy<Value = Quantity> {
     quantity_text().prop_map(|text| Quantity::parse(&text).expect("made to be a quantity"))
 }
 
-/// Quantities that come from few digits, so that their sums are exact.
+/// Generates quantities with few digits, so that their sums are exact.
 fn small_quantity() -> impl Strategy<Value = Quantity> {
     (-1_000_000_000i64..1_000_000_000, prop_oneof![Just("m"), Just(""), Just("k"), Just("Ki"), Just("e3")])
         .prop_map(|(n, suffix)| Quantity::parse(&format!("{n}{suffix}")).expect("a quantity"))
@@ -125,7 +125,7 @@ proptest! {
             prop_assert_eq!(LabelSelector::parse(&text).expect("its own text"), selector, "{}", text);
         }
         if let Ok(selector) = FieldSelector::parse(&fields) {
-            // terms are sorted as they were written, which with `==` need not be their order in the normal form
+            // Terms are sorted by source text, which with `==` can differ from their normalized order.
             let again = FieldSelector::parse(&selector.to_string()).expect("its own text");
             prop_assert_eq!(again.terms().len(), selector.terms().len());
             prop_assert!(selector.terms().iter().all(|t| again.terms().contains(t)));

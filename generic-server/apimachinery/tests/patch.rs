@@ -1,4 +1,4 @@
-//! What holds of patches and of applied configurations for any document, patch and configuration.
+//! Property tests for patches and server-side apply.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ fn schema() -> &'static Schema {
     builtin::schema_of(GvkRef::new("", "v1", "Pod")).expect("a built-in type")
 }
 
-/// Runs as a manager that writes pods.
+/// Runs a closure as a field manager that writes pods.
 fn as_manager<T>(manager: &str, run: impl FnOnce(&Write<'_>) -> T) -> T {
     let kind = GroupVersionKind::new("", "v1", "Pod");
     let reset = ResetFields::exclude(&[&["status"]]);
@@ -46,12 +46,12 @@ fn object_of(members: Vec<(&str, Option<Value>)>) -> Value {
     Value::Object(members.into_iter().filter_map(|(k, v)| Some((Str::from(k), v?))).collect())
 }
 
-/// Nothing, or what the strategy makes.
+/// Makes a strategy's value optional.
 fn maybe(inner: impl Strategy<Value = Value>) -> impl Strategy<Value = Option<Value>> {
     proptest::option::of(inner)
 }
 
-/// One of a few texts, so that two documents have some in common.
+/// Picks one of a few strings, so that documents overlap.
 fn word() -> impl Strategy<Value = &'static str> {
     select(vec!["a", "b", "c", "d"])
 }
@@ -65,7 +65,7 @@ fn texts() -> impl Strategy<Value = Value> {
         .prop_map(|m| Value::Object(m.into_iter().map(|(k, v)| (Str::from(k), Value::from(v))).collect()))
 }
 
-/// A list of objects that differ in the member `key`.
+/// Generates a list of objects with distinct values for the member `key`.
 fn keyed(key: &'static str, item: impl Strategy<Value = Value>) -> impl Strategy<Value = Value> {
     btree_map(word(), item, 1..4).prop_map(move |items| {
         let with_key = |(name, mut item): (&str, Value)| {
@@ -80,7 +80,7 @@ fn env() -> impl Strategy<Value = Value> {
     keyed("name", maybe(word().prop_map(Value::from)).prop_map(|value| object_of(vec![("value", value)])))
 }
 
-/// Ports of different numbers: strategic merge knows them by the number alone.
+/// Generates ports with distinct numbers, since strategic merge keys them by number only.
 fn ports() -> impl Strategy<Value = Value> {
     let rest = (select(vec!["TCP", "UDP"]), maybe(word().prop_map(Value::from)));
     btree_map(1i64..4, rest, 1..4).prop_map(|ports| {
@@ -105,7 +105,7 @@ fn containers() -> impl Strategy<Value = Value> {
     )
 }
 
-/// Parts of a pod that fit its type.
+/// Generates well-typed partial pods.
 fn pod() -> impl Strategy<Value = Value> {
     let metadata = (maybe(texts()), maybe(texts()), maybe(words()));
     let spec = (
@@ -131,7 +131,7 @@ fn pod() -> impl Strategy<Value = Value> {
     })
 }
 
-/// Values of any shape, made of the names that pods and directives use.
+/// Generates values of any shape from the names that pods and directives use.
 fn wild() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -191,7 +191,7 @@ fn member() -> impl Strategy<Value = &'static str> {
     ])
 }
 
-/// A wild value at a place where a pod has something else.
+/// Replaces part of a pod with an arbitrary value.
 fn disturbed(base: impl Strategy<Value = Value>) -> impl Strategy<Value = Value> {
     let place = select(vec![
         vec!["metadata"],
@@ -214,7 +214,7 @@ fn document() -> impl Strategy<Value = Value> {
     prop_oneof![pod(), disturbed(pod()), disturbed(disturbed(pod())), wild()]
 }
 
-/// Operations of JSON patch, most of them well formed.
+/// Generates mostly well-formed JSON patch operations.
 fn operations() -> impl Strategy<Value = Value> {
     let step = prop_oneof![
         member().prop_map(str::to_owned),
@@ -235,7 +235,7 @@ fn operations() -> impl Strategy<Value = Value> {
     vec(prop_oneof![9 => one, 1 => wild()], 0..8).prop_map(|all| all.into_iter().collect())
 }
 
-/// Sets of fields, by their stored form.
+/// Generates field sets from their serialized form.
 fn field_set() -> impl Strategy<Value = FieldSet> {
     let key = select(vec![
         ".",
@@ -282,7 +282,7 @@ proptest! {
 
     #[test]
     fn merging_again_changes_nothing(doc in wild(), patch in wild()) {
-        // A list that replaces an object keeps its nulls, and loses them when it replaces itself: twice, then.
+        // A list keeps its nulls when it replaces an object but not when it replaces itself, so apply twice.
         let twice = merge::apply(&doc, &patch).and_then(|once| merge::apply(&once, &patch));
         if let Ok(twice) = twice {
             prop_assert_eq!(merge::apply(&twice, &patch), Ok(twice));
@@ -315,7 +315,7 @@ proptest! {
     fn applying_twice_is_applying_once(live in pod(), config in pod()) {
         let once = apply_pod(Some(&live), &config, "a", true).expect("both fit the type, by force");
         prop_assert_eq!(apply_pod(Some(&once), &config, "a", false), Ok(once.clone()));
-        // Whoever applies the same shares it.
+        // Applying the same configuration shares ownership.
         let shared = apply_pod(Some(&once), &config, "b", false).expect("nothing changes");
         prop_assert_eq!(without_managers(shared), without_managers(once));
     }
@@ -339,7 +339,7 @@ proptest! {
         for (part, key) in [("metadata", "labels"), ("metadata", "finalizers"), ("spec", "containers"), ("spec", "nodeName")] {
             prop_assert!(left(part, key), "{part}.{key} is still there");
         }
-        // What another manager applies as well stays.
+        // Fields that another manager also applies are kept.
         let both = apply_pod(Some(&created), &other, "b", true).expect("by force");
         let last = without_managers(apply_pod(Some(&both), &bare, "a", false).expect("it fits the type"));
         let alone = without_managers(apply_pod(None, &other, "b", false).expect("it fits the type"));
@@ -391,12 +391,12 @@ proptest! {
         prop_assert_eq!(a.difference(&b).union(&a.intersection(&b)), a.clone());
         prop_assert!(a.difference(&b).intersection(&b).is_empty());
         prop_assert_eq!(a.difference(&b).difference(&c), a.difference(&b.union(&c)));
-        // What goes with its parents is more than what goes alone.
+        // The recursive difference removes at least as much as the plain one.
         prop_assert!(a.recursive_difference(&b).difference(&a.difference(&b)).is_empty());
     }
 }
 
-/// Who owns a field.
+/// Returns the managers that own a field.
 fn owners(object: &Value, path: &[&str]) -> Vec<String> {
     let path: Vec<Str> = path.iter().map(|p| Str::from(*p)).collect();
     let entries = object.at(&["metadata", "managedFields"]).and_then(Value::as_array).unwrap_or_default();
@@ -407,7 +407,7 @@ fn owners(object: &Value, path: &[&str]) -> Vec<String> {
     entries.iter().filter(owns).filter_map(|e| e.str_at(&["manager"])).map(str::to_owned).collect()
 }
 
-/// Runs what a client could send to keep the server busy; it must end soon, well or not.
+/// Asserts that adversarial client input is handled in bounded time, successfully or not.
 #[track_caller]
 fn soon<T>(run: impl FnOnce() -> T) -> T {
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Properties of the schema engine on any document.
+//! Property tests for the schema engine.
 
 use apimachinery::{
     Map, Str, Value, object, schema,
@@ -7,7 +7,7 @@ use apimachinery::{
 };
 use proptest::prelude::*;
 
-/// Any JSON, with names that schemas know among the members.
+/// Generates arbitrary JSON, including member names that schemas declare.
 fn json() -> impl Strategy<Value = Value> {
     let names = prop::sample::select(vec![
         "apiVersion",

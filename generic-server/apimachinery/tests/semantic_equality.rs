@@ -1,4 +1,4 @@
-//! What upstream takes for equal: equality.Semantic.DeepEqual, of values as they are decoded.
+//! Tests semantic equality of decoded values, matching upstream's equality.Semantic.DeepEqual.
 
 use apimachinery::{Value, codec::json};
 
@@ -13,7 +13,7 @@ fn what_is_semantically_one() {
     check("{}", "null", true);
     check("[]", "null", true);
     check(r#"{"a":1}"#, r#"{"a":1.0}"#, true);
-    // A struct that is there, and one that is not.
+    // An empty struct differs from an absent one.
     check(r#"{"a":{}}"#, "{}", false);
     check(r#"[{"a":{"b":{}}}]"#, r#"[{"a":{}}]"#, false);
     check(r#"{"a":{"b":null}}"#, r#"{"a":{}}"#, true);

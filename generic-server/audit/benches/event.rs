@@ -1,4 +1,4 @@
-//! What an event costs the request that it is about: at Metadata, and with the bodies of its object, both to a log file.
+//! Benchmarks the per-request cost of logging an audit event to a file, at Metadata level and with bodies.
 
 use std::{hint::black_box, sync::Arc, time::Instant};
 

@@ -1,4 +1,4 @@
-//! Reads an audit policy from a file, or one that is written here, and says what is wrong with it.
+//! Validates an audit policy from a file, or a built-in sample, and prints its errors.
 
 use std::{env, fs, process::ExitCode};
 

@@ -49,7 +49,7 @@ impl Ack {
         Ack(State::Handed(taken && also, waited))
     }
 
-    /// Of a backend that may fail.
+    /// Marks the backend as allowed to fail.
     pub(crate) fn ignoring_failures(self) -> Self {
         match self.0 {
             State::Handed(_, mut waited) => {
@@ -60,12 +60,12 @@ impl Ack {
         }
     }
 
-    /// Whether there is nothing to wait for.
+    /// Returns whether there is nothing to wait for.
     pub fn is_ready(&self) -> bool {
         matches!(&self.0, State::Handed(_, waited) if waited.is_empty())
     }
 
-    /// Waits for the backends that the mode waits for, at most until a moment; whether all have taken the event that must.
+    /// Waits for the blocking backends until the deadline. Returns whether all required backends accepted the event.
     pub async fn wait_until(self, deadline: Instant) -> bool {
         let (mut all, mut waited) = match self.0 {
             State::Handed(all, waited) => (all, waited),

@@ -19,12 +19,12 @@ pub struct Auditor {
 }
 
 impl Auditor {
-    /// An auditor. Call it within a runtime: backends run beside the requests.
+    /// Creates an auditor. Must be called within a runtime, because backends run in the background.
     pub fn new(policy: Policy, backends: Vec<Backend>, metrics: Metrics) -> Arc<Self> {
         Arc::new(Auditor { policy, backends, metrics })
     }
 
-    /// Delivers what waits, as far as backends take it in time. What comes afterwards is lost, and counted.
+    /// Flushes the pending events that backends accept in time. Later events are dropped and counted.
     pub async fn close(&self) {
         for backend in &self.backends {
             backend.close().await;
@@ -41,7 +41,7 @@ impl Auditor {
         &self.metrics
     }
 
-    /// Hands an event to all backends.
+    /// Sends an event to all backends.
     pub(crate) fn hand_out(&self, event: &Event) -> Ack {
         self.metrics.event();
         let line = event.encode(Bodies::Whole);

@@ -7,35 +7,35 @@ use std::{
 
 use apimachinery::{Str, meta::duration::GoDuration};
 
-/// Requests that take longer have their layers annotated.
+/// The duration above which requests get per-layer latency annotations.
 pub(crate) const THRESHOLD: Duration = Duration::from_millis(500);
-/// The annotation of the whole time.
+/// The annotation key for total latency.
 const TOTAL: &str = "apiserver.latency.k8s.io/total";
 
 /// A layer whose share of a request's time is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
-    /// What comes of the store is made what is answered.
+    /// Transforming stored objects into the response.
     Transform,
-    /// The store.
+    /// Storage access.
     Storage,
-    /// Answers are encoded.
+    /// Encoding the response.
     Serialize,
-    /// Answers are sent.
+    /// Sending the response.
     Write,
-    /// Mutating webhooks, one after the other.
+    /// Mutating webhooks, run in sequence.
     MutatingWebhook,
-    /// Validating webhooks, the longest of them.
+    /// The slowest validating webhook.
     ValidatingWebhook,
-    /// What comes of the store is decoded.
+    /// Decoding stored objects.
     Decode,
-    /// The wait for a turn.
+    /// Waiting in a flow control queue.
     QueueWait,
-    /// Who asks?
+    /// Authentication.
     Authentication,
-    /// May they?
+    /// Authorization.
     Authorization,
-    /// Who may act as somebody else?
+    /// Impersonation checks.
     Impersonation,
 }
 
@@ -53,28 +53,28 @@ const KEYS: [&str; 11] = [
     "apiserver.latency.k8s.io/impersonation",
 ];
 
-/// What the layers took so far, in nanoseconds.
+/// The time spent in each layer so far, in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies([AtomicU64; KEYS.len()]);
 
 impl Latencies {
-    /// Adds to a layer.
+    /// Adds to a layer's latency.
     pub(crate) fn add(&self, layer: Layer, took: Duration) {
         self.0[layer as usize].fetch_add(nanoseconds(took), Relaxed);
     }
 
-    /// Notes the longest of what runs at once.
+    /// Records the longest of concurrent operations.
     pub(crate) fn longest(&self, layer: Layer, took: Duration) {
         self.0[layer as usize].fetch_max(nanoseconds(took), Relaxed);
     }
 
-    /// What was waited for others.
+    /// Returns the time spent waiting for webhooks and in the queue.
     pub(crate) fn waited(&self) -> Duration {
         let layers = [Layer::MutatingWebhook, Layer::ValidatingWebhook, Layer::QueueWait];
         layers.iter().map(|layer| Duration::from_nanos(self.0[*layer as usize].load(Relaxed))).sum()
     }
 
-    /// The annotations, once all is over.
+    /// Returns the annotations for a completed request.
     pub(crate) fn annotations(&self, total: Duration) -> Vec<(&'static str, Str)> {
         let text = |nanoseconds: u64| {
             let nanoseconds = i64::try_from(nanoseconds).unwrap_or(i64::MAX);

@@ -3,14 +3,14 @@
 /// How much of a request is recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Nothing.
+    /// No events.
     #[default]
     None,
-    /// Who, what, when, and what came of it.
+    /// The user, action, time and outcome.
     Metadata,
-    /// The same and the object that was sent.
+    /// Metadata and the request object.
     Request,
-    /// The same and the object that was answered.
+    /// Metadata and the request and response objects.
     RequestResponse,
 }
 
@@ -18,7 +18,7 @@ impl Level {
     /// All levels.
     pub const ALL: [Level; 4] = [Level::None, Level::Metadata, Level::Request, Level::RequestResponse];
 
-    /// As policies and events write it.
+    /// Returns the name used in policies and events.
     pub const fn name(self) -> &'static str {
         match self {
             Level::None => "None",

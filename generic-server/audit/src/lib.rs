@@ -1,8 +1,8 @@
 //! Audit logging: which requests are recorded and at what level (`policy`), event contents (`event`), per-request
 //! collection (`recorder`), and delivery (`backend`).
 //!
-//! An event is encoded once, when its stage is reached; backends share the text. Whatever waits for a backend is bounded,
-//! by events and by bytes, and what is not delivered is counted.
+//! An event is encoded once, when its stage is reached, and backends share the bytes. Backend queues are bounded by
+//! event count and size, and undelivered events are counted.
 //!
 //! ```
 //! use audit::Policy;

@@ -19,21 +19,21 @@ pub struct Metrics {
     told: Arc<Mutex<Told>>,
 }
 
-/// What was said of lost events: a backend that is down must not fill the log.
+/// Rate-limiting state for logging lost events, so that a failing backend cannot flood the log.
 #[derive(Default)]
 struct Told {
     last: Option<Instant>,
     unsaid: usize,
 }
 
-/// How often that is said at most.
+/// The minimum interval between messages about lost events.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Metrics {
-    /// Counts nothing yet.
+    /// Registers the metrics.
     ///
     /// # Panics
-    /// Another family of the registry has one of the names.
+    /// If one of the metric names is already registered.
     pub fn new(registry: &Registry) -> Self {
         let counter = |name: &str, help: &str| register(registry, IntCounter::new(name, help));
         let by = |name: &str, help: &str, label: &str| {
@@ -63,7 +63,7 @@ impl Metrics {
         self.rejected.inc();
     }
 
-    /// Counts events that are lost, and logs why, once in a while.
+    /// Counts lost events and logs the reason, with rate limiting.
     pub(crate) fn lost(&self, plugin: &str, events: usize, why: &str) {
         self.errors.with_label_values(&[plugin]).inc_by(events as u64);
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);

@@ -23,9 +23,9 @@ use crate::{
     policy::{Attributes, Verdict},
 };
 
-/// Longer bodies are not encoded on the reactor.
+/// The largest body size encoded on the reactor, in bytes.
 const INLINE: usize = 64 << 10;
-/// User agents are cut to so many bytes, and marked.
+/// The length in bytes beyond which a user agent is truncated and marked as such.
 const MAX_USER_AGENT: usize = 1024;
 
 /// A collector for the audit events and latencies of one request. Without a policy or a backend, it tracks only
@@ -44,36 +44,36 @@ struct Record {
     started: Instant,
     verdict: OnceLock<Verdict>,
     event: Mutex<Event>,
-    /// Annotations that only the last stage shows.
+    /// Annotations that appear only in the final stage.
     late: Mutex<Vec<(&'static str, Str)>>,
-    /// Whether the layers of this request are measured; those of a watch are not.
+    /// Whether layer latencies are measured; false for watches.
     is_measured: OnceLock<bool>,
 }
 
 /// The request details in the first event.
 #[derive(Debug, Default)]
 pub struct Request {
-    /// Path and query, as Go's URL has them.
+    /// The path and query, as Go's URL formats them.
     pub uri: Str,
-    /// Who it came from and through.
+    /// The addresses of the client and any proxies.
     pub source_ips: Vec<IpAddr>,
     /// The User-Agent header.
     pub user_agent: Vec<u8>,
-    /// Who asks; nobody if that could not be found out.
+    /// The requesting user; empty if unknown.
     pub user: User,
-    /// When it came in.
+    /// The arrival time.
     pub received: Option<SystemTime>,
-    /// Whether its layers are measured.
+    /// Whether layer latencies are measured.
     pub is_measured: bool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is behind these locks is whole at all times.
+    // The data behind these locks is always consistent.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Recorder {
-    /// Of a request that came in at `started`; off without an auditor.
+    /// Creates a recorder for a request received at `started`. It is disabled without an auditor.
     pub fn new(auditor: Option<&Arc<Auditor>>, id: &Str, started: Instant) -> Self {
         let record = auditor.map(|auditor| {
             Arc::new(Record {
@@ -88,23 +88,23 @@ impl Recorder {
         Recorder { record, latencies: Some(Arc::default()) }
     }
 
-    /// The record, if the request is audited or nobody has decided about that yet.
+    /// Returns the record if the request is audited or the policy has not been evaluated yet.
     fn record(&self) -> Option<&Record> {
         let record = self.record.as_deref()?;
         record.verdict.get().is_none_or(|verdict| verdict.level > Level::None).then_some(record)
     }
 
-    /// Whether anything is recorded, as far as that is known yet.
+    /// Returns whether the request is audited, as far as is known yet.
     pub fn is_on(&self) -> bool {
         self.record().is_some()
     }
 
-    /// The level at which the request is recorded; `None` before that is decided.
+    /// Returns the request's audit level, which is `None` until it is decided.
     pub fn level(&self) -> Level {
         self.record.as_ref().and_then(|record| record.verdict.get()).map_or(Level::None, |verdict| verdict.level)
     }
 
-    /// Decides by the policy how much is recorded, and notes what is known already.
+    /// Evaluates the policy and records what is already known.
     pub fn begin(&self, attributes: &Attributes<'_>, request: impl FnOnce() -> Request) {
         let Some(record) = self.record.as_deref() else { return };
         let verdict = *record.verdict.get_or_init(|| record.auditor.evaluate(attributes));
@@ -132,28 +132,28 @@ impl Recorder {
         });
     }
 
-    /// Notes an annotation. The first value of a key stays.
+    /// Adds an annotation. The first value for a key wins.
     pub fn annotate(&self, key: impl Into<Cow<'static, str>>, value: impl Into<Str>) {
         if let Some(record) = self.record() {
             lock(&record.event).annotate(key.into(), value.into());
         }
     }
 
-    /// Notes an annotation that only the last stage shows.
+    /// Adds an annotation that appears only in the final stage.
     pub fn annotate_at_end(&self, key: &'static str, value: impl Into<Str>) {
         if let Some(record) = self.record() {
             lock(&record.late).push((key, value.into()));
         }
     }
 
-    /// Notes as whom the user acts, and by which constrained mode (empty: by the verb that allows everything).
+    /// Records the impersonated user and the constrained mode (empty for the unconstrained verb).
     pub fn impersonated(&self, user: impl FnOnce() -> User, constraint: &'static str) {
         if let Some(record) = self.record() {
             lock(&record.event).impersonated = Some((user(), constraint));
         }
     }
 
-    /// Notes the object that was sent, decoded and with its defaults.
+    /// Records the decoded and defaulted request object.
     pub fn object(&self, object: &Value) {
         let Some(record) = self.record() else { return };
         let Some(verdict) = record.verdict.get() else { return };
@@ -176,7 +176,7 @@ impl Recorder {
         event.request = document;
     }
 
-    /// Notes what was sent with it, which is no object.
+    /// Records the options sent with the request.
     pub fn options(&self, document: impl FnOnce() -> Value) {
         if self.level() >= Level::Request
             && let Some(record) = self.record()
@@ -186,7 +186,7 @@ impl Recorder {
         }
     }
 
-    /// Notes the patch that was sent, as it is.
+    /// Records the request's patch verbatim.
     pub fn patch(&self, patch: &Bytes) {
         if self.level() >= Level::Request
             && let Some(record) = self.record()
@@ -195,7 +195,7 @@ impl Recorder {
         }
     }
 
-    /// Notes the code of the answer, and the Status that it is, if it is one.
+    /// Records the response code, and the body if it is a Status.
     pub fn answered(&self, code: u16, status: Option<Arc<Status>>) {
         if let Some(record) = self.record() {
             let mut event = lock(&record.event);
@@ -204,18 +204,18 @@ impl Recorder {
         }
     }
 
-    /// Whether the object that is answered is to be noted.
+    /// Returns whether the response object should be recorded.
     pub fn wants_response(&self) -> bool {
         self.level() == Level::RequestResponse
     }
 
-    /// Whether managed fields are left out of objects.
+    /// Returns whether managed fields are omitted from objects.
     pub fn omits_managed_fields(&self) -> bool {
         let verdict = self.record.as_ref().and_then(|record| record.verdict.get());
         verdict.is_some_and(|verdict| verdict.omit_managed_fields)
     }
 
-    /// Notes the object that is answered.
+    /// Records the response object.
     pub fn response(&self, document: Document) {
         if self.wants_response()
             && let Some(record) = self.record()
@@ -224,26 +224,26 @@ impl Recorder {
         }
     }
 
-    /// Adds to what a layer took.
+    /// Adds to a layer's latency.
     pub fn took(&self, layer: Layer, time: Duration) {
         if let Some(latencies) = &self.latencies {
             latencies.add(layer, time);
         }
     }
 
-    /// When a layer begins, if anybody wants to know what it takes.
+    /// Returns a start time for a layer, if its latency is needed.
     pub fn clock(&self) -> Option<Instant> {
         self.is_on().then(Instant::now)
     }
 
-    /// Adds to what a layer took, which began at that time.
+    /// Adds the time elapsed since the start to a layer's latency.
     pub fn took_since(&self, layer: Layer, begun: Option<Instant>) {
         if let Some(begun) = begun {
             self.took(layer, begun.elapsed());
         }
     }
 
-    /// Adds what some work takes to what a layer took.
+    /// Awaits a future and adds its duration to a layer's latency.
     pub async fn timed<T>(&self, layer: Layer, work: impl Future<Output = T>) -> T {
         let begun = self.clock();
         let done = work.await;
@@ -251,19 +251,19 @@ impl Recorder {
         done
     }
 
-    /// Notes what a layer took of which several run at once: the longest counts.
+    /// Records one of a layer's concurrent operations; the longest counts.
     pub fn took_at_once(&self, layer: Layer, time: Duration) {
         if let Some(latencies) = &self.latencies {
             latencies.longest(layer, time);
         }
     }
 
-    /// What the request has waited for others: for webhooks, and for its turn.
+    /// Returns the time the request spent waiting for webhooks and in the queue.
     pub fn waited(&self) -> Duration {
         self.latencies.as_deref().map_or(Duration::ZERO, Latencies::waited)
     }
 
-    /// Hands the event of a stage to the backends.
+    /// Sends a stage's event to the backends.
     pub fn emit(&self, stage: Stage) -> Ack {
         let Some(record) = self.record() else { return Ack::taken(true) };
         let Some(verdict) = record.verdict.get() else { return Ack::taken(true) };
@@ -282,7 +282,7 @@ impl Recorder {
         if event.size_of_bodies() <= INLINE {
             return record.auditor.hand_out(&event);
         }
-        // Nothing is copied by this but references.
+        // This clones only references.
         let (event, auditor) = (event.clone(), record.auditor.clone());
         match tokio::runtime::Handle::try_current() {
             Ok(runtime) => Ack::encoding(runtime.spawn_blocking(move || auditor.hand_out(&event))),
@@ -290,7 +290,7 @@ impl Recorder {
         }
     }
 
-    /// Counts the request among those that are refused for their event.
+    /// Counts the request as rejected because auditing failed.
     pub fn refused(&self) {
         if let Some(record) = self.record() {
             record.auditor.metrics().rejected();
@@ -299,7 +299,7 @@ impl Recorder {
 }
 
 impl Record {
-    /// Adds what only the last event says.
+    /// Adds the annotations specific to the final event.
     fn conclude(&self, event: &mut Event, latencies: Option<&Latencies>) {
         for (key, value) in lock(&self.late).drain(..) {
             event.annotate(key.into(), value);

@@ -1,4 +1,4 @@
-//! What backends do with events: when requests wait, what is cut, what is lost, and that it is counted.
+//! Tests backend blocking, truncation, and the dropping and counting of events.
 
 use std::{
     fs,
@@ -87,7 +87,7 @@ fn batching(buffer: usize, max_size: usize) -> Batching {
     Batching { buffer, max_size, max_wait: Duration::from_secs(30), throttle: None }
 }
 
-/// A webhook that takes what it is given permits for, notes it, and fails as often as it is told.
+/// A fake webhook that records deliveries as permits allow, and fails a configured number of times.
 struct Client {
     permits: Semaphore,
     failures: Mutex<u32>,
@@ -183,7 +183,7 @@ async fn bodies_that_make_an_event_too_long_are_left_out_and_counted_where_that_
 async fn what_finds_no_room_in_batch_mode_is_counted_and_nobody_waits() {
     let (client, fixture) = (Client::new(0, 0), Fixture::new());
     let auditor = fixture.webhook(&client, Mode::Batch(batching(3, 2)));
-    // Nothing was taken out of the queue yet: no task has run.
+    // No task has run, so nothing has been dequeued yet.
     for i in 0..5 {
         assert!(complete(&auditor, &i.to_string()).is_ready(), "nobody waits");
     }

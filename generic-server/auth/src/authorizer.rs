@@ -10,56 +10,56 @@ use super::User;
 /// The user and request to authorize.
 #[derive(Clone, Debug)]
 pub struct Attributes<'a> {
-    /// Who.
+    /// The requesting user.
     pub user: &'a User,
-    /// What, as the request resolved (or as a review asks).
+    /// The action, from the resolved request or a review.
     pub info: &'a RequestInfo,
 }
 
 /// The outcome of an authorization check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Yes.
+    /// Allowed.
     Allow,
-    /// No, whatever others say.
+    /// Denied, regardless of other authorizers.
     Deny,
-    /// The next authorizer decides; if there is none, that means no.
+    /// Deferred to the next authorizer, or denied if there is none.
     NoOpinion,
 }
 
 /// An authorizer's verdict, with its reason and any error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// In one word.
+    /// The verdict.
     pub verdict: Verdict,
-    /// Why, or what was missing; empty if there is no more to say.
+    /// The reason, or what was missing; may be empty.
     pub reason: Str,
-    /// What went wrong while it was found out.
+    /// An error that occurred during evaluation.
     pub error: Option<Str>,
 }
 
 impl Decision {
-    /// Yes.
+    /// Allows the request.
     pub fn allow(reason: impl Into<Str>) -> Self {
         Decision { verdict: Verdict::Allow, reason: reason.into(), error: None }
     }
 
-    /// No, whatever others say.
+    /// Denies the request, regardless of other authorizers.
     pub fn deny(reason: impl Into<Str>) -> Self {
         Decision { verdict: Verdict::Deny, reason: reason.into(), error: None }
     }
 
-    /// Others decide.
+    /// Defers to other authorizers.
     pub fn no_opinion(reason: impl Into<Str>) -> Self {
         Decision { verdict: Verdict::NoOpinion, reason: reason.into(), error: None }
     }
 
-    /// What counts where no answer could be found out.
+    /// Creates the fallback decision for a failed evaluation.
     pub fn failed(verdict: Verdict, error: impl Into<Str>) -> Self {
         Decision { verdict, reason: Str::default(), error: Some(error.into()) }
     }
 
-    /// Whether it is a yes. Errors on the way to it do not count.
+    /// Returns whether the request is allowed, ignoring evaluation errors.
     pub fn is_allowed(&self) -> bool {
         self.verdict == Verdict::Allow
     }
@@ -68,10 +68,11 @@ impl Decision {
 /// An authorizer of requests.
 #[async_trait]
 pub trait Authorizer: Send + Sync {
-    /// The decision.
+    /// Authorizes a request.
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision;
 
-    /// What a user may do in a namespace, as far as it can be told as a list. Who cannot tell says so.
+    /// Lists what a user may do in a namespace. An authorizer that cannot enumerate its rules marks the list
+    /// incomplete.
     async fn rules_of(&self, _user: &User, _namespace: &str) -> UserRules {
         UserRules { incomplete: true, ..UserRules::default() }
     }
@@ -80,13 +81,13 @@ pub trait Authorizer: Send + Sync {
 /// The permissions of a user.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UserRules {
-    /// With resources.
+    /// Rules for resources.
     pub resource: Vec<ResourceRule>,
-    /// With other paths.
+    /// Rules for non-resource paths.
     pub non_resource: Vec<NonResourceRule>,
-    /// Whether there may be more.
+    /// Whether rules may be missing.
     pub incomplete: bool,
-    /// What went wrong while they were gathered.
+    /// Errors from collecting the rules.
     pub errors: Vec<String>,
 }
 
@@ -97,9 +98,9 @@ pub struct ResourceRule {
     pub verbs: Vec<Str>,
     /// The API groups.
     pub api_groups: Vec<Str>,
-    /// The resources, `resource/subresource` among them.
+    /// The resources, including `resource/subresource` entries.
     pub resources: Vec<Str>,
-    /// The objects' names; none: all.
+    /// The object names; empty matches all.
     pub resource_names: Vec<Str>,
 }
 
@@ -113,7 +114,7 @@ pub struct NonResourceRule {
 }
 
 impl UserRules {
-    /// Everything.
+    /// Returns rules that allow everything.
     pub fn everything() -> Self {
         let all = || vec![Str::new_static("*")];
         UserRules {
@@ -128,7 +129,7 @@ impl UserRules {
         }
     }
 
-    /// Adds what another authorizer says.
+    /// Adds another authorizer's rules.
     pub fn extend(&mut self, more: UserRules) {
         self.resource.extend(more.resource);
         self.non_resource.extend(more.non_resource);
@@ -222,7 +223,7 @@ mod tests {
         SystemMasters(vec![Arc::new(mode)]).authorize(&Attributes { user, info: &info }).await == Decision::allow("")
     }
 
-    /// Says always the same.
+    /// An authorizer with a fixed decision.
     struct Says(Decision);
 
     #[async_trait]

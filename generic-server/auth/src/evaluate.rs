@@ -4,26 +4,26 @@
 use cel::{Program, Value};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// What one evaluation may cost (upstream's limit of a call).
+/// The cost limit of one evaluation (upstream's per-call limit).
 const COST_LIMIT: u64 = 1_000_000;
-/// What it may cost where it is begun: a thousand steps or so take some hundred microseconds.
+/// The cost limit for inline evaluation. About a thousand steps take a few hundred microseconds.
 const INLINE: u64 = 10_000;
 
 /// Evaluates an expression with one variable.
 ///
 /// # Errors
-/// What went wrong.
+/// Evaluation fails.
 pub fn evaluate(program: &Program, variable: &Value) -> cel::Result {
     let variables = std::slice::from_ref(variable);
     let (value, cost) = program.evaluate(variables, INLINE);
     if cost <= INLINE {
         return value;
     }
-    // It is begun anew: what was done so far is little.
+    // Start over, since little work is lost.
     blocking(|| program.evaluate(variables, COST_LIMIT).0)
 }
 
-/// Calls a function that takes long, outside of the reactor's threads. A runtime of one thread (of tests) has no others.
+/// Runs a slow function off the reactor threads, except on a single-threaded runtime (in tests).
 fn blocking<T>(work: impl FnOnce() -> T) -> T {
     let several = |handle: Handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread;
     if Handle::try_current().is_ok_and(several) { tokio::task::block_in_place(work) } else { work() }
@@ -45,7 +45,7 @@ mod tests {
             cel::from_json(&apimachinery::Value::from(items), &list).expect("a list")
         };
         let program = Env::new().variable_with("l", &list).compile("l.all(a, l.all(b, a == b))").expect("valid");
-        // The runtime has one worker, which nobody else could use meanwhile.
+        // The runtime has a single worker, which evaluation would block.
         for (length, expect) in [(3, true), (100, true), (2000, false)] {
             let variable = value(length);
             let found = tokio::spawn({

@@ -14,7 +14,7 @@ use crate::{Attributes, Authorizer, User};
 /// Authorizes an additional action that a request turns out to require.
 ///
 /// # Errors
-/// The 403 that the user hears.
+/// 403 if the action is not allowed.
 pub async fn authorize_info(authorizer: &dyn Authorizer, info: &RequestInfo, user: &User) -> Result<(), Status> {
     let decision = authorizer.authorize(&Attributes { user, info }).await;
     match &decision.error {

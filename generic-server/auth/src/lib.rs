@@ -1,6 +1,7 @@
 //! Users, the [`Authorizer`] interface, and code shared by the `authn` and `authz` crates.
 //!
-//! Of the three, the registry depends on this one alone, so a change in an authenticator or an authorizer does not rebuild it.
+//! The registry depends only on this crate of the three, so changing an authenticator or authorizer does not rebuild
+//! it.
 //!
 //! ```
 //! assert_eq!(auth::service_account_of_name("system:serviceaccount:team:builder"), Some(("team", "builder")));

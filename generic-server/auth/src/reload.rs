@@ -17,34 +17,34 @@ pub use directory::Directory;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio_util::sync::CancellationToken;
 
-/// How often it is asked whether a file was replaced or written.
+/// The interval between checks for a replaced or modified file.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A file is read again after so many looks, whether it seems to have changed or not.
+/// The number of polls after which a file is reread even if it appears unchanged.
 const READ_INTERVAL: u32 = 60;
 
 /// The reason new content was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReloadError {
-    /// It is wrong, and stays so until the file changes again.
+    /// The content is invalid until the file changes again.
     #[error("{0}")]
     Invalid(String),
-    /// It may be right later, for something that it names is not there yet: it is tried again within a minute.
+    /// The content refers to something not yet available, and is retried within a minute.
     #[error("{0}")]
     NotYet(String),
 }
 
 /// Reloadable content: one file, or the files of a [`Directory`].
 pub trait Content: Clone + PartialEq + Send + Sync + 'static {
-    /// Reads what is there now. Blocks.
+    /// Reads the current content. Blocks.
     ///
     /// # Errors
-    /// What cannot be read.
+    /// Reading fails.
     fn read(path: &Path) -> io::Result<Self>;
 
-    /// By what can be told that something was replaced or written. Blocks.
+    /// Returns a stamp for detecting replacement or modification. Blocks.
     fn stamp(path: &Path) -> Stamp;
 
-    /// What metrics call the content: [`hash`].
+    /// Returns the [`hash`] that identifies the content in metrics.
     fn hash(&self) -> String;
 }
 
@@ -76,27 +76,27 @@ impl Stamp {
 
 /// A watched file or directory and its active content.
 pub struct Followed<C = Vec<u8>> {
-    /// What it is, for the log.
+    /// A description for log messages.
     what: &'static str,
     path: PathBuf,
-    /// The content that was looked at last.
+    /// The last content seen.
     content: C,
 }
 
 impl<C: Content> Followed<C> {
-    /// A file or directory; `content` is in use already.
+    /// Tracks a file or directory whose `content` is already in use.
     pub fn new(what: &'static str, path: PathBuf, content: C) -> Self {
         Followed { what, path, content }
     }
 
-    /// Hands new content to `reload`, until it is cancelled.
+    /// Passes new content to `reload` until canceled.
     pub async fn follow<F, Fut>(mut self, metrics: Option<ReloadMetrics>, cancel: CancellationToken, reload: F)
     where
         F: Fn(C) -> Fut,
         Fut: Future<Output = Result<(), ReloadError>>,
     {
         let (mut stamp, mut looks) = (self.at_path(C::stamp).await, 0_u32);
-        // What was written between the first reading and now has a stamp that is not new.
+        // The stamp would not reveal changes made between the initial read and now.
         self.look(metrics.as_ref(), &reload).await;
         while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
             looks += 1;
@@ -109,7 +109,7 @@ impl<C: Content> Followed<C> {
         }
     }
 
-    /// What a function that blocks finds; `None` if the server ends.
+    /// Runs a blocking function on the path. Returns `None` on shutdown.
     async fn at_path<T: Send + 'static>(&self, find: fn(&Path) -> T) -> Option<T> {
         let path = self.path.clone();
         tokio::task::spawn_blocking(move || find(&path)).await.ok()
@@ -154,26 +154,26 @@ pub struct ReloadMetrics {
     reloads: IntCounterVec,
     last: GaugeVec,
     info: IntGaugeVec,
-    /// The values of the labels that all have in common: which of several files, and which server.
+    /// The label values common to all series: the file, if there are several, and the server.
     labels: Vec<String>,
-    /// The hash that is shown, if there is one yet.
+    /// The currently exported hash, if any.
     shown: Arc<Mutex<Option<String>>>,
 }
 
 impl ReloadMetrics {
-    /// Metrics `apiserver_CONTROLLER_…` of the server with this identity; `content` is in use.
+    /// Registers the `apiserver_CONTROLLER_…` metrics for the server with this identity; `content` is in use.
     pub fn new(registry: &Registry, controller: &str, server: &str, content: &[u8]) -> Self {
         let metrics = Self::with(registry, controller, server, None);
         metrics.uses(hash(content));
         metrics
     }
 
-    /// The same for several files, which a label tells apart: each has its own by [`ReloadMetrics::of`].
+    /// Registers the metrics for several files, distinguished by a label. [`ReloadMetrics::of`] selects one.
     pub fn several(registry: &Registry, controller: &str, server: &str, label: &'static str) -> Self {
         Self::with(registry, controller, server, Some(label))
     }
 
-    /// Those of one of several files.
+    /// Returns the metrics for one of several files.
     pub fn of(&self, value: &str) -> Self {
         let labels = std::iter::once(value.to_owned()).chain(self.labels.iter().cloned()).collect();
         ReloadMetrics { labels, shown: Arc::default(), ..self.clone() }
@@ -220,13 +220,13 @@ impl ReloadMetrics {
     fn uses(&self, hash: String) {
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(before) = shown.as_deref() {
-            let _ = self.info.remove_label_values(&self.values(before)); // it was there
+            let _ = self.info.remove_label_values(&self.values(before)); // the series exists
         }
         self.info.with_label_values(&self.values(&hash)).set(1);
         *shown = Some(hash);
     }
 
-    /// Counts that content came into use.
+    /// Records a successful reload.
     pub fn succeeded(&self, content: &impl Content) {
         self.count("success");
         self.uses(content.hash());

@@ -20,10 +20,10 @@ impl<T> Default for Flight<T> {
 }
 
 impl<T: Clone + Send + Sync + 'static> Flight<T> {
-    /// The answer. `begin` asks; it goes on when the one who asked is gone.
+    /// Returns the call's result. `begin` starts the call, which continues even if its caller is canceled.
     ///
     /// # Errors
-    /// What `begin` says if it does not ask. `None`: it asked, and panicked.
+    /// Propagates the error if `begin` does not start the call. `None` means that the call panicked.
     pub async fn join<F, E>(&self, begin: impl FnOnce() -> Result<F, E>) -> Result<Option<T>, E>
     where
         F: Future<Output = T> + Send + 'static,
@@ -38,7 +38,7 @@ impl<T: Clone + Send + Sync + 'static> Flight<T> {
         F: Future<Output = T> + Send + 'static,
     {
         let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // One whose sender is gone without an answer has panicked.
+        // A call whose sender was dropped without a result has panicked.
         if let Some(landing) = current.as_ref().filter(|landing| landing.has_changed().is_ok()) {
             return Ok(landing.clone());
         }
@@ -55,7 +55,7 @@ impl<T: Clone + Send + Sync + 'static> Flight<T> {
     }
 }
 
-/// So many questions may follow each other at once; then one each [`INTERVAL`].
+/// The number of calls allowed in a burst; after that, one per [`INTERVAL`].
 const BURST: u32 = 10;
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -69,7 +69,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// Whether it may be asked now; if so, that counts.
+    /// Returns whether a call is allowed now, and if so charges it to the budget.
     pub fn take(&self) -> bool {
         let now = Instant::now();
         let mut budget = self.0.lock().unwrap_or_else(PoisonError::into_inner);

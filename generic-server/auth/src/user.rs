@@ -7,26 +7,26 @@ use apimachinery::{Str, meta::names};
 pub struct User {
     /// The name.
     pub name: Str,
-    /// The unique id, if the authenticator knows one.
+    /// The UID, if the authenticator provides one.
     pub uid: Str,
     /// The groups.
     pub groups: Vec<Str>,
-    /// More facts, by key.
+    /// Extra attributes, by key.
     pub extra: Vec<(Str, Vec<Str>)>,
 }
 
 impl User {
-    /// The group of those who may do everything.
+    /// The superuser group.
     pub const MASTERS: &'static str = "system:masters";
-    /// The name of those whom nobody knows.
+    /// The username of unauthenticated clients.
     pub const ANONYMOUS: &'static str = "system:anonymous";
 
-    /// Nobody in particular.
+    /// Returns the anonymous user.
     pub fn anonymous() -> Self {
         User { name: Self::ANONYMOUS.into(), groups: vec!["system:unauthenticated".into()], ..User::default() }
     }
 
-    /// The server itself, for what its own controllers write.
+    /// Returns the server's own user, for writes by its controllers.
     pub fn loopback() -> Self {
         User {
             name: "system:apiserver".into(),
@@ -35,17 +35,17 @@ impl User {
         }
     }
 
-    /// Whether nobody knows who it is.
+    /// Returns whether the user is unauthenticated.
     pub fn is_anonymous(&self) -> bool {
         self.name == "system:anonymous" || self.in_group("system:unauthenticated")
     }
 
-    /// Whether the user is in `group`.
+    /// Returns whether the user is in `group`.
     pub fn in_group(&self, group: &str) -> bool {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// The user with the group that every authenticated user is in.
+    /// Adds the group of all authenticated users.
     pub fn authenticated(mut self) -> Self {
         for implied in ["system:authenticated", "system:unauthenticated"] {
             if self.in_group(implied) {

@@ -1,4 +1,4 @@
-//! What rules cost: compiled once for each definition, evaluated for each write.
+//! Benchmarks rule compilation (once per definition) and evaluation (once per write).
 
 use std::{hint::black_box, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Evaluates an expression about a text: `cargo run --example evaluate -- "self.startsWith('a')" abc`.
+//! Evaluates an expression against a string: `cargo run --example evaluate -- "self.startsWith('a')" abc`.
 
 use std::{env, process::ExitCode};
 

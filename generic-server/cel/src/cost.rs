@@ -13,27 +13,27 @@ use crate::{
     types::Type,
 };
 
-/// What looking at a character costs.
+/// The cost of traversing one character.
 pub(crate) const CHARACTER: f64 = 0.1;
-/// What a character of a pattern costs.
+/// The cost per pattern character.
 pub(crate) const PATTERN_CHARACTER: f64 = 0.25;
-/// What making a list, a map, a struct costs.
+/// The cost of creating a list, map or struct.
 pub(crate) const LIST: u64 = 10;
 pub(crate) const MAP: u64 = 30;
 pub(crate) const STRUCT: u64 = 40;
-/// What asking the authorizer costs: an expression can do so twice.
+/// The cost of an authorization check, which allows two per expression.
 const CHECK: u64 = 350_000;
-/// The longest pattern of a named format.
+/// The maximum pattern length of a named format.
 const FORMAT_PATTERN: f64 = 128.0;
-/// The longest name of a format.
+/// The maximum length of a format name.
 const FORMAT_NAME: u64 = 64;
 
 /// The minimum and maximum of a cost or an element count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
-    /// At least.
+    /// The lower bound.
     pub min: u64,
-    /// At most; `u64::MAX` if nothing bounds it.
+    /// The upper bound; `u64::MAX` if unbounded.
     pub max: u64,
 }
 
@@ -62,7 +62,7 @@ impl Cost {
     }
 }
 
-/// The sizes of what a list or a map holds.
+/// The sizes of a list's or map's elements.
 #[derive(Clone, Copy, Debug)]
 struct Entries {
     map: bool,
@@ -76,7 +76,7 @@ impl Entries {
     }
 }
 
-/// What is known of a variable of a macro.
+/// The estimator's information about a macro variable.
 #[derive(Clone, Debug, Default)]
 struct Local {
     name: Str,
@@ -85,7 +85,7 @@ struct Local {
     entries: Option<Entries>,
 }
 
-/// What a checked expression may cost.
+/// Estimates the cost of a checked expression.
 pub(crate) fn estimate(env: &Env, checked: &Checked) -> Cost {
     let mut estimator = Estimator {
         env,
@@ -101,7 +101,7 @@ pub(crate) fn estimate(env: &Env, checked: &Checked) -> Cost {
 struct Estimator<'a> {
     env: &'a Env,
     checked: &'a Checked,
-    /// Where in the variables' declarations a node's value stands.
+    /// The path of each node's value within the variable declarations.
     paths: HashMap<u32, Vec<Str>>,
     sizes: HashMap<u32, Cost>,
     entries: HashMap<u32, Entries>,
@@ -179,7 +179,7 @@ impl Estimator<'_> {
         path
     }
 
-    /// What the declaration at a path says of the size.
+    /// Returns the declared size at a path.
     fn declared(&self, path: &[Str]) -> Option<Cost> {
         let (variable, below) = path.split_first()?;
         let decl = self.env.decl(variable)?.at(below)?;
@@ -329,7 +329,7 @@ impl Estimator<'_> {
         target.plus(most)
     }
 
-    /// What one way to call a function costs with its arguments, and the size of its result where that is known.
+    /// Estimates an overload's cost, including its arguments, and its result size if known.
     fn overload(&mut self, expr: &Expr, call: &Call, id: &str, args: &[Cost]) -> (Cost, Option<Cost>) {
         let sum = args.iter().fold(Cost::default(), |sum, a| sum.plus(*a));
         if let Some((cost, size)) = self.of_kubernetes(call, id) {
@@ -374,7 +374,7 @@ impl Estimator<'_> {
         (cost.plus(sum), size)
     }
 
-    /// The same for the functions that Kubernetes says the cost of.
+    /// Estimates the cost and result size of functions whose cost Kubernetes defines.
     fn of_kubernetes(&mut self, call: &Call, id: &str) -> Option<(Cost, Option<Cost>)> {
         let sizes: Vec<Cost> = call.args.iter().map(|a| self.size_or_unknown(a)).collect();
         let target = call.target.as_ref().map(|t| self.size_or_unknown(t));
@@ -423,7 +423,7 @@ impl Estimator<'_> {
         })
     }
 
-    /// Going over a list once, and over the texts in it; or over a text.
+    /// Estimates one traversal of a string, or of a list and its strings.
     fn traversal(&mut self, target: &Expr, size: Cost) -> Cost {
         let Type::List(item) = self.checked.type_of(target) else { return size.scaled(CHARACTER) };
         let mut each = Cost::fixed(1);
@@ -456,7 +456,7 @@ fn matching(text: Cost, pattern: Cost) -> Cost {
     text.plus(Cost::fixed(1)).scaled(CHARACTER).times(pattern.scaled(PATTERN_CHARACTER))
 }
 
-/// The size of a text in which parts have been replaced.
+/// Estimates a string's size after replacement.
 fn replaced(size: Cost, old: Cost, new: Cost) -> Cost {
     let count = |whole: u64, part: u64| (whole as f64 / part as f64).ceil() as u64;
     let (times, kept) = if old.min == 0 {
@@ -477,7 +477,7 @@ fn replaced(size: Cost, old: Cost, new: Cost) -> Cost {
     Cost { min: times.saturating_mul(new.min).saturating_add(kept), max }
 }
 
-/// Whether what a comparison costs depends on the sizes.
+/// Returns whether a comparison's cost depends on operand sizes.
 pub(crate) fn compares_sizes(id: &str) -> bool {
     matches!(id, "equals" | "not_equals")
         || ["less_", "greater_"].iter().any(|p| id.starts_with(p))

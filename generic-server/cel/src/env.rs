@@ -26,68 +26,68 @@ pub struct Env {
 struct Variable {
     name: Str,
     of: Type,
-    /// What bounds its size.
+    /// The declaration that bounds the variable's size.
     decl: Option<Arc<Decl>>,
 }
 
 /// The struct types that expressions can construct.
 pub trait Structs: Send + Sync + std::fmt::Debug {
-    /// Whether there is a struct of that name.
+    /// Returns whether the named struct exists.
     fn exists(&self, name: &str) -> bool;
 
-    /// The type of a struct's field; `None` if it has no such field.
+    /// Returns the type of a struct field, or `None` if there is no such field.
     fn field(&self, name: &str, field: &str) -> Option<Type>;
 }
 
 impl Env {
-    /// Nothing but the functions that all expressions have.
+    /// Creates an environment with only the base functions.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// With a variable. Its place, among all in the order of their addition, is where its value is given.
+    /// Adds a variable. Values are supplied by index, in declaration order.
     #[must_use]
     pub fn variable_of(mut self, name: &str, of: Type) -> Self {
         self.variables.push(Variable { name: name.into(), of, decl: None });
         self
     }
 
-    /// With a variable of a declared shape.
+    /// Adds a variable with a declared shape.
     #[must_use]
     pub fn variable_with(mut self, name: &str, decl: &Arc<Decl>) -> Self {
         self.variables.push(Variable { name: name.into(), of: decl.to_type(), decl: Some(decl.clone()) });
         self
     }
 
-    /// With structs that expressions can make.
+    /// Adds struct types that expressions can construct.
     #[must_use]
     pub fn with_structs(mut self, structs: Arc<dyn Structs>) -> Self {
         self.structs = Some(structs);
         self
     }
 
-    /// With the functions that help to write JSON patches.
+    /// Adds the JSON patch helper functions.
     #[must_use]
     pub fn with_patch_functions(mut self) -> Self {
         self.functions.extend(library::json_patch::functions());
         self
     }
 
-    /// With the macro `cel.bind(name, value, expression)`.
+    /// Enables the macro `cel.bind(name, value, expression)`.
     #[must_use]
     pub fn with_bindings(mut self) -> Self {
         self.bindings = true;
         self
     }
 
-    /// With the function `includes` of device attributes.
+    /// Adds the `includes` function for device attributes.
     #[must_use]
     pub fn with_includes(mut self) -> Self {
         self.functions.push(("includes", library::includes::function()));
         self
     }
 
-    /// With the functions about selectors, or without them.
+    /// Enables or disables the selector functions.
     #[must_use]
     pub fn with_selectors(mut self, selectors: SelectorSupport) -> Self {
         self.selectors = selectors;
@@ -99,8 +99,7 @@ impl Env {
         Some((place, &self.variables[place].of))
     }
 
-    /// What is promised of a variable's value; of names that are no variables (of types, of macros) upstream takes what it
-    /// knows of the first one.
+    /// Returns a variable's declaration. For other names (from types or macros), upstream uses the first variable's.
     pub(crate) fn decl(&self, name: &str) -> Option<&Decl> {
         match self.variables.iter().rev().find(|v| v.name == name) {
             Some(variable) => variable.decl.as_deref(),
@@ -108,7 +107,7 @@ impl Env {
         }
     }
 
-    /// How many variables there are.
+    /// Returns the number of variables.
     pub(crate) fn len(&self) -> usize {
         self.variables.len()
     }
@@ -117,7 +116,7 @@ impl Env {
         self.structs.as_deref()
     }
 
-    /// A function that all expressions have, or these.
+    /// Looks up a function in the base library or this environment.
     pub(crate) fn function(&self, name: &str) -> Option<&'static Function> {
         if self.selectors == SelectorSupport::Off && authorizer::needs_selectors(name) {
             return None;

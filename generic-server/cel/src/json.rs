@@ -15,7 +15,7 @@ pub enum NotJson {
     /// A value of this type.
     #[error("unsupported conversion of type '{0}'")]
     Type(Type),
-    /// A time or a span that cannot be written.
+    /// A timestamp or duration that cannot be formatted.
     #[error(transparent)]
     Text(#[from] Error),
 }
@@ -24,7 +24,7 @@ pub enum NotJson {
 /// unwrapped.
 ///
 /// # Errors
-/// JSON has nothing for it, or for a value in it.
+/// The value, or one nested in it, has no JSON representation.
 pub fn json_of(value: &Value) -> Result<Json, NotJson> {
     Ok(match value {
         Value::Null | Value::Optional(None) => Json::Null,

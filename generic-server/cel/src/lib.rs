@@ -1,8 +1,9 @@
 //! The Common Expression Language as Kubernetes uses it: parser, type checker, cost estimation, evaluation, and the functions of
 //! the language, of cel-go's extensions and of Kubernetes (KEP-2876, and the CEL language definition).
 //!
-//! An [`Env`] says what an expression can name. [`Env::compile`] gives a [`Program`], or all that is wrong in upstream's words. A
-//! program tells its result's type and what it may cost, and is evaluated with values for the variables and a limit.
+//! An [`Env`] declares what an expression can refer to. [`Env::compile`] returns a [`Program`], or all errors with
+//! upstream's messages. A program reports its result type and estimated cost, and is evaluated with variable values and
+//! a cost limit.
 //!
 //! ```
 //! use cel::{Env, Type, Value};

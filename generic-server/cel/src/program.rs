@@ -42,27 +42,27 @@ pub struct Program {
 }
 
 impl Program {
-    /// The type of its value.
+    /// Returns the result type.
     pub fn result(&self) -> &Type {
         &self.result
     }
 
-    /// What evaluating it costs at least and at most, by what is known of the sizes of its variables.
+    /// Returns the estimated cost range, based on the variables' known sizes.
     pub fn cost(&self) -> Cost {
         self.cost
     }
 
-    /// Why it cannot be evaluated although its types are right: a pattern in it does not compile.
+    /// Returns the error if the program type-checks but cannot run because a pattern does not compile.
     pub fn fault(&self) -> Option<&str> {
         self.fault.as_deref()
     }
 
-    /// Whether it names the variable of this place.
+    /// Returns whether the program refers to the variable at this index.
     pub fn uses(&self, place: usize) -> bool {
         self.used.get(place).copied().unwrap_or(false)
     }
 
-    /// Evaluates, and says what it cost. It ends with an error as soon as it has cost more than `limit`.
+    /// Evaluates the program and returns the result and cost. Fails as soon as the cost exceeds `limit`.
     pub fn evaluate(&self, variables: &(impl Variables + ?Sized), limit: u64) -> (Result, u64) {
         eval::run(&self.plan, variables, limit)
     }

@@ -1,4 +1,4 @@
-//! What expressions mean: their values, their errors, what is wrong with them, what they cost.
+//! Tests expression semantics: values, runtime errors, compile errors and cost.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ fn fails(text: &str, expect: &str) {
     }
 }
 
-/// The first lines of the issues, `column: message`.
+/// Asserts the first line of each issue, as `column: message`.
 #[track_caller]
 fn wrong(text: &str, expect: &[&str]) {
     let issues =
@@ -324,7 +324,7 @@ fn nothing_that_is_deep_or_long_overflows() {
             ")"
         };
         let deep = format!("{}1{}", open.repeat(240), close.repeat(240));
-        // That it does not work is no matter; that it is told is.
+        // Failure is fine, as long as it is reported as an error.
         if let Ok(program) = env().compile(&deep) {
             let _ = program.evaluate(&[self_value()][..], 1_000_000);
         }

@@ -1,4 +1,4 @@
-//! An etcd in this process, on a port of its own: a client writes a key and reads it.
+//! Runs an in-process etcd on its own port, then writes and reads a key with a client.
 
 use std::error::Error;
 

@@ -1,8 +1,8 @@
 //! Automatic history compaction: `--auto-compaction-mode` and `--auto-compaction-retention`.
 //!
-//! Modes and their rhythm are etcd's. By revisions: every five minutes all but the last so many are forgotten. By time: revisions
-//! are noted ten times a period (and ten times an hour, if that is shorter), and what was before the oldest note is forgotten,
-//! once a period or hour.
+//! Modes and schedules match etcd's. Revision mode compacts all but the retained revisions every five minutes. Periodic
+//! mode samples the revision ten times per period (or per hour, if shorter), and compacts to the oldest sample once per
+//! period or hour.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -11,28 +11,28 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{database::Database, error::Refusal};
 
-/// How often the mode by revisions looks.
+/// The check interval in revision mode.
 const INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// The longest time between two compactions by time; and how often a revision is noted in it.
+/// The maximum interval between periodic compactions, and the number of samples per interval.
 const MAX_INTERVAL: Duration = Duration::from_secs(3600);
 const NOTES: u32 = 10;
 
 /// The amount of history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
-    /// So many revisions.
+    /// The number of revisions to keep.
     Revisions(u64),
-    /// What was in so long.
+    /// The duration of history to keep.
     Time(Duration),
 }
 
-/// When what is forgotten: decides, and does nothing.
+/// The compaction schedule, which only decides and has no side effects.
 struct Plan {
     retention: Retention,
-    /// Revisions by time, the oldest first, and how many of them.
+    /// The sampled revisions, oldest first, and their maximum count.
     noted: VecDeque<i64>,
     most: usize,
-    /// When the last compaction was, and how long after it the next one is due.
+    /// The time of the last compaction, and the delay until the next.
     done: Instant,
     due: Duration,
     last: i64,
@@ -49,7 +49,7 @@ impl Plan {
         plan
     }
 
-    /// How long after a look the next one is.
+    /// Returns the interval between checks.
     fn pause(&self) -> Duration {
         match self.retention {
             Retention::Revisions(_) => INTERVAL,
@@ -64,7 +64,7 @@ impl Plan {
         }
     }
 
-    /// What to compact to, if anything.
+    /// Returns the revision to compact to, if any.
     fn compact(&self, now: Instant, revision: i64) -> Option<i64> {
         let to = match self.retention {
             Retention::Revisions(kept) => revision.saturating_sub_unsigned(kept),
@@ -82,7 +82,7 @@ impl Plan {
     }
 }
 
-/// Compacts as it is due, until the server stops.
+/// Compacts on schedule until the server stops.
 pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: CancellationToken) {
     let mut plan = Plan::new(retention, Instant::now());
     loop {
@@ -93,7 +93,7 @@ pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: Can
         }
         let Some(to) = plan.compact(Instant::now(), database.revision()) else { continue };
         match database.compact(to).await {
-            // Somebody else has compacted to more.
+            // A client may already have compacted further.
             Ok(_) | Err(Refusal::Compacted) => plan.compacted(Instant::now(), to),
             Err(error) => tracing::warn!(?error, to, "history could not be compacted; it is tried again"),
         }
@@ -103,15 +103,15 @@ pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: Can
 /// An error parsing the retention settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RetentionError {
-    /// There is no such mode.
+    /// An unknown mode.
     #[error("unknown auto-compaction-mode {0:?}")]
     Mode(String),
-    /// It is neither a number nor a duration.
+    /// The retention is neither a number nor a duration.
     #[error("error parsing CompactionRetention: time: invalid duration {0:?}")]
     Duration(String),
 }
 
-/// Reads the two flags, in etcd's words where they are wrong.
+/// Parses the two flags, with etcd's error messages.
 pub(crate) fn parse(
     mode: &str,
     retention: &str,
@@ -128,7 +128,7 @@ pub(crate) fn parse(
             let time = duration(retention);
             let time = time.ok_or_else(|| RetentionError::Duration(retention.to_owned()))?;
             match mode {
-                // etcd takes the nanoseconds for a number.
+                // etcd treats the nanoseconds as a revision count.
                 "revision" => Retention::Revisions(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)),
                 _ => Retention::Time(time),
             }
@@ -141,7 +141,7 @@ pub(crate) fn parse(
 mod tests {
     use super::*;
 
-    /// What is compacted to at each look, when a revision is written every minute.
+    /// Returns the compaction target of each check, given one revision per minute.
     fn compactions(retention: Retention, looks: usize) -> Vec<(u64, i64)> {
         let start = Instant::now();
         let (mut plan, mut now, mut done) = (Plan::new(retention, start), start, Vec::new());
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_is_what_was_asked_for() {
-        // A revision a minute: after the first period, what was a period ago.
+        // With one revision per minute, the target after the first period is the revision from one period ago.
         let minutes = |n: u64| Retention::Time(Duration::from_secs(n * 60));
         assert_eq!(compactions(minutes(60), 30), [(60, 1), (120, 55), (180, 115)]);
         assert_eq!(compactions(minutes(180), 40), [(180, 1), (240, 55)]);

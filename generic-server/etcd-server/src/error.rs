@@ -44,7 +44,7 @@ pub enum Refusal {
     BadTransferee,
     #[error("etcdserver: this server is a cluster of one member, which cannot be changed")]
     OneMember,
-    /// The store does not answer.
+    /// The store is unavailable.
     #[error("etcdserver: {0}")]
     Unavailable(String),
 }

@@ -9,14 +9,14 @@ use bytes::Bytes;
 pub(crate) enum KeyRange {
     /// One key.
     One(Bytes),
-    /// All keys from one on.
+    /// All keys at or after a key.
     From(Bytes),
-    /// From one key on, before another.
+    /// A half-open range of keys.
     Between(Bytes, Bytes),
 }
 
 impl KeyRange {
-    /// The range that a key and a range end name: no end is one key, an end of a zero byte is all keys from there on.
+    /// Builds a range from a key and a range end. An empty end means one key; a zero byte means no upper bound.
     pub(crate) fn of(key: &Bytes, range_end: &Bytes) -> KeyRange {
         match &range_end[..] {
             [] => KeyRange::One(key.clone()),
@@ -25,12 +25,12 @@ impl KeyRange {
         }
     }
 
-    /// Whether no key can be in it.
+    /// Returns whether the range is empty.
     pub(crate) fn is_empty(&self) -> bool {
         matches!(self, KeyRange::Between(start, end) if start >= end)
     }
 
-    /// Whether a key is in it.
+    /// Returns whether the range contains a key.
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         match self {
             KeyRange::One(one) => one == key,
@@ -39,7 +39,7 @@ impl KeyRange {
         }
     }
 
-    /// Its bounds, for a map that is ordered by keys. There are none for an empty range, on which maps would panic.
+    /// Returns the bounds for an ordered map. An empty range has none, since maps would panic on it.
     pub(crate) fn bounds(&self) -> Option<(Bound<Bytes>, Bound<Bytes>)> {
         if self.is_empty() {
             return None;
@@ -52,14 +52,14 @@ impl KeyRange {
     }
 }
 
-/// What a key of the store is.
+/// A parsed store key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum StoreKey {
     /// A client's key.
     Key(Bytes),
     /// A lease.
     Lease(i64),
-    /// Something about the database as a whole, by its name.
+    /// Database-wide metadata, by name.
     Meta(String),
 }
 
@@ -68,7 +68,7 @@ const HEX: char = 'x';
 const LEASE: char = 'l';
 const META: char = 'm';
 
-/// The store's name of a client's key. The store takes text without zero bytes; other keys are written in hexadecimal.
+/// Returns the store key for a client key. The store accepts strings without NUL bytes; other keys are hex-encoded.
 pub(crate) fn store_key(key: &[u8]) -> Arc<str> {
     match std::str::from_utf8(key) {
         Ok(text) if !key.contains(&0) => format!("{TEXT}{text}").into(),
@@ -80,17 +80,17 @@ pub(crate) fn store_key(key: &[u8]) -> Arc<str> {
     }
 }
 
-/// The store's name of a lease.
+/// Returns the store key for a lease.
 pub(crate) fn lease_key(id: i64) -> Arc<str> {
     format!("{LEASE}{id}").into()
 }
 
-/// The store's name of something about the database as a whole.
+/// Returns the store key for database-wide metadata.
 pub(crate) fn meta_key(name: &str) -> Arc<str> {
     format!("{META}{name}").into()
 }
 
-/// What a key of the store is; `None` for what this version does not know.
+/// Parses a store key. Returns `None` if this version does not recognize it.
 pub(crate) fn parse_store_key(name: &str) -> Option<StoreKey> {
     let mut rest = name.chars();
     let kind = rest.next()?;

@@ -1,7 +1,7 @@
 //! Tracks leases, their attached keys and their expiration.
 //!
-//! A lease lasts for its TTL after it was granted or kept alive. After a start every lease lasts for its whole TTL again, as
-//! with etcd: nobody could keep one alive meanwhile.
+//! A lease expires one TTL after it is granted or renewed. As in etcd, a restart resets every lease to its full TTL,
+//! since clients could not renew in the meantime.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,9 +12,9 @@ use bytes::Bytes;
 
 use crate::{error::Refusal, txn::Change};
 
-/// The longest TTL, in seconds.
+/// The maximum TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
-/// The shortest TTL, in seconds: what etcd makes of its default election timeout.
+/// The minimum TTL in seconds, which etcd derives from its default election timeout.
 const MIN: i64 = 2;
 
 #[derive(Debug)]
@@ -24,14 +24,14 @@ struct Lease {
     keys: BTreeSet<Bytes>,
 }
 
-/// What a lease is asked about.
+/// The result of a lease TTL query.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Remaining {
     /// Whole seconds until it expires.
     pub(crate) ttl: i64,
-    /// As it was granted.
+    /// The granted TTL.
     pub(crate) granted: i64,
-    /// What is attached.
+    /// The attached keys.
     pub(crate) keys: Vec<Bytes>,
 }
 
@@ -42,37 +42,37 @@ pub(crate) struct Leases {
     deadlines: BTreeSet<(Instant, i64)>,
 }
 
-/// The TTL that a lease gets which is asked for with this one.
+/// Returns the TTL granted for a requested TTL.
 pub(crate) fn granted_ttl(asked: i64) -> Result<i64, Refusal> {
     if asked > MAX_TTL { Err(Refusal::LeaseTtlTooLarge) } else { Ok(asked.max(MIN)) }
 }
 
 impl Leases {
-    /// Whether there is such a lease.
+    /// Returns whether the lease exists.
     pub(crate) fn has(&self, id: i64) -> bool {
         self.by_id.contains_key(&id)
     }
 
-    /// All leases' numbers.
+    /// Returns all lease IDs.
     pub(crate) fn ids(&self) -> Vec<i64> {
         self.by_id.keys().copied().collect()
     }
 
-    /// A new lease, from `now` on.
+    /// Adds a lease that starts at `now`.
     pub(crate) fn add(&mut self, id: i64, ttl: i64, now: Instant) {
         let expires = deadline(now, ttl);
         self.by_id.insert(id, Lease { ttl, expires, keys: BTreeSet::new() });
         self.deadlines.insert((expires, id));
     }
 
-    /// Forgets a lease.
+    /// Removes a lease.
     pub(crate) fn remove(&mut self, id: i64) {
         if let Some(lease) = self.by_id.remove(&id) {
             self.deadlines.remove(&(lease.expires, id));
         }
     }
 
-    /// A lease lasts anew from `now` on; its TTL, or `None` if it is not there or has expired.
+    /// Renews a lease from `now`. Returns its TTL, or `None` if it is missing or expired.
     pub(crate) fn keep_alive(&mut self, id: i64, now: Instant) -> Option<i64> {
         let lease = self.by_id.get_mut(&id).filter(|lease| lease.expires > now)?;
         self.deadlines.remove(&(lease.expires, id));
@@ -81,7 +81,7 @@ impl Leases {
         Some(lease.ttl)
     }
 
-    /// What is left of a lease.
+    /// Returns a lease's remaining TTL.
     pub(crate) fn remaining(&self, id: i64, with_keys: bool, now: Instant) -> Option<Remaining> {
         let lease = self.by_id.get(&id)?;
         let left = lease.expires.saturating_duration_since(now);
@@ -89,12 +89,12 @@ impl Leases {
         Some(Remaining { ttl: left.as_secs() as i64, granted: lease.ttl, keys })
     }
 
-    /// What is attached to a lease; `None` if there is no such lease.
+    /// Returns a lease's keys, or `None` if there is no such lease.
     pub(crate) fn keys(&self, id: i64) -> Option<Vec<Bytes>> {
         self.by_id.get(&id).map(|lease| lease.keys.iter().cloned().collect())
     }
 
-    /// A key was written or deleted: it is attached to the lease of its last write.
+    /// Updates attachments after a put or delete. A key belongs to the lease of its last write.
     pub(crate) fn note(&mut self, change: &Change) {
         let before = change.previous.map_or(0, |previous| previous.lease);
         let after = change.version.lease;
@@ -107,24 +107,24 @@ impl Leases {
         self.attach(after, &change.key);
     }
 
-    /// A key is attached to a lease.
+    /// Attaches a key to a lease.
     pub(crate) fn attach(&mut self, id: i64, key: &Bytes) {
         if let Some(lease) = self.by_id.get_mut(&id) {
             lease.keys.insert(key.clone());
         }
     }
 
-    /// When the next lease expires.
+    /// Returns when the next lease expires.
     pub(crate) fn next(&self) -> Option<Instant> {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    /// A lease that has expired.
+    /// Returns an expired lease, if any.
     pub(crate) fn expired(&self, now: Instant) -> Option<i64> {
         self.deadlines.first().filter(|(at, _)| *at <= now).map(|(_, id)| *id)
     }
 
-    /// A lease that could not be revoked is tried again later.
+    /// Schedules a retry for a lease that could not be revoked.
     pub(crate) fn postpone(&mut self, id: i64, until: Instant) {
         if let Some(lease) = self.by_id.get_mut(&id) {
             self.deadlines.remove(&(lease.expires, id));
@@ -133,7 +133,7 @@ impl Leases {
         }
     }
 
-    /// All last for their whole TTL from `now` on.
+    /// Resets all leases to their full TTL from `now`.
     pub(crate) fn restart(&mut self, now: Instant) {
         self.deadlines.clear();
         for (id, lease) in &mut self.by_id {
@@ -145,7 +145,7 @@ impl Leases {
 
 fn deadline(now: Instant, ttl: i64) -> Instant {
     let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
-    // So far away that clocks do not reach it: a century will do.
+    // If the deadline overflows the clock, a century is long enough.
     now.checked_add(ttl).unwrap_or_else(|| now + Duration::from_secs(100 * 365 * 24 * 3600))
 }
 

@@ -1,7 +1,7 @@
 //! etcd's v3 gRPC API over the embedded store: a single-member server for development, tests and single-node clusters.
 //!
-//! Keys and their history are [`database::Database`]; `services` are the API, and [`Server`] listens for clients. The
-//! binary `etcd` takes etcd's flags. There is no raft here: a cluster of several members is refused.
+//! [`database::Database`] holds keys and their history, `services` implements the API, and [`Server`] accepts clients.
+//! The `etcd` binary accepts etcd's flags. There is no raft, so multi-member clusters are rejected.
 //!
 //! ```
 //! use etcd_server::{Server, flags::{Asked, Flags}};

@@ -1,6 +1,6 @@
 //! The `etcd` binary.
 
-/// Gives memory back to the system when a load is over.
+/// An allocator that returns memory to the OS when load subsides.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -7,17 +7,17 @@ use prometheus::{
 
 use crate::{VERSION, database::Database};
 
-/// See the module.
+/// The server's metrics.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     registry: Registry,
-    /// Calls that were answered, by service, method and code.
+    /// Handled calls, by service, method and code.
     pub(crate) handled: IntCounterVec,
     keys: IntGauge,
     revision: IntGauge,
     compacted: IntGauge,
     size: IntGauge,
-    /// Streams of watches that are open.
+    /// Open watch streams.
     pub(crate) streams: IntGauge,
 }
 
@@ -56,12 +56,12 @@ impl Metrics {
         metrics
     }
 
-    /// All metrics as text.
+    /// Encodes all metrics in the text format.
     pub(crate) async fn text(&self, database: &Database) -> Vec<u8> {
         self.keys.set(database.keys() as i64);
         self.revision.set(database.revision());
         self.compacted.set(database.compacted());
-        // A store that is closed has no size.
+        // A closed store has no size.
         self.size.set(database.size().await.map_or(0, |size| size as i64));
         let mut text = Vec::new();
         // Writing to memory does not fail.

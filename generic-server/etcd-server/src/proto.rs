@@ -4,7 +4,7 @@
 
 tonic::include_proto!("etcdserverpb");
 
-/// What other packages call this one.
+/// The name by which other packages refer to this one.
 mod etcdserverpb {
     pub use super::*;
 }

@@ -2,31 +2,32 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// What is known of one version of a key.
+/// The metadata of one version of a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Version {
     /// The revision that wrote it.
     pub(crate) revision: i64,
-    /// The revision that created the key; 0: this version is that the key is deleted.
+    /// The revision that created the key; 0 marks a tombstone.
     pub(crate) create_revision: i64,
-    /// How often it was written since it was created.
+    /// The number of writes since the key was created.
     pub(crate) version: i64,
-    /// The lease that it is attached to; 0: none.
+    /// The attached lease, or 0 for none.
     pub(crate) lease: i64,
-    /// The store's own revision of it, by which its value is found.
+    /// The underlying store's revision, which locates the value.
     pub(crate) position: u64,
 }
 
-/// Bytes before the client's value.
+/// The size of the header before the client's value, in bytes.
 const HEAD: usize = 4 * 8;
 
 impl Version {
-    /// Whether the key is there.
+    /// Returns whether the key exists in this version.
     pub(crate) fn exists(&self) -> bool {
         self.create_revision != 0
     }
 
-    /// The stored form, with the client's value. A delete is stored too, since what comes after its revision is asked for.
+    /// Encodes the version and the client's value for storage. Deletes are stored too, since history can be requested
+    /// later.
     pub(crate) fn encode(&self, value: &[u8]) -> Bytes {
         let mut out = BytesMut::with_capacity(HEAD + value.len());
         for number in [self.revision, self.create_revision, self.version, self.lease] {
@@ -36,7 +37,7 @@ impl Version {
         out.freeze()
     }
 
-    /// Reads what [`Version::encode`] made; `None` if it is too short.
+    /// Decodes the output of [`Version::encode`]. Returns `None` if it is too short.
     pub(crate) fn decode(position: u64, stored: &Bytes) -> Option<(Version, Bytes)> {
         let head = stored.get(..HEAD)?;
         let number = |at: usize| {
@@ -49,7 +50,7 @@ impl Version {
     }
 }
 
-/// The client's value in a stored form.
+/// Extracts the client's value from a stored record.
 pub(crate) fn value_of(stored: &Bytes) -> Bytes {
     stored.slice(HEAD.min(stored.len())..)
 }

@@ -66,11 +66,11 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
     server.run(stop).await
 }
 
-/// Logs go to standard error, as lines of JSON.
+/// Starts logging JSON lines to standard error.
 fn start_logging(level: LevelFilter) {
     let own = ["etcd_server", "storage", "x509"].map(|name| (name, level));
     let filter = Targets::new().with_default(level.min(LevelFilter::WARN)).with_targets(own);
     let layer = fmt::layer().json().flatten_event(true).with_writer(std::io::stderr).log_internal_errors(false);
-    // An error says that somebody else's subscriber is there already (a test's).
+    // An error means that a subscriber is already installed (by a test).
     let _ = tracing_subscriber::registry().with(layer.with_filter(filter)).try_init();
 }

@@ -1,18 +1,18 @@
 //! The in-memory index: the versions of every key at every revision that is still readable.
 //!
-//! A [`State`] is a value. A clone costs nothing and stays as it is, so readers keep one while writes go on, and writes that
-//! could not be made durable are undone by forgetting the clone that they were made in.
+//! A [`State`] has value semantics. Clones are cheap and independent, so readers hold one while writes continue, and
+//! writes that fail to persist are rolled back by dropping their clone.
 
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
 
 use crate::{error::Refusal, key::KeyRange, record::Version};
 
-/// The versions of a key, as far as compaction has left them.
+/// The uncompacted versions of a key.
 #[derive(Clone, Debug)]
 struct Versions {
     last: Version,
-    /// Those before, oldest first.
+    /// The earlier versions, oldest first.
     older: Vector<Version>,
 }
 
@@ -24,7 +24,7 @@ impl Versions {
         self.older_upto(revision).checked_sub(1).and_then(|at| self.older.get(at))
     }
 
-    /// How many of the older ones are of a revision or before it. (One revision may delete a key and write it again.)
+    /// Counts the older versions at or before a revision. One revision may delete a key and rewrite it.
     fn older_upto(&self, revision: i64) -> usize {
         use std::cmp::Ordering::{Greater, Less};
         let found = self.older.binary_search_by(|version| if version.revision <= revision { Less } else { Greater });
@@ -32,27 +32,27 @@ impl Versions {
     }
 }
 
-/// See the module.
+/// The in-memory index of key versions.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
     keys: OrdMap<Bytes, Versions>,
-    /// The store's own revisions of the first and the last write of each revision.
+    /// The underlying store's revisions for the first and last write of each revision.
     positions: OrdMap<i64, (u64, u64)>,
     /// The newest revision.
     pub(crate) revision: i64,
-    /// The revision that it was compacted to: older ones cannot be read. -1: never.
+    /// The compaction revision, below which reads fail; -1 if never compacted.
     pub(crate) compacted: i64,
-    /// The store's own newest revision.
+    /// The underlying store's latest revision.
     pub(crate) position: u64,
 }
 
 impl State {
-    /// Without a key, at the revision of a new etcd.
+    /// Creates an empty state at etcd's initial revision.
     pub(crate) fn new(position: u64) -> State {
         State { keys: OrdMap::new(), positions: OrdMap::new(), revision: 1, compacted: -1, position }
     }
 
-    /// The revision at which a request reads: its own, or the newest. It must be one that can be read.
+    /// Resolves a request's revision, defaulting to the latest, and checks that it is readable.
     pub(crate) fn readable(&self, asked: i64) -> Result<i64, Refusal> {
         let revision = if asked <= 0 { self.revision } else { asked };
         if revision > self.revision {
@@ -64,17 +64,17 @@ impl State {
         Ok(revision)
     }
 
-    /// A key as it is now, if it is there.
+    /// Returns a key's current version, if it exists.
     pub(crate) fn latest(&self, key: &[u8]) -> Option<Version> {
         self.keys.get(key).map(|versions| versions.last).filter(Version::exists)
     }
 
-    /// A key as it was at a revision, if it was there.
+    /// Returns a key's version at a revision, if it existed.
     pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<Version> {
         self.keys.get(key)?.at(revision).copied().filter(Version::exists)
     }
 
-    /// The keys of a range that are there at a revision, in order.
+    /// Iterates in order over the keys in a range that exist at a revision.
     pub(crate) fn range(&self, range: &KeyRange, revision: i64) -> impl Iterator<Item = (&Bytes, &Version)> {
         let found = range.bounds().map(|bounds| self.keys.range(bounds));
         found.into_iter().flatten().filter_map(move |(key, versions)| {
@@ -82,7 +82,7 @@ impl State {
         })
     }
 
-    /// All versions of all keys that can be read up to a revision, by key and then by revision.
+    /// Iterates over all readable versions up to a revision, by key and then by revision.
     pub(crate) fn history(&self, upto: i64) -> impl Iterator<Item = (&Bytes, &Version)> {
         self.keys.iter().flat_map(move |(key, versions)| {
             let all = versions.older.iter().chain([&versions.last]);
@@ -90,12 +90,12 @@ impl State {
         })
     }
 
-    /// How many keys are there (those deleted and not yet compacted among them).
+    /// Returns the number of keys, including deleted ones not yet compacted.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Takes in a write. Returns what it replaces, if the key was there.
+    /// Records a write. Returns the replaced version, if the key existed.
     pub(crate) fn write(&mut self, key: &Bytes, version: Version) -> Option<Version> {
         self.revision = version.revision;
         self.position = self.position.max(version.position);
@@ -114,12 +114,12 @@ impl State {
         }
     }
 
-    /// The store's own revision of the first write at a revision or after it.
+    /// Returns the store position of the first write at or after a revision.
     pub(crate) fn position_of(&self, revision: i64) -> Option<u64> {
         self.positions.range(revision..).next().map(|(_, (first, _))| *first)
     }
 
-    /// The store's own revision to compact to, when this one is: what its writes have replaced goes, and they stay.
+    /// Returns the store position to compact to for a revision, which keeps its writes and drops what they replaced.
     pub(crate) fn compaction_position(&self, revision: i64) -> u64 {
         match self.positions.range(revision..).next() {
             Some((found, (_, last))) if *found == revision => *last,
@@ -128,7 +128,7 @@ impl State {
         }
     }
 
-    /// Forgets what cannot be read once all before `revision` is forgotten, of the keys that were superseded.
+    /// Drops the versions of superseded keys that compacting to `revision` makes unreadable.
     pub(crate) fn compact(&mut self, revision: i64, superseded: impl IntoIterator<Item = Bytes>) {
         self.compacted = revision;
         while let Some(oldest) = self.positions.get_min().map(|(at, _)| *at).filter(|at| *at < revision) {
@@ -144,7 +144,7 @@ impl State {
                 }
                 continue;
             }
-            // The newest at or before the revision can still be read there, unless it says that there is nothing.
+            // The latest version at or before the revision stays readable, unless it is a tombstone.
             let upto = versions.older_upto(revision);
             let Some(newest) = upto.checked_sub(1) else { continue };
             let kept = if versions.older.get(newest).is_some_and(Version::exists) { newest } else { upto };
@@ -152,7 +152,7 @@ impl State {
         }
     }
 
-    /// The keys that have more than one version or are deleted: what a compaction looks at after a start.
+    /// Returns the keys that are deleted or have several versions: the compaction candidates after startup.
     pub(crate) fn superseded(&self) -> impl Iterator<Item = (i64, Bytes)> {
         self.keys.iter().flat_map(|(key, versions)| {
             let replaced =

@@ -9,45 +9,45 @@ use tokio::sync::watch;
 
 use crate::proto::{Event, event::EventType};
 
-/// Bytes of keys and values (old and new) that are kept, and revisions.
+/// The window's limits: bytes of keys and values (old and new), and revisions.
 const MAX_BYTES: usize = 16 << 20;
 const MAX_REVISIONS: usize = 8192;
 
-/// What one revision changed.
+/// The changes of one revision.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Group {
     pub(crate) revision: i64,
-    /// Each with what was there before, as far as it is still known.
+    /// The events, each with its previous value if still known.
     pub(crate) events: Vec<Event>,
 }
 
 impl Group {
-    /// Bytes that it holds, roughly.
+    /// Returns the approximate size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.events.iter().map(event_bytes).sum()
     }
 }
 
-/// Bytes that an event holds, roughly.
+/// Returns an event's approximate size in bytes.
 pub(crate) fn event_bytes(event: &Event) -> usize {
     let both = [&event.kv, &event.prev_kv];
     64 + both.into_iter().flatten().map(|kv| kv.key.len() + kv.value.len() + 48).sum::<usize>()
 }
 
-/// Whether an event is a delete.
+/// Returns whether an event is a delete.
 pub(crate) fn is_delete(event: &Event) -> bool {
     event.r#type == EventType::Delete as i32
 }
 
-/// The changes were asked for too late.
+/// The requested changes have left the window.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Gone;
 
-/// See the module.
+/// A buffer of recent changes for watches.
 #[derive(Debug)]
 pub(crate) struct Window {
     recent: RwLock<Recent>,
-    /// The newest revision that watches may tell of.
+    /// The latest revision that watches may report.
     newest: watch::Sender<i64>,
 }
 
@@ -55,18 +55,18 @@ pub(crate) struct Window {
 struct Recent {
     groups: VecDeque<Arc<Group>>,
     bytes: usize,
-    /// All changes after this revision are here.
+    /// The revision after which all changes are buffered.
     after: i64,
 }
 
 impl Window {
-    /// Nothing yet, at a revision.
+    /// Creates an empty window at a revision.
     pub(crate) fn new(revision: i64) -> Window {
         let recent = Recent { groups: VecDeque::new(), bytes: 0, after: revision };
         Window { recent: RwLock::new(recent), newest: watch::Sender::new(revision) }
     }
 
-    /// The next revisions' changes.
+    /// Appends the changes of the next revisions.
     pub(crate) fn push(&self, groups: Vec<Group>) {
         let Some(newest) = groups.last().map(|group| group.revision) else { return };
         let mut recent = self.recent.write().unwrap_or_else(PoisonError::into_inner);
@@ -85,7 +85,7 @@ impl Window {
         self.newest.send_replace(newest);
     }
 
-    /// The changes after a revision.
+    /// Returns the changes after a revision.
     pub(crate) fn after(&self, revision: i64) -> Result<Vec<Arc<Group>>, Gone> {
         let recent = self.recent.read().unwrap_or_else(PoisonError::into_inner);
         if revision < recent.after {
@@ -95,7 +95,7 @@ impl Window {
         Ok(recent.groups.range(from..).cloned().collect())
     }
 
-    /// Follows the newest revision.
+    /// Subscribes to the latest revision.
     pub(crate) fn newest(&self) -> watch::Receiver<i64> {
         self.newest.subscribe()
     }

@@ -1,4 +1,5 @@
-//! What comparing answers with etcd's does not show: watches that live, leases that expire, what is kept over a start, HTTP, TLS.
+//! Tests what comparing responses with etcd does not cover: live watches, lease expiry, persistence across restarts,
+//! HTTP and TLS.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod support;
@@ -28,7 +29,7 @@ async fn running(change: impl FnOnce(&mut Config)) -> Running {
 }
 
 impl Running {
-    /// Stops the server and starts it again on its data.
+    /// Restarts the server on the same data.
     async fn again(self) -> Running {
         let Running { server, folder, .. } = self;
         server.stop().await;
@@ -46,7 +47,7 @@ async fn keys(client: &mut Client) -> Vec<String> {
     all.kvs().iter().map(|kv| kv.key_str().unwrap().to_owned()).collect()
 }
 
-/// The next response with events, briefly: revision and key of each, and a sign for deletes.
+/// Summarizes the next response with events: each revision and key, with a marker for deletes.
 async fn events(stream: &mut WatchStream) -> Vec<(i64, String)> {
     loop {
         let message = stream.message().await.unwrap().unwrap();
@@ -72,7 +73,7 @@ async fn one_stream_has_many_watches_which_come_and_go() {
     stream.watch("b", Some(all.clone())).await.unwrap();
     let created = stream.message().await.unwrap().unwrap();
     assert!(created.created() && created.watch_id() == 0, "{created:?}");
-    // A number that is taken, and a range that nothing is in.
+    // A duplicate watch ID, and an empty range.
     stream.watch("c", Some(all.clone().with_watch_id(7))).await.unwrap();
     let refused = stream.message().await.unwrap().unwrap();
     assert_eq!((refused.created(), refused.canceled(), refused.watch_id()), (true, true, -1));
@@ -80,7 +81,7 @@ async fn one_stream_has_many_watches_which_come_and_go() {
     stream.watch("c", Some(WatchOptions::new().with_range("b"))).await.unwrap();
     let refused = stream.message().await.unwrap().unwrap();
     assert_eq!((refused.canceled(), refused.cancel_reason()), (true, "mvcc: watcher range is empty"));
-    // One transaction is told to each in one response.
+    // Each watch receives a transaction in a single response.
     let ops = ["a1", "b1", "a2"].map(|key| TxnOp::put(key, "v", None));
     client.txn(Txn::new().and_then(ops)).await.unwrap();
     let mut told = Vec::new();
@@ -116,7 +117,7 @@ async fn progress_is_told_after_everything_before_it() {
             }
         }
     }
-    // Asked for, on a stream with a watch that begins in the past: it comes when that has been told everything.
+    // Progress requested on a stream with a historical watch arrives once that watch has caught up.
     let mut stream = client.watch("a", Some(WatchOptions::new().with_start_revision(2))).await.unwrap();
     let mut seen = 0;
     for n in 0..50 {
@@ -126,7 +127,7 @@ async fn progress_is_told_after_everything_before_it() {
             let message = stream.message().await.unwrap().unwrap();
             seen = message.events().last().map_or(seen, |event| event.kv().unwrap().mod_revision());
             if message.watch_id() == -1 {
-                // Every revision is a change of this key.
+                // Every revision modifies this key.
                 let told = message.header().unwrap().revision();
                 assert_eq!(told, seen);
                 if told >= last {
@@ -161,7 +162,7 @@ async fn a_watch_whose_past_is_gone_is_told_where_to_begin() {
 async fn a_client_that_is_slow_is_told_everything_in_the_end() {
     let Running { server, mut client, folder: _folder } = running(|_| {}).await;
     let mut slow = client.watch("k", Some(WatchOptions::new().with_prefix().with_prev_key())).await.unwrap();
-    // More than is kept in memory, in values and their predecessors.
+    // The values and previous values exceed what is kept in memory.
     let value = vec![b'x'; 1 << 20];
     for n in 0..30 {
         client.put(format!("k{}", n % 3), value.clone(), None).await.unwrap();
@@ -217,7 +218,7 @@ async fn everything_is_there_after_a_start() {
     let left = left.unwrap();
     assert_eq!((left.granted_ttl(), left.keys()), (1000, &[b"leased".to_vec()][..]));
     assert_eq!(client.alarm(AlarmAction::Get, AlarmType::None, None).await.unwrap().alarms().len(), 1);
-    // The delete is at the revision that was compacted to, and can still be watched.
+    // The delete is at the compaction revision, and can still be watched.
     let mut stream = client.watch("a", Some(WatchOptions::new().with_start_revision(8))).await.unwrap();
     assert_eq!(events(&mut stream).await, [(8, "-a".to_owned())]);
     assert!(client.get("a", Some(GetOptions::new().with_revision(7))).await.is_err());
@@ -262,7 +263,7 @@ async fn a_full_database_takes_deletes_alone_until_the_alarm_is_taken_back() {
     let last = client.delete("k", Some(etcd_client::DeleteOptions::new().with_prefix())).await.unwrap();
     client.compact(last.header().unwrap().revision(), None).await.unwrap();
     assert!(client.put("a", "v", None).await.is_err(), "the alarm stays");
-    // Checkpoints drop what was compacted; then the file is copied.
+    // Checkpoints drop compacted data; then the file is copied.
     while client.status().await.unwrap().db_size() > 12 << 20 {
         client.defragment().await.unwrap();
     }
@@ -316,7 +317,7 @@ async fn what_is_too_large_or_unknown_is_refused_and_harms_nobody() {
     assert_eq!(large, "InvalidArgument: etcdserver: request is too large");
     let larger = client.put("a", vec![0; 4 << 20], None).await.map_err(told).unwrap_err();
     assert!(larger.starts_with("OutOfRange") || larger.starts_with("ResourceExhausted"), "{larger}");
-    // Transactions in transactions: as deep as a message can be.
+    // Transactions nested to the maximum message depth.
     let mut txn = Txn::new().and_then([TxnOp::put("deep", "v", None)]);
     for _ in 0..20 {
         txn = Txn::new().when([Compare::version("none", CompareOp::Equal, 0)]).and_then([TxnOp::txn(txn)]);
@@ -331,7 +332,7 @@ async fn what_is_too_large_or_unknown_is_refused_and_harms_nobody() {
     server.stop().await;
 }
 
-/// A whole answer over HTTP/1.1.
+/// Fetches a full response over HTTP/1.1.
 async fn http(server: &Own, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
     stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").as_bytes()).await.unwrap();
@@ -450,7 +451,7 @@ async fn clients_without_a_good_certificate_are_refused() {
     server.stop().await;
 }
 
-/// Files of an authority, of a certificate that it signed for both sides, and of its key.
+/// Writes a CA, a certificate that it signed for both client and server, and that certificate's key.
 fn certificates(folder: &std::path::Path) -> [std::path::PathBuf; 3] {
     std::fs::create_dir_all(folder).unwrap();
     let mut authority = rcgen::CertificateParams::new(Vec::new()).unwrap();

@@ -1,4 +1,4 @@
-//! The suite of stores, on the backend for etcd, with our server in etcd's place.
+//! Runs the storage test suite on the etcd backend, against our server.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod support;

@@ -1,4 +1,4 @@
-//! The binary: how it refuses to start, and how it ends.
+//! Tests the binary's startup errors and shutdown.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod support;

@@ -1,4 +1,4 @@
-//! Ours and the real etcd: the same requests, the same answers.
+//! Checks that our server and real etcd respond identically to the same requests.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod support;
@@ -10,11 +10,11 @@ use etcd_client::{
 use proptest::{prelude::*, strategy::ValueTree as _, test_runner::TestRunner};
 use support::{Own, Process, config};
 
-/// Requests in a history, and histories.
+/// The number of requests per history, and the number of histories.
 const LENGTH: usize = 120;
 const HISTORIES: usize = 12;
 
-/// A range: of one key, of a few, of all from one on.
+/// A range: one key, a few keys, or open-ended.
 #[derive(Clone, Debug)]
 enum Keys {
     One(u8),
@@ -26,7 +26,7 @@ enum Keys {
 struct Read {
     keys: Keys,
     limit: i64,
-    /// So many before the current revision; `None`: as it is now.
+    /// The number of revisions to go back; `None` reads the current one.
     back: Option<i64>,
     order: u8,
     target: u8,
@@ -101,7 +101,7 @@ fn transaction(depth: u32) -> impl Strategy<Value = Transaction> {
     (compare, ops(), ops()).prop_map(|(compare, success, failure)| Transaction { compare, success, failure })
 }
 
-/// etcd ends when a transaction puts a key, keeping its value or its lease, that it has deleted before: such are not asked.
+/// Avoids transactions that delete a key and then put it while keeping its value or lease, which crash etcd.
 fn harmless(mut op: Op) -> Op {
     fn deletes(op: &Op) -> bool {
         match op {
@@ -140,7 +140,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 fn key(n: u8) -> Vec<u8> {
-    // One is no text, and one holds a zero byte.
+    // One is not UTF-8, and one contains a zero byte.
     match n {
         3 => vec![b'c', 0, 1],
         5 => vec![b'e', 0xff],
@@ -165,7 +165,7 @@ fn get_options(read: &Read, now: i64) -> GetOptions {
     }
     let order = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend][usize::from(read.order)];
     let targets = [SortTarget::Key, SortTarget::Version, SortTarget::Create, SortTarget::Mod, SortTarget::Value];
-    // etcd 3.4 cuts at the limit before it sorts when no order is given, which later releases do not.
+    // When no order is given, etcd 3.4 applies the limit before sorting; later releases do not.
     let target = if order == SortOrder::None { SortTarget::Key } else { targets[usize::from(read.target)] };
     options = options.with_sort(target, order);
     match read.only {
@@ -204,7 +204,7 @@ fn put_options(lease: i64, previous: bool, ignore: u8) -> PutOptions {
 }
 
 fn value(value: u8, ignore: u8) -> Vec<u8> {
-    // Most of those that are ignored are not given, as they must be.
+    // Most ignored values are left empty, as required.
     if ignore == 0 && value > 0 { Vec::new() } else { vec![b'v', b'0' + value] }
 }
 
@@ -241,7 +241,7 @@ fn txn_op(op: &Op, now: i64) -> TxnOp {
     }
 }
 
-/// An answer without what differs between any two clusters.
+/// Formats a response without its cluster-specific fields.
 fn told<T: std::fmt::Debug>(answer: Result<T, Error>) -> String {
     let mut text = match answer {
         Ok(answer) => format!("{answer:?}"),
@@ -297,7 +297,7 @@ async fn act(client: &mut Client, step: &Step, now: i64) -> String {
     }
 }
 
-/// What a watch of all keys from one on is told from a revision on, up to a change that is made for its end.
+/// Returns the events of a watch on an open-ended range, from a revision up to a sentinel change.
 async fn watch(client: &mut Client, from: u8, revision: i64, previous: bool, filter: u8) -> String {
     let mut options = WatchOptions::new().with_range(vec![0]).with_start_revision(revision);
     if previous {
@@ -311,7 +311,7 @@ async fn watch(client: &mut Client, from: u8, revision: i64, previous: bool, fil
     let mut stream = client.watch(key(from), Some(options)).await.unwrap();
     let put = client.put("mark", "", None).await.unwrap().header().unwrap().revision();
     client.delete("mark", None).await.unwrap();
-    // The last of the two that is not filtered.
+    // The later of the two events that passes the filter.
     let last = if filter == 1 { put } else { put + 1 };
     let mut seen = Vec::new();
     while let Some(message) = stream.message().await.unwrap() {
@@ -334,7 +334,7 @@ async fn history(steps: &[Step], own: &mut Client, real: &mut Client, compacted:
         let now = revision(real).await;
         let mut step = step.clone();
         if let Step::Watch { back, .. } = &mut step {
-            // Until 3.5.20 etcd forgot a delete at the very revision that it was compacted to.
+            // Until 3.5.20, etcd lost a delete at exactly the compaction revision.
             *back -= i64::from((now - *back).max(1) == *compacted);
         }
         let step = &step;
@@ -358,7 +358,7 @@ async fn histories_of_random_requests_are_answered_alike() {
         let steps = prop::collection::vec(step(), LENGTH).new_tree(&mut runner).unwrap().current();
         let mut compacted = 0;
         history(&steps, &mut own, &mut real, &mut compacted).await;
-        // And once more after a start, from what is on the disk.
+        // Check again after a restart, from the on-disk state.
         server.stop().await;
         let server = Own::start(config(&folder.path().join("own"))).await;
         let mut own = server.client().await;

@@ -1,4 +1,4 @@
-//! Locks and elections: each is one's at a time, in the order in which they were asked for, here as in etcd.
+//! Tests that locks and elections have one holder at a time, in request order, both here and in etcd.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod support;
@@ -9,10 +9,10 @@ use etcd_client::{Client, LockOptions, ProclaimOptions, ResignOptions};
 use support::Process;
 use tokio::time::timeout;
 
-/// Longer than anything takes that is going to happen.
+/// A timeout longer than any expected operation.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Runs this against our server and the real one.
+/// Runs a test against both our server and real etcd.
 async fn both<F: Future<Output = ()>>(run: impl Fn(String) -> F) {
     let folder = tempfile::tempdir().unwrap();
     for process in [Process::own(&folder.path().join("own")).await, Process::real(&folder.path().join("real")).await] {
@@ -28,7 +28,7 @@ async fn lease(client: &mut Client) -> i64 {
     client.lease_grant(120, None).await.unwrap().id()
 }
 
-/// Waits until so many keys begin like this.
+/// Waits until the given number of keys have this prefix.
 async fn queued(client: &mut Client, prefix: &str, count: i64) {
     let options = etcd_client::GetOptions::new().with_prefix().with_count_only();
     while client.get(prefix, Some(options.clone())).await.unwrap().count() != count {
@@ -88,7 +88,7 @@ async fn who_stops_to_wait_leaves_the_queue_and_who_loses_the_lease_loses_the_lo
     .await;
 }
 
-/// As in etcd since 3.5; before, the lock was whoever's has no lease for it any more.
+/// Matches etcd 3.5 and later; earlier versions granted the lock to a waiter that had lost its lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_loses_the_lease_while_waiting_has_no_lock() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What flow control costs a request that finds a seat.
+//! Benchmarks flow control overhead for a request that gets a seat.
 
 use std::{sync::Arc, time::Duration};
 

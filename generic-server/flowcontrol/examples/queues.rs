@@ -1,4 +1,4 @@
-//! A priority level with two seats and one queue: what runs at once, what waits, and what is turned away.
+//! Shows which requests run immediately, queue or are rejected at a priority level with two seats and one queue.
 
 use flowcontrol::{Arrival, LimitResponse, QueueSet, Work};
 

@@ -3,15 +3,15 @@
 /// The seat bounds and target of one level.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
-    /// At least; not below zero.
+    /// The minimum; not negative.
     pub lower: f64,
-    /// At most; not below `lower`.
+    /// The maximum; at least `lower`.
     pub upper: f64,
-    /// It would like; not below `lower`.
+    /// The desired allocation; at least `lower`.
     pub target: f64,
 }
 
-/// Nobody is taken to want nothing: a share of nothing says nothing about proportions.
+/// The minimum target, because a target of zero gives no usable proportion.
 const LEAST_TARGET: f64 = 0.001;
 
 const EPSILON: f64 = 1e-7;
@@ -26,8 +26,8 @@ pub fn allocate(total: f64, levels: &[Bounds]) -> Option<(Vec<f64>, f64)> {
     if !valid || total < 0.0 || lowest - total > EPSILON || total - highest > EPSILON {
         return None;
     }
-    // The sum grows with the fraction, in straight pieces that meet where a level reaches a bound: find the piece by a binary
-    // search over those fractions, then the point in it.
+    // The sum is piecewise linear and grows with the fraction, with a corner wherever a level reaches a bound. Binary
+    // search the corners for the segment, then find the point within it.
     let mut corners: Vec<f64> =
         levels.iter().flat_map(|level| [level.lower / target(level), level.upper / target(level)]).collect();
     corners.sort_by(f64::total_cmp);

@@ -5,13 +5,13 @@ use crate::Nanos;
 /// Statistics of a value over one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Demand {
-    /// How long the period was, in seconds.
+    /// The length of the period, in seconds.
     pub seconds: f64,
     /// The mean, weighted by time.
     pub average: f64,
     /// The standard deviation, weighted by time.
     pub deviation: f64,
-    /// The greatest value.
+    /// The maximum value.
     pub max: f64,
 }
 
@@ -27,14 +27,14 @@ pub struct Integrator {
 }
 
 impl Integrator {
-    /// The number is `value` from now on.
+    /// Sets the current value to `value`.
     pub fn set(&mut self, now: Nanos, value: f64) {
         self.advance(now);
         self.value = value;
         self.max = self.max.max(value);
     }
 
-    /// Ends the period: what was seen in it. The next one begins with the number as it is.
+    /// Ends the period and returns its statistics. The current value carries over to the next period.
     pub fn reset(&mut self, now: Nanos) -> Demand {
         self.advance(now);
         let mut seen = Demand { seconds: self.seconds, max: self.max, ..Demand::default() };
@@ -55,7 +55,7 @@ impl Integrator {
     }
 }
 
-/// How much of the past stays in the smoothed demand: half of it is gone after five minutes of periods of ten seconds.
+/// The weight of past demand in the smoothed value: a half-life of five minutes with ten-second periods.
 const SMOOTHING: f64 = 0.977;
 
 /// The demand statistics of a level that drive borrowing.
@@ -63,16 +63,16 @@ const SMOOTHING: f64 = 0.977;
 pub struct SeatDemand {
     /// The mean of the last period.
     pub average: f64,
-    /// Its standard deviation.
+    /// The standard deviation of the last period.
     pub deviation: f64,
-    /// Its greatest value.
+    /// The maximum of the last period.
     pub high_watermark: u64,
-    /// Rises at once with the demand, and sinks slowly.
+    /// The smoothed demand, which rises immediately and decays slowly.
     pub smoothed: f64,
 }
 
 impl SeatDemand {
-    /// Takes a period in.
+    /// Incorporates one period's demand.
     pub fn update(&mut self, seen: Demand) {
         self.high_watermark = seen.max.round().max(0.0) as u64;
         if seen.seconds <= 0.0 {

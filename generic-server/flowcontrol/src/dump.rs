@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Levels {
-    /// A line a level.
+    /// Dumps one line per level.
     pub fn dump_levels(&self) -> String {
         let mut table = Table::new(&[
             "PriorityLevelName",
@@ -43,7 +43,7 @@ impl Levels {
         table.text()
     }
 
-    /// A line a queue.
+    /// Dumps one line per queue.
     pub fn dump_queues(&self) -> String {
         let mut table = Table::new(&[
             "PriorityLevelName",
@@ -76,14 +76,14 @@ impl Levels {
         table.text()
     }
 
-    /// A line a request; `details`: with its user and what it asks.
+    /// Dumps one line per request. `details` adds the user and the request attributes.
     pub fn dump_requests(&self, details: bool, time: impl Fn(Option<SystemTime>) -> String) -> String {
         let mut columns = vec![
             "PriorityLevelName",
             "FlowSchemaName",
             "QueueIndex",
             "RequestIndexInQueue",
-            "FlowDistingsher", // so spelled by upstream
+            "FlowDistingsher", // upstream's spelling
             "ArriveTime",
             "InitialSeats",
             "FinalSeats",
@@ -137,7 +137,7 @@ struct Line {
     started: Option<SystemTime>,
 }
 
-/// The requests of a level, queue by queue: those that wait, in order, then those that run.
+/// Lists a level's requests by queue: waiting ones in order, then executing ones.
 fn requests(level: &Level) -> Vec<Line> {
     let inner = level.lock();
     let mut lines = Vec::new();
@@ -161,7 +161,7 @@ fn seat_seconds(work: SeatNanos) -> String {
     format!("{:.8}ss", work as f64 / 1e9)
 }
 
-/// Columns of text, as wide as their widest cell (Go's tabwriter with cells of 8 or more, padded by one space).
+/// Text columns sized to their widest cell (Go's tabwriter with a minimum width of 8 and one space of padding).
 struct Table(Vec<Vec<String>>);
 
 const NARROWEST: usize = 8;
@@ -179,7 +179,7 @@ impl Table {
 
     fn text(self) -> String {
         let columns = self.0.first().map_or(0, Vec::len);
-        // Of every cell but the last a comma is part; one space follows.
+        // Every cell but the last includes a comma and is followed by one space.
         let width = |column: usize| self.0.iter().map(|row| row[column].chars().count() + 2).max().unwrap_or(0);
         let widths: Vec<usize> = (0..columns).map(|column| width(column).max(NARROWEST)).collect();
         let mut text = String::new();

@@ -4,33 +4,33 @@ use std::time::Duration;
 
 use crate::Work;
 
-/// Bytes of objects in memory at once that count as one seat.
+/// The bytes of objects held in memory that count as one seat.
 const BYTES_PER_SEAT: u64 = 100_000;
-/// A list from the cache is streamed: it never holds more than this.
+/// The maximum bytes held by a list from the cache, which is streamed.
 const STREAMED_BYTES: u64 = 1_000_000;
 const MAX_LIST_SEATS: u64 = 100;
 const OBJECTS_PER_SEAT: u64 = 100;
 const MAX_COUNTED_LIST_SEATS: u64 = 10;
 const MAX_MUTATION_SEATS: u64 = 10;
 const WATCHERS_PER_SEAT: u64 = 10;
-/// How long the event of a mutation keeps one seat for each [`WATCHERS_PER_SEAT`].
+/// How long a mutation's event occupies one seat per [`WATCHERS_PER_SEAT`].
 const EVENT: Duration = Duration::from_millis(5);
 
 /// The object count and size of a stored resource.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Stored {
-    /// How many objects.
+    /// The number of objects.
     pub objects: u64,
-    /// Their size in all, in bytes.
+    /// Their total size, in bytes.
     pub bytes: u64,
 }
 
 /// The parameters that affect the cost of a list, or of a watch with initial events.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ListRequest {
-    /// Whether it is about one object by name.
+    /// Whether the list selects one object by name.
     pub single: bool,
-    /// The page's size; 0: all.
+    /// The page size; 0 means unlimited.
     pub limit: u64,
     /// Whether to estimate by object count instead of size (SizeBasedListCostEstimate is off). The limit is then ignored.
     pub by_count: bool,
@@ -55,7 +55,7 @@ pub fn estimate_mutation(watchers: u64, max_seats: u64) -> Work {
     if watchers < WATCHERS_PER_SEAT {
         return Work::seats(1);
     }
-    // The same area, if the level is not as wide: narrower, and longer.
+    // If the level has too few seats, spread the same work over fewer seats and more time.
     let wanted = watchers.div_ceil(WATCHERS_PER_SEAT);
     let final_seats = wanted.min(bounded(max_seats, MAX_MUTATION_SEATS));
     let nanos = EVENT.as_nanos().saturating_mul(u128::from(wanted)) / u128::from(final_seats);

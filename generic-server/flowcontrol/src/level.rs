@@ -22,10 +22,10 @@ use crate::{
 
 /// The request details shown in debug dumps.
 pub trait Describe: Send + Sync {
-    /// What tells its flow apart from others of the same schema.
+    /// Returns the distinguisher of the flow within its schema.
     fn distinguisher(&self) -> &str;
 
-    /// User, verb, path, namespace, name, API version, resource, subresource.
+    /// Returns the user, verb, path, namespace, name, API version, resource and subresource.
     fn details(&self) -> [String; 8];
 }
 
@@ -34,22 +34,22 @@ pub trait Describe: Send + Sync {
 pub struct Arriving {
     /// The counters of its flow schema on this level.
     pub metrics: Arc<FlowMetrics>,
-    /// Of its flow, see [`flow_hash`](crate::flow_hash).
+    /// The hash of its flow; see [`flow_hash`](crate::flow_hash).
     pub hash: u64,
-    /// What it needs.
+    /// The estimated work.
     pub work: Work,
-    /// Whether it writes.
+    /// Whether the request is mutating.
     pub mutating: bool,
-    /// Whether it is a watch, of which only the beginning takes seats.
+    /// Whether the request is a watch, which holds seats only during initialization.
     pub watch: bool,
-    /// What dumps show of it.
+    /// The description shown in dumps.
     pub description: Arc<dyn Describe>,
 }
 
 /// The rejection of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rejected {
-    /// Why.
+    /// The reason for the rejection.
     pub reason: Rejection,
     /// When the client should try again, in seconds.
     pub retry_after: u64,
@@ -66,7 +66,7 @@ pub struct Level {
 
 pub(crate) struct Inner {
     pub(crate) set: QueueSet,
-    /// Those that wait; and those that run.
+    /// The waiting requests; the next field holds the executing ones.
     pub(crate) waiting: HashMap<Ticket, Waiter>,
     pub(crate) running: HashMap<Ticket, Running>,
     demand: Integrator,
@@ -98,7 +98,7 @@ pub struct Seat {
 }
 
 impl Seat {
-    /// How long its request waited in a queue.
+    /// Returns how long the request was queued.
     pub fn waited(&self) -> Duration {
         self.waited
     }
@@ -119,15 +119,15 @@ impl Level {
         Level { name: name.to_owned(), inner: Mutex::new(inner), tickets: AtomicU64::new(0) }
     }
 
-    /// Its name.
+    /// Returns the level's name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Waits for seats, `patience` at most. Whoever drops the future has given up.
+    /// Waits up to `patience` for seats. Dropping the future cancels the wait.
     ///
     /// # Errors
-    /// There are none, and no place to wait, or not in time.
+    /// No seats are available and the request cannot be queued, or the wait times out.
     pub async fn admit(self: &Arc<Self>, request: Arriving, patience: Duration) -> Result<Seat, Rejected> {
         let ticket = self.tickets.fetch_add(1, Ordering::Relaxed);
         request.metrics.estimated(&request.work);
@@ -182,7 +182,7 @@ impl Level {
         answer
     }
 
-    /// The answer to one that has waited too long.
+    /// Builds the rejection for a request that waited too long.
     fn reject(&self, metrics: &FlowMetrics, reason: Rejection) -> Rejected {
         metrics.rejected(reason);
         let retry_after = self.lock().retry_after.refuse(unix_seconds());
@@ -198,7 +198,7 @@ impl Level {
         self.settle(inner, now);
     }
 
-    /// Wakes those whose turn it is, and notes what is used now.
+    /// Wakes the dispatched requests and records current usage.
     fn settle(self: &Arc<Self>, mut inner: MutexGuard<'_, Inner>, now: Nanos) {
         while let Some(Grant { ticket, execution }) = inner.grants.pop() {
             let queue = execution.queue();
@@ -211,7 +211,7 @@ impl Level {
                 }
                 None => Some(execution),
             };
-            // Whoever has given up meanwhile has its seats free for others.
+            // Free the seats of a request that was canceled in the meantime.
             if let Some(execution) = gone {
                 inner.end(now, ticket, 0);
                 let Inner { set, grants, .. } = &mut *inner;
@@ -225,7 +225,7 @@ impl Level {
         self.arm(&mut inner, now);
     }
 
-    /// Seats that events keep are given back in time, if anybody waits for them: one timer a level.
+    /// Arms the level's single timer to release seats held by events, if any request is waiting for them.
     fn arm(self: &Arc<Self>, inner: &mut Inner, now: Nanos) {
         let Some(due) = inner.set.next_release().filter(|_| !inner.timer) else { return };
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
@@ -244,7 +244,7 @@ impl Level {
         });
     }
 
-    /// Changes what was configured.
+    /// Updates the configuration.
     pub(crate) fn configure(self: &Arc<Self>, response: LimitResponse, limit: u64) {
         let now = timing::now();
         let mut inner = self.lock();
@@ -253,13 +253,13 @@ impl Level {
         self.settle(inner, now);
     }
 
-    /// Ends a period of measuring: what was used in it.
+    /// Ends a measurement period and returns its demand.
     pub(crate) fn demand(&self) -> Demand {
         let now = timing::now();
         self.lock().demand.reset(now)
     }
 
-    /// What it is compared with in metrics: its nominal seats, and its places in queues.
+    /// Sets the denominators for metrics: nominal seats and queue capacity.
     pub(crate) fn note_limits(&self, seats: u64, places: u64) {
         self.lock().metrics.set_limits(timing::now(), seats, places.max(1));
     }
@@ -269,7 +269,7 @@ impl Level {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
-        // Nothing in here panics; if it did, the numbers are no worse than a moment before.
+        // Nothing panics under this lock, and the counts would remain usable if it did.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -303,7 +303,7 @@ impl Inner {
     }
 }
 
-/// A place in a queue. Leaves it when it is dropped.
+/// A position in a queue. Leaves the queue on drop.
 struct Turn<'a> {
     level: &'a Arc<Level>,
     ticket: Ticket,
@@ -314,7 +314,7 @@ struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Leaves the queue; the turn that came in the same moment, if one did.
+    /// Leaves the queue. Returns the execution if one was granted concurrently.
     fn give_up(&mut self, timed_out: bool) -> Option<Execution> {
         let now = timing::now();
         let mut inner = self.level.lock();
@@ -337,7 +337,7 @@ impl Drop for Turn<'_> {
         if let Some(execution) = self.give_up(false) {
             self.level.finish(self.ticket, execution);
         } else {
-            self.metrics.rejected(Rejection::TimeOut); // upstream counts those that went away so
+            self.metrics.rejected(Rejection::TimeOut); // upstream counts cancellations as timeouts
         }
     }
 }

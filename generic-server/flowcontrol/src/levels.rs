@@ -10,21 +10,21 @@ use crate::{Bounds, Level, LimitResponse, Metrics, SeatDemand, allocate};
 /// The name of the only unlimited level.
 pub const EXEMPT: &str = "exempt";
 
-/// The part of a level's nominal seats that one request takes at most.
+/// The maximum fraction of a level's nominal seats that one request can take.
 const MAX_PART: f64 = 0.15;
 
 /// The configuration of a priority level.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LevelConfig {
-    /// Its name.
+    /// The level's name.
     pub name: String,
-    /// What happens to requests that find no seat.
+    /// How requests are handled when no seat is free.
     pub response: LimitResponse,
-    /// Its share of the server's seats, compared with those of the others.
+    /// Its share of the server's seats, relative to other levels.
     pub shares: u32,
-    /// How much of its seats others may use, in percent.
+    /// The percentage of its seats that other levels may borrow.
     pub lendable_percent: u32,
-    /// How much it may use of others' seats, in percent of its own; `None`: as much as there is.
+    /// The borrowing limit as a percentage of its own seats; `None` means unlimited.
     pub borrowing_percent: Option<u32>,
 }
 
@@ -38,7 +38,7 @@ pub struct Levels {
 struct State {
     level: Arc<Level>,
     config: LevelConfig,
-    /// It is no longer configured, and ends when nothing waits or runs on it.
+    /// Whether the level is no longer configured and will be removed once idle.
     quiescing: bool,
     nominal: u64,
     min: u64,
@@ -48,24 +48,24 @@ struct State {
 }
 
 impl Levels {
-    /// For a server that runs `total` requests of one seat at once.
+    /// Creates the levels of a server with `total` seats.
     pub fn new(total: u64, metrics: Metrics) -> Self {
         Levels { total, metrics, states: Mutex::default() }
     }
 
-    /// The families of metrics.
+    /// Returns the metric families.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
 
-    /// A level, and how many seats one request takes on it at most (0: no limit of its own).
+    /// Returns a level and its maximum seats per request (0 if it has no limit of its own).
     pub fn get(&self, name: &str) -> Option<(Arc<Level>, u64)> {
         let states = self.lock();
         let state = states.get(name).filter(|state| !state.quiescing)?;
         Some((state.level.clone(), state.max_request()))
     }
 
-    /// Takes over what is configured. Levels that are gone stay until they are idle.
+    /// Applies a configuration. Removed levels remain until they are idle.
     pub fn configure(&self, configs: impl IntoIterator<Item = LevelConfig>) {
         let mut states = self.lock();
         for state in states.values_mut() {
@@ -88,7 +88,7 @@ impl Levels {
         self.borrow(&mut states);
     }
 
-    /// Divides anew by what was wanted since the last time. To be called every [`PERIOD`](Self::PERIOD).
+    /// Reallocates seats by the demand since the last call. Call every [`PERIOD`](Self::PERIOD).
     pub fn rebalance(&self) {
         let mut states = self.lock();
         let before = states.len();
@@ -99,10 +99,10 @@ impl Levels {
         self.borrow(&mut states);
     }
 
-    /// How often seats are lent anew.
+    /// The rebalancing interval.
     pub const PERIOD: std::time::Duration = std::time::Duration::from_secs(10);
 
-    /// Nominal seats by shares, and the bounds of lending and borrowing.
+    /// Computes nominal seats from shares, and the lending and borrowing bounds.
     fn divide(&self, states: &mut BTreeMap<String, State>) {
         let shares: f64 = states.values().map(|state| f64::from(state.config.shares)).sum();
         let (mut places, mut seats) = (0, 0);
@@ -128,7 +128,7 @@ impl Levels {
         self.metrics.set_totals(places.max(1), seats.max(1));
     }
 
-    /// Divides all nominal seats by what levels want, each within its bounds.
+    /// Allocates all nominal seats by demand, keeping each level within its bounds.
     fn borrow(&self, states: &mut BTreeMap<String, State>) {
         let total: u64 = states.values().map(|state| state.nominal).sum();
         let mut rest = i128::from(total);
@@ -184,7 +184,7 @@ impl Levels {
         }
     }
 
-    /// All levels, and whether each is about to end, by name.
+    /// Returns all levels in name order, and whether each is quiescing.
     pub(crate) fn all(&self) -> Vec<(Arc<Level>, bool)> {
         self.lock().values().map(|state| (state.level.clone(), state.quiescing)).collect()
     }
@@ -195,7 +195,7 @@ impl Levels {
 }
 
 impl LevelConfig {
-    /// How many requests can wait.
+    /// Returns the total queue capacity.
     fn places(&self) -> u64 {
         match self.response {
             LimitResponse::Queue(queuing) => queuing.queues as u64 * queuing.length_limit as u64,
@@ -214,7 +214,7 @@ impl State {
         self.config.response == LimitResponse::Exempt
     }
 
-    /// What it keeps in any case: as much of its own as it has used.
+    /// Returns the seats the level always keeps: as many of its own as it has used.
     fn least(&self) -> u64 {
         self.min.max(self.nominal.min(self.demand.high_watermark))
     }
@@ -224,7 +224,8 @@ impl State {
         Bounds { lower, upper: self.max as f64, target: lower.max(self.demand.smoothed) }
     }
 
-    /// Wide requests must leave room for others, and for more than one flow of the same level.
+    /// Returns the maximum seats per request. Wide requests must leave room for others, and for multiple flows of the
+    /// same level.
     fn max_request(&self) -> u64 {
         let LimitResponse::Queue(queuing) = self.config.response else { return 0 };
         let part = (self.nominal as f64 * MAX_PART).ceil() as u64;

@@ -1,12 +1,12 @@
 //! API Priority and Fairness (KEP-1040): concurrency limits and fair dispatch order for requests.
 //!
-//! Requests are sorted into priority levels. A level has seats; a request takes as many as its work is wide, for as long as
-//! it lasts. What does not fit waits in one of the level's queues, which it is dealt by shuffle sharding, and queues take
-//! turns by fair queuing in virtual time. What a level does not use it lends to others, within its bounds.
+//! Requests are classified into priority levels. A level has seats, and a request occupies as many as its work requires
+//! while it runs. A request that does not fit waits in one of the level's queues, chosen by shuffle sharding, and
+//! queues are served by fair queuing in virtual time. A level lends unused seats to others, within its bounds.
 //!
-//! [`QueueSet`] is the algorithm of one level: it knows no clock, no lock and no async, so that tests can simulate it.
-//! [`Level`] puts a lock and wakers around it, [`Levels`] divides the server's seats among levels. Who belongs to which
-//! level is not decided here.
+//! [`QueueSet`] implements the algorithm for one level without clocks, locks or async, so tests can simulate it.
+//! [`Level`] adds a lock and wakers, and [`Levels`] divides the server's seats among levels. Requests are classified
+//! elsewhere.
 //!
 //! ```
 //! use flowcontrol::{Arrival, LimitResponse, QueueSet, Work};
@@ -48,43 +48,43 @@ pub type Nanos = u64;
 /// The handling of requests when no seat is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LimitResponse {
-    /// They run all the same: nothing limits this level.
+    /// Requests run anyway: the level is unlimited.
     Exempt,
-    /// They are refused.
+    /// Requests are rejected.
     Reject,
-    /// They wait.
+    /// Requests are queued.
     Queue(Queuing),
 }
 
 /// The queuing configuration of a level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Queuing {
-    /// How many queues there are.
+    /// The number of queues.
     pub queues: usize,
-    /// Among how many of them a flow may choose.
+    /// The number of queues a flow can choose from.
     pub hand_size: usize,
-    /// How many requests wait in one.
+    /// The maximum number of requests per queue.
     pub length_limit: usize,
 }
 
 /// The estimated work of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Work {
-    /// Seats while it runs.
+    /// The seats held during execution.
     pub initial_seats: u64,
-    /// Seats that what it causes takes after it has been answered.
+    /// The seats held by follow-up work after the response.
     pub final_seats: u64,
-    /// For how long that lasts.
+    /// The duration of the follow-up work.
     pub additional_latency: Duration,
 }
 
 impl Work {
-    /// Work that is done when the answer is there.
+    /// Creates work that ends with the response.
     pub const fn seats(initial_seats: u64) -> Self {
         Work { initial_seats, final_seats: 0, additional_latency: Duration::ZERO }
     }
 
-    /// How many seats are kept for it from its start to its end.
+    /// Returns the number of seats reserved from start to finish.
     pub fn max_seats(&self) -> u64 {
         self.initial_seats.max(self.final_seats)
     }

@@ -75,7 +75,7 @@ pub struct FlowMetrics {
     watchers: Histogram,
 }
 
-/// What one level observes of itself.
+/// The metrics of one level.
 pub(crate) struct LevelMetrics {
     current_r: Gauge,
     seats: TimingHistogram,
@@ -109,7 +109,7 @@ fn timing(name: &str, help: &str, bounds: &'static [f64], labels: &[&str]) -> Ti
 const VALID: &str = "constant names and labels are valid";
 
 impl Metrics {
-    /// All families, registered.
+    /// Creates and registers all metric families.
     pub fn new(registry: &Registry) -> Self {
         let wait_labels = ["priority_level", "flow_schema", "execute"];
         let type_labels = ["priority_level", "flow_schema", "type"];
@@ -223,7 +223,7 @@ impl Metrics {
         }
     }
 
-    /// The counters of a flow schema on a level.
+    /// Returns the counters of a flow schema on a level.
     pub fn flow(&self, level: &str, schema: &str) -> Arc<FlowMetrics> {
         let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
         let make = || {
@@ -264,7 +264,7 @@ impl Metrics {
         }
     }
 
-    /// What all levels together are compared with.
+    /// Sets the denominators for the totals across levels.
     pub(crate) fn set_totals(&self, waiting: u64, executing: u64) {
         let now = crate::timing::now();
         for kind in ["readOnly", "mutating"] {
@@ -275,12 +275,12 @@ impl Metrics {
 }
 
 impl FlowMetrics {
-    /// The flow schema's name.
+    /// Returns the flow schema's name.
     pub fn schema(&self) -> &str {
         &self.schema
     }
 
-    /// Notes how many watch what a request changes.
+    /// Records the number of watchers that a mutation affects.
     pub fn watchers(&self, count: u64) {
         self.watchers.observe(count as f64);
     }
@@ -331,7 +331,7 @@ impl LevelMetrics {
         self.kinds[1][usize::from(mutating)].add(now, change as f64);
     }
 
-    /// What the level looks like now.
+    /// Records the level's current state.
     pub(crate) fn observe(&self, now: Nanos, set: &QueueSet) {
         self.current_r.set(set.virtual_time() as f64 / 1e9);
         self.seats.set(now, set.seats_in_use() as f64);
@@ -340,7 +340,7 @@ impl LevelMetrics {
         self.demand.set(now, set.demand() as f64);
     }
 
-    /// What it is compared with: its seats, and its places in queues.
+    /// Sets the denominators: seats and queue capacity.
     pub(crate) fn set_limits(&self, now: Nanos, seats: u64, places: u64) {
         self.seats.set_denominator(now, seats as f64);
         self.requests_executing.set_denominator(now, seats as f64);

@@ -7,23 +7,23 @@ use crate::{Nanos, Work};
 /// The ID of a request within its level.
 pub type Ticket = u64;
 
-/// Work, in seats times nanoseconds. Wide enough never to run over.
+/// Work, in seat-nanoseconds. Wide enough never to overflow.
 pub(crate) type SeatNanos = i128;
 
-/// How long a request is assumed to run until it is known, in nanoseconds.
+/// The assumed duration of a request until the real one is known, in nanoseconds.
 pub(crate) const ASSUMED_DURATION: Nanos = 3_000_000;
 
-/// A request that waits.
+/// A queued request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiting {
     pub(crate) ticket: Ticket,
     pub(crate) work: Work,
-    /// The virtual time of its arrival: it cannot have begun before.
+    /// The virtual arrival time, a lower bound on its start.
     pub(crate) arrived: SeatNanos,
 }
 
 impl Waiting {
-    /// What it is assumed to take in all.
+    /// Returns the estimated total work.
     pub(crate) fn total(&self) -> SeatNanos {
         total(&self.work)
     }
@@ -38,24 +38,24 @@ fn total(work: &Work) -> SeatNanos {
     seats_for(work.initial_seats, ASSUMED_DURATION) + seats_for(work.final_seats, after)
 }
 
-/// Requests in the order of their arrival, and where the queue stands in virtual time.
+/// Requests in arrival order, and the queue's position in virtual time.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     waiting: VecDeque<Waiting>,
-    /// The work of those that wait.
+    /// The work of the waiting requests.
     pub(crate) work: SeatNanos,
-    /// The seats of those that wait.
+    /// The seats of the waiting requests.
     pub(crate) seats_waiting: u64,
-    /// Requests of this queue that run.
+    /// The number of executing requests from this queue.
     pub(crate) executing: usize,
-    /// The seats of those, and of what they have left behind.
+    /// The seats held by those requests and by follow-up work.
     pub(crate) seats_in_use: u64,
-    /// When, in virtual time, its next request would begin if it had its fair share alone.
+    /// The virtual time at which the next request would start, given only the queue's fair share.
     pub(crate) next_dispatch: SeatNanos,
 }
 
 impl Queue {
-    /// Whether anything waits or runs.
+    /// Returns whether any request is waiting or executing.
     pub(crate) fn is_active(&self) -> bool {
         !self.waiting.is_empty() || self.executing > 0
     }
@@ -80,7 +80,7 @@ impl Queue {
         Some(request)
     }
 
-    /// Takes a request out that does not want to wait any longer. Looks through one queue, whose length is limited.
+    /// Removes a canceled request. Scans one queue, whose length is bounded.
     pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<Waiting> {
         let at = self.waiting.iter().position(|request| request.ticket == ticket)?;
         let request = self.waiting.remove(at)?;
@@ -93,7 +93,7 @@ impl Queue {
         self.seats_waiting -= request.work.max_seats();
     }
 
-    /// A queue does not save up what it did not use: its next request begins no earlier than it arrived.
+    /// Prevents the queue from accumulating credit: its next request starts no earlier than it arrived.
     pub(crate) fn bound(&mut self) {
         if let Some(oldest) = self.waiting.front() {
             self.next_dispatch = self.next_dispatch.max(oldest.arrived);

@@ -1,8 +1,8 @@
 //! The algorithm of one priority level: fair queuing of multi-seat requests of unknown duration.
 //!
-//! Virtual time runs as fast as every active queue is served if all get the same. A queue's next request would begin at
-//! `next_dispatch` in virtual time, and the queue whose request would end first is served next. A request is charged an
-//! assumed duration when it begins and the difference to the real one when it ends.
+//! Virtual time advances at the rate each active queue would be served with equal shares. A queue's next request would
+//! start at `next_dispatch` in virtual time, and the queue whose request would finish first is served next. A request
+//! is charged an assumed duration on dispatch, which is corrected to the real one on completion.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
@@ -15,27 +15,27 @@ use crate::{
 /// The outcome for an arriving request.
 #[derive(Debug)]
 pub enum Arrival {
-    /// It may run.
+    /// The request may execute.
     Execute(Execution),
-    /// It waits in the queue of this index. A [`Grant`] with its ticket will follow, unless it is cancelled.
+    /// The request waits in the queue with this index. A [`Grant`] with its ticket follows unless it is canceled.
     Wait(usize),
-    /// It may not.
+    /// The request is rejected.
     Reject(Rejection),
 }
 
 /// The reason a request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
-    /// No seat, and nothing waits on this level.
+    /// No seat is free, and the level does not queue.
     ConcurrencyLimit,
     /// The shortest of its queues is full.
     QueueFull,
-    /// It has waited as long as it could.
+    /// The request timed out in the queue.
     TimeOut,
 }
 
 impl Rejection {
-    /// The reason's name in metrics.
+    /// Returns the reason's metric label.
     pub fn name(self) -> &'static str {
         match self {
             Rejection::ConcurrencyLimit => "concurrency-limit",
@@ -54,17 +54,17 @@ pub struct Execution {
 }
 
 impl Execution {
-    /// The seats that it has.
+    /// Returns the number of seats held.
     pub fn seats(&self) -> u64 {
         self.work.max_seats()
     }
 
-    /// The queue that it came through.
+    /// Returns the queue it was dispatched from.
     pub(crate) fn queue(&self) -> Option<usize> {
         self.queue
     }
 
-    /// When it began.
+    /// Returns the start time.
     pub fn started(&self) -> Nanos {
         self.started
     }
@@ -73,13 +73,13 @@ impl Execution {
 /// A queued request that may now run.
 #[derive(Debug)]
 pub struct Grant {
-    /// Which.
+    /// The request's ticket.
     pub ticket: Ticket,
-    /// Its right to run.
+    /// Its permit to execute.
     pub execution: Execution,
 }
 
-/// What a level has done so far.
+/// A level's cumulative request counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) dispatched: u64,
@@ -94,11 +94,11 @@ pub struct QueueSet {
     response: LimitResponse,
     dealer: Dealer,
     limit: u64,
-    /// As many as are configured, and more while those that were taken away are not empty.
+    /// The configured queues, plus removed ones that are not yet empty.
     queues: Vec<Queue>,
     virtual_time: SeatNanos,
     synced: Nanos,
-    /// The queue that was served last: among equals the next one is first.
+    /// The queue served last; ties go to the next one.
     robin: usize,
     arrivals: usize,
     waiting: usize,
@@ -106,15 +106,15 @@ pub struct QueueSet {
     active_queues: usize,
     seats_in_use: u64,
     seats_waiting: u64,
-    /// Of the seats in use those that came through a queue.
+    /// The seats in use by requests dispatched from a queue.
     queued_seats_in_use: u64,
-    /// Seats whose request is answered, and until when its consequences keep them.
+    /// Seats held by follow-up work after a response, with their release times.
     lingering: BinaryHeap<Reverse<(Nanos, u64, Option<usize>)>>,
     pub(crate) counts: Counts,
 }
 
 impl QueueSet {
-    /// A level of `limit` seats.
+    /// Creates a level with `limit` seats.
     pub fn new(response: LimitResponse, limit: u64) -> Self {
         let mut set = QueueSet {
             response: LimitResponse::Reject,
@@ -138,7 +138,7 @@ impl QueueSet {
         set
     }
 
-    /// Changes what was configured. Requests that wait and run stay; who may run by it now is added to `grants`.
+    /// Updates the configuration, keeping waiting and executing requests. Adds newly dispatched requests to `grants`.
     pub fn configure(&mut self, now: Nanos, response: LimitResponse, limit: u64, grants: &mut Vec<Grant>) {
         self.sync(now);
         self.limit = limit;
@@ -153,8 +153,8 @@ impl QueueSet {
         self.dispatch(now, grants);
     }
 
-    /// A request arrives. `hash` is its flow's. Requests that may run by it, which can be others too, are added to `grants`,
-    /// but for the one that arrives.
+    /// Handles an arriving request whose flow has this `hash`. Adds any other requests dispatched as a result to
+    /// `grants`.
     pub fn arrive(&mut self, now: Nanos, ticket: Ticket, work: Work, hash: u64, grants: &mut Vec<Grant>) -> Arrival {
         self.release_due(now, grants);
         let LimitResponse::Queue(queuing) = self.response else {
@@ -177,7 +177,7 @@ impl QueueSet {
         }
         let request = Waiting { ticket, work, arrived: self.virtual_time };
         if self.waiting == 0 && self.seats_in_use < self.limit && self.accommodates(work.max_seats()) {
-            // Nobody waits and it fits: the general way would come to the same.
+            // Fast path with the same result: nothing is waiting and the request fits.
             let queue = &mut self.queues[index];
             queue.next_dispatch = queue.next_dispatch.max(request.arrived) + request.total();
             return Arrival::Execute(self.begin(now, narrowed(work, self.limit), Some(index)));
@@ -195,7 +195,7 @@ impl QueueSet {
         }
     }
 
-    /// A request has been answered.
+    /// Finishes a request after its response.
     pub fn finish(&mut self, now: Nanos, execution: Execution, grants: &mut Vec<Grant>) {
         self.sync(now);
         self.executing -= 1;
@@ -220,7 +220,7 @@ impl QueueSet {
         self.dispatch(now, grants);
     }
 
-    /// A request does not want to wait any longer. Returns false if it no longer waits.
+    /// Cancels a waiting request. Returns false if it is no longer waiting.
     pub fn cancel(
         &mut self,
         now: Nanos,
@@ -244,11 +244,11 @@ impl QueueSet {
             self.counts.cancelled += 1;
         }
         self.trim();
-        self.dispatch(now, grants); // it may have stood before narrower ones
+        self.dispatch(now, grants); // it may have been blocking narrower requests
         true
     }
 
-    /// Gives seats back whose time is over.
+    /// Releases the seats that are due.
     pub fn release_due(&mut self, now: Nanos, grants: &mut Vec<Grant>) {
         self.sync(now);
         let mut released = false;
@@ -265,7 +265,7 @@ impl QueueSet {
         }
     }
 
-    /// When [`release_due`](Self::release_due) has something to do next that somebody waits for.
+    /// Returns when [`release_due`](Self::release_due) next has seats to release, if any request is waiting.
     pub fn next_release(&self) -> Option<Nanos> {
         let first = self.lingering.peek().map(|Reverse((due, ..))| *due);
         first.filter(|_| self.waiting > 0)
@@ -276,32 +276,32 @@ impl QueueSet {
         self.response == LimitResponse::Exempt
     }
 
-    /// Whether nothing waits or runs.
+    /// Returns whether nothing is waiting or executing.
     pub fn is_idle(&self) -> bool {
         self.waiting == 0 && self.executing == 0 && self.lingering.is_empty()
     }
 
-    /// How many requests wait.
+    /// Returns the number of waiting requests.
     pub fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// How many requests run.
+    /// Returns the number of executing requests.
     pub fn executing(&self) -> usize {
         self.executing
     }
 
-    /// How many seats are taken, by requests that run and by what others have left behind.
+    /// Returns the number of seats held by executing requests and follow-up work.
     pub fn seats_in_use(&self) -> u64 {
         self.seats_in_use
     }
 
-    /// How many seats the level could use now.
+    /// Returns the number of seats the level could use now.
     pub fn demand(&self) -> u64 {
         self.seats_in_use + self.seats_waiting
     }
 
-    /// How many seats there are.
+    /// Returns the seat limit.
     pub fn limit(&self) -> u64 {
         self.limit
     }
@@ -318,7 +318,7 @@ impl QueueSet {
         self.virtual_time
     }
 
-    /// Moves virtual time up to `now`.
+    /// Advances virtual time to `now`.
     fn sync(&mut self, now: Nanos) {
         let passed = SeatNanos::from(now.saturating_sub(self.synced));
         self.synced = self.synced.max(now);
@@ -330,7 +330,7 @@ impl QueueSet {
         }
     }
 
-    /// The queue for a flow: of its hand the one with the least work, and among equals not always the first.
+    /// Picks the queue with the least work in a flow's hand, rotating among ties.
     fn choose(&mut self, hash: u64) -> usize {
         let hand = self.dealer.deal(hash);
         let size = self.dealer.hand_size();
@@ -340,13 +340,13 @@ impl QueueSet {
         turned.min_by_key(|index| self.queues[*index].work).expect("a hand is never empty")
     }
 
-    /// Whether so many seats are free. What is wider than the whole level may run alone. (Differs: upstream lets it run
-    /// beside what others have left behind.)
+    /// Returns whether this many seats are free. A request wider than the whole level may run alone. (Differs: upstream
+    /// lets it run alongside other requests' follow-up work.)
     fn accommodates(&self, seats: u64) -> bool {
         if seats > self.limit { self.seats_in_use == 0 } else { self.seats_in_use + seats <= self.limit }
     }
 
-    /// Lets as many run as there are seats for.
+    /// Dispatches as many requests as there are seats for.
     fn dispatch(&mut self, now: Nanos, grants: &mut Vec<Grant>) {
         while self.waiting > 0 && self.seats_in_use < self.limit {
             let Some(index) = self.next_queue() else { return };
@@ -354,7 +354,7 @@ impl QueueSet {
             let Some(oldest) = queue.oldest() else { return };
             let seats = oldest.work.max_seats();
             if !self.accommodates(seats) {
-                return; // it is next, and waits until there is room: narrower ones must not starve it
+                return; // it is next and waits for seats, so narrower requests cannot starve it
             }
             let queue = &mut self.queues[index];
             let Some(request) = queue.pop() else { return };
@@ -369,7 +369,7 @@ impl QueueSet {
         }
     }
 
-    /// The queue whose oldest request would end first in virtual time.
+    /// Returns the queue whose oldest request would finish first in virtual time.
     fn next_queue(&self) -> Option<usize> {
         let count = self.queues.len();
         let turn = (1..=count).map(|step| (self.robin + step) % count);
@@ -402,7 +402,7 @@ impl QueueSet {
         }
     }
 
-    /// Drops queues at the end that are no longer configured, once nothing is left of them.
+    /// Drops trailing queues that are no longer configured, once they have drained.
     fn trim(&mut self) {
         let LimitResponse::Queue(queuing) = self.response else { return };
         let unused = |queue: &Queue| !queue.is_active() && queue.seats_in_use == 0;
@@ -415,7 +415,7 @@ impl QueueSet {
     }
 }
 
-/// Work whose consequences are wider than the level is made narrower and longer.
+/// Spreads follow-up work that is wider than the level over fewer seats and more time.
 fn narrowed(work: Work, limit: u64) -> Work {
     let limit = limit.max(1);
     if work.final_seats <= limit {

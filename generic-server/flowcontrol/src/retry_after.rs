@@ -1,17 +1,17 @@
 //! Computes the Retry-After delay for rejected clients. It grows while a level keeps rejecting and shrinks with each
 //! second without rejections.
 
-/// The longest, in seconds.
+/// The maximum delay, in seconds.
 const MAX: u64 = 32;
 const SLOTS: usize = MAX as usize + 1;
 
-/// What one level has refused, second by second.
+/// One level's rejections per second.
 #[derive(Debug)]
 pub(crate) struct RetryAfter {
-    /// What clients are told, in seconds.
+    /// The delay sent to clients, in seconds.
     seconds: u64,
     raised: u64,
-    /// The second that is counted now, and the counts of it and of those before, each in its slot.
+    /// The second being counted. The next field has a slot for its count and for each earlier one.
     current: u64,
     refused: [u64; SLOTS],
 }
@@ -21,7 +21,7 @@ impl RetryAfter {
         RetryAfter { seconds: 1, raised: 0, current: 0, refused: [0; SLOTS] }
     }
 
-    /// One more is refused in this second; what it is told, in seconds.
+    /// Records a rejection in this second and returns the retry delay, in seconds.
     pub(crate) fn refuse(&mut self, second: u64) -> u64 {
         if second > self.current {
             for passed in self.current + 1..=second.min(self.current + SLOTS as u64) {
@@ -34,7 +34,7 @@ impl RetryAfter {
         self.seconds
     }
 
-    /// Looks at as many seconds as clients were told: those that were refused before them are back.
+    /// Adjusts the delay from a period of the same length, since clients rejected earlier have already retried.
     fn adjust(&mut self) {
         let since = self.current.saturating_sub(self.seconds);
         let refused: u64 = (since..self.current).map(|second| self.refused[slot(second)]).sum();
@@ -61,7 +61,7 @@ mod tests {
         let mut told = |second, times: usize| (0..times).map(|_| retry.refuse(second)).last().unwrap_or(0);
         assert_eq!(told(100, 10), 1);
         assert_eq!(told(101, 10), 2);
-        assert_eq!(told(102, 10), 2); // two seconds have not passed since
+        assert_eq!(told(102, 10), 2); // two seconds have not elapsed yet
         assert_eq!(told(103, 10), 4);
         assert_eq!(told(200, 1), 3);
         assert_eq!(told(201, 1), 2);

@@ -1,6 +1,6 @@
 //! Shuffle sharding: each flow is dealt a few of the queues, so that two flows seldom share all of theirs.
 
-/// The most queues that a flow may choose among: more than any valid configuration has.
+/// The maximum hand size, larger than in any valid configuration.
 const MAX_HAND: usize = 16;
 
 /// A dealer that assigns each flow a hand of queues.
@@ -11,26 +11,26 @@ pub struct Dealer {
 }
 
 impl Dealer {
-    /// For `deck` queues of which a flow gets `hand`. Sizes out of range are brought into it.
+    /// Creates a dealer that gives each flow `hand` of `deck` queues. Out-of-range sizes are clamped.
     pub fn new(deck: usize, hand: usize) -> Self {
         let deck = deck.max(1);
         Dealer { deck, hand: hand.clamp(1, deck.min(MAX_HAND)) }
     }
 
-    /// How many queues a hand has.
+    /// Returns the number of queues in a hand.
     pub fn hand_size(&self) -> usize {
         self.hand
     }
 
-    /// The hand of a flow: distinct queues, the same for the same hash. Returns them in the order in which they are dealt.
+    /// Returns a flow's hand in dealing order: distinct queues, determined by the hash.
     pub fn deal(&self, mut hash: u64) -> impl Iterator<Item = usize> + Clone + use<> {
-        // A hash is a number of mixed base: each digit says which of the remaining cards is next.
+        // Treat the hash as a mixed-radix number: each digit selects one of the remaining cards.
         let mut cards = [0_usize; MAX_HAND];
         for dealt in 0..self.hand {
             let remaining = (self.deck - dealt) as u64;
             let mut card = usize::try_from(hash % remaining).expect("less than the deck");
             hash /= remaining;
-            // Digits count the cards that are left. Cards that were dealt lie between; step over each.
+            // A digit indexes only the remaining cards, so skip those already dealt.
             let mut before = cards;
             let before = &mut before[..dealt];
             before.sort_unstable();
@@ -48,7 +48,7 @@ impl Dealer {
 /// Hashes a flow: its flow schema and its distinguisher, a user or namespace name.
 pub fn flow_hash(schema: &str, distinguisher: &str) -> u64 {
     use std::hash::{BuildHasher as _, RandomState};
-    // Keyed once a process: nobody can choose names that share somebody else's queues.
+    // Keyed per process, so clients cannot pick names that collide with another flow's queues.
     static KEYS: std::sync::LazyLock<RandomState> = std::sync::LazyLock::new(RandomState::new);
     KEYS.hash_one((schema, distinguisher))
 }
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn every_hand_is_dealt_equally_often() {
-        // 5 * 4 = 20 ordered hands, each by one residue of the hash.
+        // 5 * 4 = 20 ordered hands, one per residue of the hash.
         let dealer = Dealer::new(5, 2);
         let hands: HashSet<Vec<usize>> = (0..20).map(|hash| dealer.deal(hash).collect()).collect();
         assert_eq!(hands.len(), 20);

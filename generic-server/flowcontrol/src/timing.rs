@@ -11,26 +11,26 @@ use tokio::time::Instant;
 
 use crate::Nanos;
 
-/// Nanoseconds since this process first asked, by a clock that tests can move.
+/// Returns the nanoseconds since the first call in this process, on a clock that tests can advance.
 pub(crate) fn now() -> Nanos {
     static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
     u64::try_from(EPOCH.elapsed().as_nanos()).unwrap_or(Nanos::MAX)
 }
 
-/// A family of such histograms.
+/// A family of timing histograms.
 #[derive(Clone)]
 pub(crate) struct TimingHistograms {
     bounds: &'static [f64],
     members: Arc<Members<TimingHistogram>>,
 }
 
-/// One ratio: a number and what it is compared with.
+/// One ratio: a numerator and a denominator.
 #[derive(Clone)]
 pub(crate) struct TimingHistogram(Arc<Mutex<State>>);
 
 struct State {
     bounds: &'static [f64],
-    /// Nanoseconds in each bucket, and above all of them.
+    /// The nanoseconds spent in each bucket, including the overflow bucket.
     nanos: Vec<u64>,
     sum: f64,
     numerator: f64,
@@ -44,7 +44,7 @@ impl TimingHistograms {
         TimingHistograms { bounds, members: Arc::new(members) }
     }
 
-    /// The member with these values of the labels.
+    /// Returns the histogram with these label values.
     pub(crate) fn with(&self, values: &[&str]) -> TimingHistogram {
         self.members.with(values, || {
             let state = State {
@@ -61,7 +61,7 @@ impl TimingHistograms {
 }
 
 impl TimingHistogram {
-    /// The number is this from `now` on.
+    /// Sets the numerator as of `now`.
     pub(crate) fn set(&self, now: Nanos, numerator: f64) {
         let mut state = self.lock();
         if state.numerator != numerator {
@@ -70,14 +70,14 @@ impl TimingHistogram {
         }
     }
 
-    /// The number changes by so much.
+    /// Adds to the numerator.
     pub(crate) fn add(&self, now: Nanos, change: f64) {
         let mut state = self.lock();
         state.advance(now);
         state.numerator += change;
     }
 
-    /// What it is compared with from `now` on.
+    /// Sets the denominator as of `now`.
     pub(crate) fn set_denominator(&self, now: Nanos, denominator: f64) {
         let mut state = self.lock();
         state.advance(now);

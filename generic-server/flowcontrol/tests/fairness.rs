@@ -1,5 +1,5 @@
-//! What fair queuing promises, shown by simulation with a clock of its own: seats are never exceeded, no seat stays free that
-//! somebody could use, nobody starves, and flows get the same whatever others do.
+//! Tests the guarantees of fair queuing on a simulated clock: seats are never exceeded, no usable seat stays free, no
+//! request starves, and flows get equal shares regardless of other flows.
 
 use std::{
     cmp::Reverse,
@@ -12,7 +12,7 @@ use proptest::prelude::*;
 
 const MILLISECOND: Nanos = 1_000_000;
 
-/// A request of a simulation.
+/// A simulated request.
 #[derive(Clone, Copy, Debug)]
 struct Request {
     at: Nanos,
@@ -21,7 +21,7 @@ struct Request {
     runs: Nanos,
 }
 
-/// What became of one.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Outcome {
     Ran { began: Nanos, ended: Nanos },
@@ -31,7 +31,7 @@ enum Outcome {
 struct Simulation {
     set: QueueSet,
     limit: u64,
-    /// One that is wider than the level runs, and lingers, alone.
+    /// The seats of the widest request. One wider than the level runs and lingers alone.
     widest: u64,
     running: BinaryHeap<Reverse<(Nanos, u64)>>,
     executions: HashMap<u64, Execution>,
@@ -76,7 +76,7 @@ impl Simulation {
     fn arrive(&mut self, now: Nanos, index: usize) {
         let request = self.requests[index];
         let mut grants = Vec::new();
-        // Spread as a hash spreads; each flow keeps its hand from run to run.
+        // Distributed like a hash, but each flow gets the same hand in every run.
         let hash = request.flow.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         match self.set.arrive(now, index as u64, request.work, hash, &mut grants) {
             Arrival::Execute(execution) => self.begin(now, index, execution),
@@ -107,7 +107,7 @@ impl Simulation {
         self.granted(now, grants);
     }
 
-    /// What holds after every step.
+    /// Checks the invariants that hold after every step.
     fn check(&self) {
         assert!(
             self.set.seats_in_use() <= self.limit.max(self.widest),
@@ -153,7 +153,8 @@ proptest! {
 
     #[test]
     fn work_of_one_seat_never_waits_beside_a_free_one(all in requests(), limit in 1_u64..12) {
-        // If all take one seat, the level is never slower than one queue for all: what runs ends as early as work allows.
+        // With single-seat requests, the level is never slower than one shared queue: requests finish as early
+        // as the work allows.
         let narrow: Vec<Request> = all.into_iter().map(|r| Request { work: Work::seats(1), ..r }).collect();
         let outcomes = Simulation::run(queues(8, 2, 10_000), limit, narrow.clone());
         let mut sorted = narrow;
@@ -161,7 +162,7 @@ proptest! {
         for (request, outcome) in sorted.iter().zip(&outcomes) {
             let Outcome::Ran { began, .. } = *outcome else { panic!("the queues are long enough") };
             if began > request.at {
-                // Whoever waited did so because all seats were taken: at every moment before it began.
+                // A request waits only if all seats are occupied at every moment until it starts.
                 let moment = began - 1;
                 let running = outcomes.iter().filter(|other| match other {
                     Outcome::Ran { began, ended } => *began <= moment && *ended > moment,
@@ -180,7 +181,7 @@ proptest! {
     }
 }
 
-/// A flow that asks `times` in intervals; each request runs for 10 ms.
+/// Generates a flow of `times` evenly spaced requests that each run for 10 ms.
 fn steady(flow: u64, from: Nanos, every: Nanos, times: u64) -> impl Iterator<Item = Request> {
     (0..times).map(move |n| Request { at: from + n * every, flow, work: Work::seats(1), runs: 10 * MILLISECOND })
 }
@@ -206,7 +207,7 @@ fn a_flood_does_not_drown_who_asks_now_and_then() {
 
 #[test]
 fn flows_that_want_more_than_there_is_get_the_same() {
-    // Three flows want 2, 4 and 20 times what all could have; each gets a third.
+    // Three flows demand 2, 4 and 20 times the total capacity; each gets a third.
     let second = 1_000 * MILLISECOND;
     let flows = [(1, 2), (2, 4), (3, 20)];
     let all: Vec<Request> =

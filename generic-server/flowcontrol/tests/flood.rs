@@ -1,5 +1,5 @@
-//! One flow floods all levels of a server at fifty times what it can do, and what that costs others: simulated with a clock that
-//! only moves when nobody has anything to do.
+//! Tests the impact on other flows when one floods all levels at fifty times the server's capacity. The simulated clock
+//! advances only when all tasks are idle.
 
 use std::{
     sync::{Arc, Mutex},
@@ -9,13 +9,14 @@ use std::{
 use flowcontrol::{Arriving, Describe, EXEMPT, LevelConfig, Levels, LimitResponse, Metrics, Queuing, Work};
 use tokio::time::Instant;
 
-/// What every request takes once it runs.
+/// The execution time of every request.
 const RUNS: Duration = Duration::from_secs(1);
-/// Seats of the server: it can do as many requests a second. With fewer, a level has one or two, and who comes waits for whole requests.
+/// The server's seats, and so its requests per second. With fewer, a level has only one or two, and new arrivals wait
+/// for entire requests.
 const SEATS: u64 = 100;
-/// How many times that the flood is.
+/// The flood's rate as a multiple of that capacity.
 const TIMES: u32 = 50;
-/// How long it lasts: seats are lent anew some times in it.
+/// The flood's duration, which spans several rebalances.
 const LASTS: Duration = Duration::from_secs(40);
 
 struct Somebody;
@@ -30,7 +31,7 @@ impl Describe for Somebody {
     }
 }
 
-/// The levels that a server has at the beginning: name, shares, and how much of it is lent.
+/// A server's initial levels: name, shares and lendable percentage.
 const LEVELS: [(&str, u32, u32); 7] = [
     ("system", 30, 33),
     ("node-high", 40, 25),
@@ -56,7 +57,7 @@ fn levels() -> Levels {
     levels
 }
 
-/// What became of the requests of one flow: how long each took that was served, and how many were refused.
+/// One flow's results: the latency of each served request and the number rejected.
 #[derive(Default)]
 struct Outcome {
     took: Vec<Duration>,
@@ -71,7 +72,7 @@ impl Outcome {
     }
 }
 
-/// Requests of a flow, one in each interval, on a level.
+/// Sends a flow's requests to a level, one per interval.
 async fn flow(levels: Arc<Levels>, level: &'static str, hash: u64, every: Duration) -> Outcome {
     let metrics = levels.metrics().flow(level, "schema");
     let outcome = Arc::new(Mutex::new(Outcome::default()));
@@ -84,7 +85,7 @@ async fn flow(levels: Arc<Levels>, level: &'static str, hash: u64, every: Durati
         let (levels, outcome) = (levels.clone(), outcome.clone());
         let request = Arriving {
             metrics: metrics.clone(),
-            hash: hash.wrapping_mul(0x9e37_79b9_7f4a_7c15), // hands of near numbers would be alike
+            hash: hash.wrapping_mul(0x9e37_79b9_7f4a_7c15), // nearby numbers would get similar hands
             work: Work::seats(1),
             mutating: false,
             watch: false,
@@ -142,7 +143,7 @@ async fn a_flood_costs_others_little_and_the_exempt_nothing() {
         within("a node's heartbeat", &node.await.expect("no panic"), 2);
     }
     let exempt = exempt.await.expect("no panic");
-    let tick = Duration::from_millis(1); // of the clock's timers
+    let tick = Duration::from_millis(1); // timer resolution
     assert!(exempt.refused == 0 && exempt.took.iter().all(|took| *took <= RUNS + tick), "nothing exempt waits");
     lending.abort();
 }

@@ -1,4 +1,4 @@
-//! Levels with real waiters.
+//! Tests levels with real waiters.
 
 use std::{sync::Arc, time::Duration};
 
@@ -91,7 +91,7 @@ async fn a_turn_that_nobody_takes_goes_to_the_next() {
     let mut second = Box::pin(level.admit(request(&flow), LONG));
     assert!(futures_poll(&mut first).is_none() && futures_poll(&mut second).is_none());
     drop(seat); // the first is woken
-    drop(first); // and does not look any more
+    drop(first); // and is never polled again
     assert!(second.await.is_ok());
 }
 
@@ -152,7 +152,7 @@ fn requests_take_a_part_of_their_level_at_most() {
     check(4, 8, 1);
 }
 
-/// The answer, if it is there.
+/// Returns the future's output if it is ready.
 fn futures_poll<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     match std::pin::Pin::new(future).poll(&mut context) {

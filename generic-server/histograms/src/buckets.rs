@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-/// The narrowest buckets, 2^3 between a power of two and the next: each is less than 10% wider than the one before.
+/// The finest schema, with 2^3 buckets per power of two: each is less than 10% wider than the previous one.
 const SCHEMA: i32 = 3;
-/// The widest.
+/// The coarsest schema.
 const LAST_SCHEMA: i32 = -4;
-/// More buckets than that are made wider.
+/// The bucket count above which buckets are widened.
 const MAX_BUCKETS: usize = 160;
 /// The upper bound of the zero bucket: 2^-128.
 pub const ZERO_THRESHOLD: f64 = 2.938_735_877_055_719e-39;
 
-/// Lower bounds of the fractions of a value, from a half up to one, by schemas above zero: 2^(n / 2^schema) / 2.
+/// The lower bounds of a value's fraction, from a half up to one, for positive schemas: 2^(n / 2^schema) / 2.
 const FRACTIONS: [f64; 8] = [
     0.5,
     0.545_253_866_332_628_8,
@@ -38,27 +38,27 @@ impl Default for Buckets {
 }
 
 impl Buckets {
-    /// Buckets of this width that have counted this.
+    /// Creates buckets with the given schema and counts.
     pub fn new(schema: i32, zero: u64, counts: BTreeMap<i32, u64>) -> Self {
         Buckets { schema, zero, counts }
     }
 
-    /// How wide they are: 2^schema lie between a power of two and the next.
+    /// Returns the schema: there are 2^schema buckets per power of two.
     pub fn schema(&self) -> i32 {
         self.schema
     }
 
-    /// How many values were zero.
+    /// Returns the number of zero values.
     pub fn zero(&self) -> u64 {
         self.zero
     }
 
-    /// How many values were in which bucket, by index: bucket 0 ends with the value 1.
+    /// Returns the counts by bucket index. The upper bound of bucket 0 is 1.
     pub fn counts(&self) -> &BTreeMap<i32, u64> {
         &self.counts
     }
 
-    /// Counts a value. What is below zero counts as zero; what is no number does not count.
+    /// Records a value. Negative values count as zero, and NaN is ignored.
     pub fn observe(&mut self, value: f64) {
         if value.is_nan() {
             return;
@@ -71,13 +71,13 @@ impl Buckets {
         self.limit();
     }
 
-    /// As wide ones that have counted nothing.
+    /// Returns empty buckets with the same schema.
     #[must_use]
     pub fn none(&self) -> Buckets {
         Buckets::new(self.schema, 0, BTreeMap::new())
     }
 
-    /// Counts what others have counted.
+    /// Merges in the counts of other buckets.
     pub fn add(&mut self, others: &Buckets) {
         let mut others = others.clone();
         while self.schema > others.schema {
@@ -99,7 +99,7 @@ impl Buckets {
         }
     }
 
-    /// Makes one bucket of each two.
+    /// Merges adjacent pairs of buckets.
     fn widen(&mut self) {
         self.schema -= 1;
         for (index, count) in std::mem::take(&mut self.counts) {
@@ -108,8 +108,8 @@ impl Buckets {
         }
     }
 
-    /// Runs of buckets, each with how many are left out before it and how many there are, and what each bucket has counted
-    /// more than the one before. Of a gap of two or less the empty buckets are told.
+    /// Returns the bucket spans as offset and length, and each bucket's delta from the previous one. Gaps of two or
+    /// fewer are encoded as empty buckets.
     pub fn spans(&self) -> (Vec<(i32, u32)>, Vec<i64>) {
         let (mut spans, mut deltas): (Vec<(i32, u32)>, Vec<i64>) = (Vec::new(), Vec::new());
         let (mut next, mut before) = (0, 0);
@@ -137,7 +137,7 @@ impl Buckets {
     }
 }
 
-/// The bucket that a value above zero belongs to.
+/// Returns the bucket index of a positive value.
 fn index(value: f64, schema: i32) -> i32 {
     let beyond = i32::from(value.is_infinite());
     let (fraction, exponent) = parts(value.min(f64::MAX));
@@ -152,7 +152,8 @@ fn index(value: f64, schema: i32) -> i32 {
     index + beyond
 }
 
-/// A value as a fraction from a half up to one, times a power of two. The value is above the threshold, so it is normal.
+/// Splits a value into a fraction from a half up to one, and a power of two. The value is above the threshold, so it is
+/// normal.
 fn parts(value: f64) -> (f64, i32) {
     const EXPONENT: u64 = 0x7ff << 52;
     const OF_HALF: u64 = 1022;
@@ -186,7 +187,7 @@ mod tests {
     #[test]
     fn more_buckets_than_allowed_are_made_wider() {
         let mut buckets = Buckets::default();
-        // Values within their buckets: those at an end would depend on the last bit.
+        // Use values inside their buckets; those on a boundary would depend on the last bit.
         (0..MAX_BUCKETS as i32).for_each(|n| buckets.observe(2f64.powf((f64::from(n) - 0.5) / 8.0)));
         assert_eq!((buckets.schema, buckets.counts.len()), (3, 160));
         buckets.observe(0.1);

@@ -13,7 +13,7 @@ use prometheus::{
 /// Builds the descriptor of a metric family.
 ///
 /// # Panics
-/// If one of the names is no name.
+/// If a name is invalid.
 pub fn describe(name: &str, help: &str, labels: &[&str]) -> Desc {
     let desc = Desc::new(name.to_owned(), help.to_owned(), owned(labels), HashMap::new());
     desc.expect("names of families and labels are constants, and valid")
@@ -109,27 +109,27 @@ pub struct Members<T> {
 }
 
 impl<T: Clone> Members<T> {
-    /// None yet.
+    /// Creates an empty family.
     pub fn new(desc: Desc, kind: MetricType) -> Self {
         Members { desc, kind, all: Mutex::default() }
     }
 
-    /// The family's description.
+    /// Returns the family's descriptor.
     pub fn desc(&self) -> &Desc {
         &self.desc
     }
 
-    /// The member with these values of the labels, which is made if it is not there.
+    /// Returns the member with these label values, creating it if needed.
     pub fn with(&self, values: &[&str], make: impl FnOnce() -> T) -> T {
         lock(&self.all).entry(owned(values)).or_insert_with(make).clone()
     }
 
-    /// Forgets the member with these values of the labels.
+    /// Removes the member with these label values.
     pub fn forget(&self, values: &[&str]) {
         lock(&self.all).remove(&owned(values));
     }
 
-    /// The family, each of whose series is made of a member and its labels.
+    /// Collects the family, building one series from each member and its labels.
     pub fn collect(&self, series: impl Fn(Vec<LabelPair>, &T) -> Metric) -> Option<MetricFamily> {
         let all = lock(&self.all);
         let series = all.iter().map(|(values, member)| {

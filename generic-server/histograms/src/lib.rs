@@ -1,8 +1,8 @@
 //! Prometheus histograms with classic buckets and, after [`enable_native`], native buckets too (KEP-5808). Native
 //! buckets are sparse, and narrower for smaller values.
 //!
-//! The crate `prometheus` knows no native buckets. They are gathered as families of their own, which [`split`] takes out
-//! again: whoever shows metrics to others must call it.
+//! The `prometheus` crate does not support native buckets. They are gathered as separate families, which [`split`]
+//! extracts again; any code that exposes metrics must call it.
 
 mod buckets;
 pub mod families;
@@ -25,10 +25,10 @@ use prometheus::{
 
 use self::families::{Members, bucket, describe, lock, of_histogram};
 
-/// Whether histograms that are made from now on have native buckets. It is one for the process, as families of the storage are.
+/// Whether new histograms have native buckets. Process-wide, like the storage metric families.
 static NATIVE: AtomicBool = AtomicBool::new(false);
 
-/// Ends the names of families that carry native buckets; no other name has it.
+/// The name suffix unique to families that carry native buckets.
 const CARRIES: char = '\u{1}';
 
 /// Enables native buckets for histograms created from now on (feature gate NativeHistograms).
@@ -67,10 +67,10 @@ pub struct Histogram {
 }
 
 impl HistogramVec {
-    /// Histograms that observe nothing yet.
+    /// Creates an empty histogram family.
     ///
     /// # Errors
-    /// Names that are no names.
+    /// A name is invalid.
     pub fn new(opts: HistogramOpts, labels: &[&str]) -> Result<Self> {
         Self::with(opts, labels, NATIVE.load(Relaxed))
     }
@@ -82,20 +82,20 @@ impl HistogramVec {
         Ok(HistogramVec { classic, native })
     }
 
-    /// The histogram with these values of the labels.
+    /// Returns the histogram with these label values.
     ///
     /// # Panics
-    /// If there are more or fewer labels.
+    /// If the number of values does not match the number of labels.
     pub fn with_label_values(&self, values: &[&str]) -> Histogram {
         let classic = self.classic.with_label_values(values);
         let native = self.native.as_ref().map(|native| native.with(values, Arc::default));
         Histogram { classic, native }
     }
 
-    /// Forgets the histogram with these values of the labels.
+    /// Removes the histogram with these label values.
     ///
     /// # Errors
-    /// There is none.
+    /// No such histogram exists.
     pub fn remove_label_values(&self, values: &[&str]) -> Result<()> {
         if let Some(native) = &self.native {
             native.forget(values);
@@ -105,7 +105,7 @@ impl HistogramVec {
 }
 
 impl Histogram {
-    /// Counts a value, which is not below zero.
+    /// Records a non-negative value.
     pub fn observe(&self, value: f64) {
         self.classic.observe(value);
         if let Some(native) = &self.native {
@@ -126,7 +126,7 @@ impl Collector for HistogramVec {
     }
 }
 
-/// A family that carries native buckets.
+/// Builds a family that carries native buckets.
 fn carried(native: &Members<Arc<Mutex<Buckets>>>) -> Option<MetricFamily> {
     let mut family = native.collect(|labels, buckets| of_histogram(labels, lock(buckets).carried()))?;
     family.set_name(format!("{}{CARRIES}", family.name()));
@@ -158,7 +158,7 @@ pub fn split(families: Vec<MetricFamily>) -> (Vec<MetricFamily>, BTreeMap<String
 }
 
 impl Buckets {
-    /// A classic histogram that holds these: its buckets are a bucket's index and how many it has counted.
+    /// Encodes these buckets as a classic histogram whose buckets each hold an index and a count.
     fn carried(&self) -> proto::Histogram {
         let mut histogram = proto::Histogram::default();
         histogram.set_sample_count(self.zero());

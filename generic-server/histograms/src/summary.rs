@@ -16,13 +16,13 @@ use prometheus::{
 
 use crate::families::{Members, describe, summary};
 
-/// The quantiles that are told.
+/// The reported quantiles.
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
-/// What is older than twice this is no part of them.
+/// Half the age beyond which observations are excluded from the quantiles.
 const HALF_LIFE: Duration = Duration::from_secs(9000);
-/// Each power of two is divided into so many.
+/// The number of buckets per power of two.
 const PARTS: usize = 16;
-/// Powers of two microseconds: beyond the last are more than nineteen hours.
+/// The number of powers of two of microseconds, covering more than nineteen hours.
 const POWERS: usize = 36;
 
 /// A family of duration summaries, in seconds.
@@ -37,7 +37,7 @@ struct Times {
     count: AtomicU64,
     nanos: AtomicU64,
     recent: Box<[AtomicU32]>,
-    /// Those of before, and since when they are. Somebody who looks moves the recent ones there.
+    /// The time of the last rotation and the counts before it. Collection moves the recent counts here.
     older: Mutex<(Instant, Vec<u32>)>,
 }
 
@@ -47,7 +47,7 @@ impl Summaries {
         Summaries(Arc::new(Members::new(describe(name, help, labels), MetricType::SUMMARY)))
     }
 
-    /// The member with these values of the labels.
+    /// Returns the summary with these label values.
     pub fn with(&self, values: &[&str]) -> Summary {
         self.0.with(values, || {
             Summary(Arc::new(Times {
@@ -94,14 +94,14 @@ impl Summary {
     }
 }
 
-/// Where so many microseconds are counted.
+/// Returns the bucket for a duration in microseconds.
 fn place(micros: u64) -> usize {
     let Some(power) = micros.checked_ilog2() else { return 0 };
     let part = ((micros as u128 * PARTS as u128) >> power) as usize % PARTS;
     (power as usize * PARTS + part).min(PARTS * POWERS - 1)
 }
 
-/// The seconds in the middle of a place.
+/// Returns the midpoint of a bucket, in seconds.
 fn seconds(place: usize) -> f64 {
     let (power, part) = (place / PARTS, place % PARTS);
     let micros = (power as f64).exp2() * (1.0 + (part as f64 + 0.5) / PARTS as f64);
@@ -111,7 +111,7 @@ fn seconds(place: usize) -> f64 {
 fn of_quantile(counts: &[u32], quantile: f64) -> f64 {
     let all: u64 = counts.iter().map(|count| u64::from(*count)).sum();
     if all == 0 {
-        return f64::NAN; // nobody knows
+        return f64::NAN; // unknown
     }
     let wanted = (all as f64 * quantile).ceil() as u64;
     let mut below = 0;

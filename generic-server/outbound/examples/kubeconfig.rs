@@ -1,4 +1,4 @@
-//! Reads a kubeconfig file and says where its current context leads: `cargo run --example kubeconfig -- FILE`.
+//! Reads a kubeconfig file and prints the target of its current context: `cargo run --example kubeconfig -- FILE`.
 
 use std::{env, path::Path, process::ExitCode};
 

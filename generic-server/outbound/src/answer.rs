@@ -12,7 +12,7 @@ use apimachinery::{
 pub struct ReviewKind<'a> {
     /// The API group.
     pub group: &'a str,
-    /// The version that was asked in.
+    /// The version of the request.
     pub version: &'a str,
     /// The kind.
     pub kind: &'a str,
@@ -21,34 +21,34 @@ pub struct ReviewKind<'a> {
 /// The kinds registered in upstream's client, whose errors distinguish them from unregistered kinds.
 #[derive(Clone, Copy, Debug)]
 pub enum KnownKinds {
-    /// Those of admission and conversion.
+    /// The admission and conversion kinds.
     Admission,
-    /// All that are built in; and where upstream registers them, as its errors say.
+    /// All built-in kinds, with the registration site that upstream's errors cite.
     All(&'static str),
 }
 
 /// An error decoding a response. Displays the message of upstream's clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AnswerError {
-    /// It is no document.
+    /// The response is not a valid document.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// It is of another kind, or of another version of the kind.
+    /// The response has a different kind or version.
     #[error("converting ({version}.{kind}) to ({asked_version}.{asked_kind}): unknown conversion")]
     OtherKind {
-        /// The version that it is of.
+        /// The actual version.
         version: String,
-        /// The kind that it is of.
+        /// The actual kind.
         kind: String,
-        /// The version that was asked in.
+        /// The expected version.
         asked_version: String,
-        /// The kind that was asked.
+        /// The expected kind.
         asked_kind: String,
     },
-    /// It is of a kind that nobody knows.
+    /// The response has an unregistered kind.
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
-    /// A value in it is not of the type that its place has.
+    /// A field has the wrong type.
     #[error(transparent)]
     WrongType(#[from] WrongType),
 }
@@ -56,7 +56,7 @@ pub enum AnswerError {
 /// Parses a response. If it declares no kind, the request's kind is assumed.
 ///
 /// # Errors
-/// It is no document, or one of another kind.
+/// The body is malformed or of the wrong kind.
 pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
     read_by(body, asked, KnownKinds::Admission)
 }
@@ -64,7 +64,7 @@ pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
 /// Like [`read`], with the given set of registered kinds.
 ///
 /// # Errors
-/// As [`read`].
+/// See [`read`].
 pub fn read_by(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<Value, AnswerError> {
     let document = read_document(body)?;
     let text = |key: &str| document.str_at(&[key]).unwrap_or_default();
@@ -108,20 +108,20 @@ pub fn stated_kind(document: &Value) -> String {
 pub enum MemberType {
     /// A boolean.
     Bool,
-    /// Text.
+    /// A string.
     Text(&'static str),
     /// An object.
     Object(&'static str),
-    /// A list or map of texts.
+    /// A list or map of strings.
     Texts(&'static str),
-    /// A list of anything.
+    /// A list of any type.
     List(&'static str),
 }
 
 /// Checks the field types in a review's response. `name` is the prefix of its Go type names.
 ///
 /// # Errors
-/// The first that is of another type.
+/// Reports the first field with the wrong type.
 pub fn check_response(review: &Value, name: &str, members: &[(&str, MemberType)]) -> Result<(), WrongType> {
     check_part(review, "response", name, &format!("v1.{name}Response"), members)
 }
@@ -129,7 +129,7 @@ pub fn check_response(review: &Value, name: &str, members: &[(&str, MemberType)]
 /// Checks the types within one field of a document. `go_type` is that field's Go type: `v1.SubjectAccessReviewStatus`.
 ///
 /// # Errors
-/// The first that is of another type.
+/// Reports the first field with the wrong type.
 pub fn check_members(
     document: &Value,
     member: &str,

@@ -5,26 +5,26 @@ use std::{future::Future, time::Duration};
 /// Retry delays that grow with each attempt.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Backoff {
-    /// The first pause.
+    /// The initial delay.
     pub initial: Duration,
-    /// How much longer each pause is than the one before it.
+    /// The multiplier for each successive delay.
     pub factor: f64,
-    /// By how much a pause may be longer than that, as a part of it: callers that have failed together do not come back together.
+    /// The maximum extra delay, as a fraction, so that callers that fail together do not retry together.
     pub jitter: f64,
-    /// How many attempts there are in all.
+    /// The total number of attempts.
     pub attempts: u32,
 }
 
 impl Backoff {
-    /// Upstream's for webhooks that are asked while a request waits.
+    /// Returns upstream's backoff for webhooks called while a request waits.
     pub const fn for_webhooks(initial: Duration) -> Self {
         Backoff { initial, factor: 1.5, jitter: 0.2, attempts: 5 }
     }
 
-    /// Attempts until one succeeds or fails for good; the last failure is told.
+    /// Retries until an attempt succeeds or fails permanently. On failure, returns the last error.
     ///
     /// # Errors
-    /// That of the last attempt.
+    /// Returns the last attempt's error.
     pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
         self,
         mut attempt: impl FnMut() -> F,
@@ -43,7 +43,7 @@ impl Backoff {
     }
 }
 
-/// A random number from 0 to 1.
+/// Returns a random number from 0 to 1.
 fn fraction() -> f64 {
     f64::from(uuid::Uuid::new_v4().as_fields().0) / f64::from(u32::MAX)
 }

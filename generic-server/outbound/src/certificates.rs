@@ -8,13 +8,13 @@ use x509::{Flaws, X509Error};
 /// The component that calls the server.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
-    /// Calls of webhooks.
+    /// Webhook calls.
     Webhooks,
-    /// Requests that are handed to aggregated servers.
+    /// Requests proxied to aggregated servers.
     Aggregator,
 }
 
-/// The families, which are one in a process: by who asks, those without names and those signed with SHA-1.
+/// The process-wide counters, by caller, of certificates without names and certificates signed with SHA-1.
 static FAMILIES: LazyLock<[[IntCounter; 2]; 2]> = LazyLock::new(|| {
     let counter = |asker: &str, name: &str, help: &str| {
         IntCounter::new(format!("apiserver_{asker}_x509_{name}_total"), help).expect("constant names are valid")
@@ -29,7 +29,7 @@ static FAMILIES: LazyLock<[[IntCounter; 2]; 2]> = LazyLock::new(|| {
 
 pub(crate) fn register(registry: &Registry) {
     for family in FAMILIES.iter().flatten() {
-        // Another server in the same process (of a test) may have shown its own.
+        // Another server in the same process (in tests) may have registered its own.
         let _ = registry.register(Box::new(family.clone()));
     }
 }
@@ -42,17 +42,17 @@ pub struct ServerCertificates {
 }
 
 impl ServerCertificates {
-    /// None were seen yet.
+    /// Creates an instance that has seen no certificates.
     pub fn new(asker: Asker) -> Self {
         ServerCertificates { asker, shown: Arc::default() }
     }
 
-    /// The server has answered a request. Tells, by annotations of the audit log, what is wrong with its certificates.
+    /// Records a response, and reports problems with the server's certificates as audit annotations.
     pub fn answered(&self, host: &str, annotate: impl FnMut(String, &'static str)) {
         self.count(host, [self.shown.is_nameless(), self.shown.is_sha1()], annotate);
     }
 
-    /// A request has failed, for a reason that may be such a certificate.
+    /// Records a failed request, which such a certificate may have caused.
     pub fn failed(&self, host: &str, why: &str, annotate: impl FnMut(String, &'static str)) {
         self.count(host, [X509Error::tells_nameless(why), X509Error::tells_sha1(why)], annotate);
     }
@@ -67,7 +67,7 @@ impl ServerCertificates {
     }
 }
 
-/// As annotations name them, and why they are told.
+/// The annotation name and message for each problem.
 const KINDS: [(&str, &str); 2] = [
     ("missing-san", "relies on a legacy Common Name field instead of the SAN extension for subject validation"),
     ("insecure-sha1", "uses an insecure SHA-1 signature"),

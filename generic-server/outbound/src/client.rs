@@ -56,7 +56,7 @@ pub fn full(bytes: impl Into<Bytes>) -> OutboundBody {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
-/// How long a connection may take to come about.
+/// The connection timeout.
 const CONNECT: Duration = Duration::from_secs(5);
 /// How long an idle connection is kept.
 const IDLE: Duration = Duration::from_secs(60);
@@ -65,7 +65,7 @@ const IDLE: Duration = Duration::from_secs(60);
 /// defaults to the URL's host.
 ///
 /// # Errors
-/// The authorities, the certificate or the name cannot be used.
+/// The CA bundle, the certificate or the server name is unusable.
 pub fn client(
     trust: Trust<'_>,
     server_name: Option<String>,
@@ -77,7 +77,7 @@ pub fn client(
 /// Like [`client`], but opens connections with `dial`, if given.
 ///
 /// # Errors
-/// As [`client`].
+/// See [`client`].
 pub fn client_through(
     dial: Option<&Dial>,
     trust: Trust<'_>,
@@ -90,7 +90,7 @@ pub fn client_through(
 /// Like [`client_through`], but records flaws in the server's certificates.
 ///
 /// # Errors
-/// As [`client`].
+/// See [`client`].
 pub fn client_noting(
     dial: Option<&Dial>,
     trust: Trust<'_>,
@@ -101,7 +101,7 @@ pub fn client_noting(
     build(dial, trust, server_name, identity, Kind { plain: false, certificates: Some(certificates) })
 }
 
-/// A client of one webhook, which may send on to another place, with TLS or without it.
+/// Builds a client for one webhook, which may redirect to a URL with or without TLS.
 pub(crate) fn webhook_client(
     dial: Option<&Dial>,
     trust: Trust<'_>,
@@ -116,16 +116,16 @@ pub(crate) fn webhook_client(
 /// server. `dial`, if given, opens the connections.
 ///
 /// # Errors
-/// TLS cannot be spoken here.
+/// TLS cannot be set up.
 pub fn plain_client(dial: Option<&Dial>) -> Result<HttpsClient, ClientError> {
     build(dial, Trust::Anybody, None, None, Kind { plain: true, certificates: None })
 }
 
-/// What kinds of clients differ in.
+/// The settings that differ between kinds of clients.
 struct Kind<'a> {
-    /// It goes without TLS where the URL says so.
+    /// Whether URLs without TLS are allowed.
     plain: bool,
-    /// Where it is noted what is wrong with the server's certificates.
+    /// Where problems with the server's certificates are recorded.
     certificates: Option<&'a ServerCertificates>,
 }
 
@@ -153,8 +153,8 @@ fn pool(config: ClientConfig, dial: Option<&Dial>, name: Option<ServerName<'stat
         Some(name) => builder.with_server_name_resolver(FixedServerNameResolver::new(name)),
         None => builder,
     };
-    // Upgrades (exec, port-forward through an aggregated server) exist in HTTP/1.1 alone, and a connection a request
-    // spreads over the endpoints of a service.
+    // Upgrades (exec, port-forward through an aggregated server) exist only in HTTP/1.1, and one connection per request
+    // spreads load across a service's endpoints.
     let connector = builder.enable_http1().wrap_connector(Connector::new(dial.cloned(), CONNECT));
     Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector)
 }

@@ -10,7 +10,8 @@ use traces::Span;
 pub struct ClientSpan(Span);
 
 impl ClientSpan {
-    /// Begins the span in the current one, and tells the other server of it. `url`: where the request goes, for people.
+    /// Starts a child of the current span and propagates it to the remote server. `url` is the destination, for
+    /// display.
     pub fn begin(method: &Method, headers: &mut HeaderMap, url: &str) -> Self {
         let span = traces::client_span(name(method), |a| {
             let parsed: Option<Uri> = url.parse().ok();
@@ -31,7 +32,7 @@ impl ClientSpan {
         ClientSpan(span)
     }
 
-    /// There is an answer.
+    /// Records a response.
     pub fn answered(&self, code: StatusCode) {
         let is_failure = code.is_client_error() || code.is_server_error();
         self.0.describe(|a| {
@@ -45,13 +46,13 @@ impl ClientSpan {
         }
     }
 
-    /// There is none.
+    /// Records a failure without a response.
     pub fn failed(&self, why: &str) {
         self.0.failed(why);
     }
 }
 
-/// What the span of a request is called, as OpenTelemetry has it.
+/// Returns a request's span name, following OpenTelemetry.
 fn name(method: &Method) -> Cow<'static, str> {
     match *method {
         Method::GET => Cow::Borrowed("HTTP GET"),

@@ -31,7 +31,7 @@ pub struct Connector {
 }
 
 impl Connector {
-    /// Opens them itself within `patience`, unless `dial` does.
+    /// Creates a connector that uses `dial` if given, and otherwise connects directly within `patience`.
     pub(crate) fn new(dial: Option<Dial>, patience: Duration) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
@@ -43,9 +43,9 @@ impl Connector {
 
 /// A direct or proxied connection.
 pub enum Connecting {
-    /// To the server itself.
+    /// A direct connection.
     Direct(TokioIo<TcpStream>),
-    /// Through a proxy.
+    /// A connection through a proxy.
     Proxied(TokioIo<Box<dyn Stream>>),
 }
 
@@ -68,7 +68,7 @@ impl Service<Uri> for Connector {
         };
         let default = if uri.scheme_str() == Some("http") { 80 } else { 443 };
         let address = format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default));
-        // Twice as long: the proxy is on the way.
+        // Double the timeout for the extra hop through the proxy.
         let (dialing, patience) = (dial(address.clone()), self.patience * 2);
         Box::pin(async move {
             let dialed = tokio::time::timeout(patience, dialing).await;

@@ -11,19 +11,19 @@ use http::{Response, header};
 pub struct CallError {
     text: String,
     kind: ErrorKind,
-    /// Whether somebody has answered.
+    /// Whether a response was received.
     answered: bool,
-    /// How long the other side asks to be left alone.
+    /// The retry delay that the peer requested.
     retry_after: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ErrorKind {
-    /// Time is over, here or there.
+    /// A local or remote timeout.
     Timeout,
-    /// It may go better the next time.
+    /// A failure that a retry may fix.
     Transient,
-    /// It will not.
+    /// A permanent failure.
     Final,
 }
 
@@ -32,17 +32,17 @@ impl CallError {
         CallError { text: text.into(), kind, answered: false, retry_after: None }
     }
 
-    /// What was answered is of no use.
+    /// Creates an error for an unusable response.
     pub fn of_answer(why: impl fmt::Display) -> Self {
         Self::new(why.to_string(), ErrorKind::Final)
     }
 
-    /// There was no answer in time.
+    /// Creates a timeout error.
     pub(super) fn timeout(text: impl Into<String>) -> Self {
         Self::new(text, ErrorKind::Timeout)
     }
 
-    /// There was no answer.
+    /// Creates an error for a transport failure.
     pub(super) fn of_transport(text: impl Into<String>, error: &(dyn Error + 'static)) -> Self {
         let kind = match () {
             () if is_io(error, io::ErrorKind::ConnectionReset) => ErrorKind::Transient,
@@ -52,7 +52,7 @@ impl CallError {
         Self::new(text, kind)
     }
 
-    /// The answer's code is of no success.
+    /// Creates an error for an unsuccessful status code.
     pub(super) fn of_status(code: u16, content_type: &str, body: &[u8], retry_after: Option<Duration>) -> Self {
         let (text, said) = status(code, content_type, body);
         let reason = said.unwrap_or(match code {
@@ -70,8 +70,8 @@ impl CallError {
         CallError { answered: true, retry_after, ..Self::new(text, kind) }
     }
 
-    /// Whether it may go better soon: a connection that was reset, an answer that speaks of a trouble of its own, of too little
-    /// time or too many requests, or one that asks to come again.
+    /// Returns whether a retry may succeed: after a connection reset, or a response that reports an internal error, a
+    /// timeout or too many requests, or that asks for a retry.
     pub fn is_transient(&self) -> bool {
         match self.kind {
             ErrorKind::Transient => true,
@@ -80,18 +80,18 @@ impl CallError {
         }
     }
 
-    /// Whether time was over, here or there.
+    /// Returns whether the call timed out, locally or remotely.
     pub fn is_timeout(&self) -> bool {
         self.kind == ErrorKind::Timeout
     }
 
-    /// How long to wait before the same call is made again, if the other side asks for that.
+    /// Returns the retry delay, if the peer requested one.
     pub(super) fn pause(&self) -> Option<Duration> {
         self.retry_after
     }
 }
 
-/// Whether an error of the operating system of this kind is in an error.
+/// Returns whether the error chain contains an OS error of this kind.
 fn is_io(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
@@ -99,7 +99,7 @@ fn is_io(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
         if io.is_some_and(|io| io.kind() == kind) {
             return true;
         }
-        // What an error of this type wraps is not its source.
+        // An I/O error does not report the error it wraps as its source.
         cause = match io.and_then(io::Error::get_ref) {
             Some(inner) => Some(inner),
             None => error.source(),
@@ -108,7 +108,7 @@ fn is_io(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
     false
 }
 
-/// How long an answer asks its client to wait, where clients wait for that: too many requests, or a trouble of the server.
+/// Returns a response's retry delay, where clients honor it: on too many requests or a server error.
 pub(super) fn retry_after<B>(answer: &Response<B>) -> Option<Duration> {
     let code = answer.status().as_u16();
     let seconds = answer.headers().get(header::RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
@@ -124,7 +124,7 @@ pub fn root_cause(error: &(dyn Error + 'static)) -> String {
     cause.to_string()
 }
 
-/// A failure to connect that says by itself what was dialed.
+/// A connection error whose message already names the dialed address.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct EgressError(pub(crate) String);
@@ -140,11 +140,11 @@ pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> St
             return why.clone();
         }
         if let Some(io) = error.downcast_ref::<io::Error>() {
-            // TLS says so as well where the other side is gone without a word.
+            // TLS also reports this when the peer disconnects abruptly.
             if io.kind() == io::ErrorKind::UnexpectedEof {
                 return "EOF".to_owned();
             }
-            // What an error of this type wraps is not its source.
+            // An I/O error does not report the error it wraps as its source.
             if let Some(inner) = io.get_ref() {
                 cause = Some(inner);
                 continue;
@@ -183,7 +183,7 @@ fn handshake(error: &rustls::Error) -> String {
     }
 }
 
-/// What Go says of an alert.
+/// Returns Go's message for an alert.
 fn alert_text(alert: rustls::AlertDescription) -> String {
     use rustls::AlertDescription as Alert;
     let text = match alert {
@@ -224,11 +224,11 @@ fn alert_text(alert: rustls::AlertDescription) -> String {
     text.to_owned()
 }
 
-/// So much of a text is told.
+/// The maximum bytes of text quoted.
 const MAX_TEXT: usize = 2048;
 
-/// What a status code that is no success means, as upstream's client says it: a failure that it speaks of itself, or what
-/// the code means, and the reason that it states. Only text is repeated.
+/// Describes an unsuccessful response as upstream's client does: the message and reason of a failure Status, or else
+/// the meaning of the code. Only text bodies are quoted.
 fn status(code: u16, content_type: &str, body: &[u8]) -> (String, Option<&'static str>) {
     if let Ok(document) = json::decode(body)
         && document.str_at(&["kind"]) == Some("Status")

@@ -16,16 +16,16 @@ use super::{HttpsClient, failure, full, redirect, webhook::Call};
 pub struct Fetched {
     /// The status code.
     pub status: u16,
-    /// What the body is said to be.
+    /// The declared content type.
     pub content_type: String,
-    /// How long it may be kept; `None` if nothing was said about that.
+    /// How long the response may be cached; `None` if unspecified.
     pub max_age: Option<Duration>,
     /// The body.
     pub body: Bytes,
 }
 
 impl Fetched {
-    /// Code and words of the status, as Go prints them.
+    /// Returns the status code and reason phrase, as Go prints them.
     pub fn status_line(&self) -> String {
         let reason =
             StatusCode::from_u16(self.status).ok().and_then(|code| code.canonical_reason()).unwrap_or_default();
@@ -34,7 +34,7 @@ impl Fetched {
 }
 
 impl Fetched {
-    /// A failure: its status, and how the document begins.
+    /// Describes a failure with its status and the start of its body.
     pub fn said(&self) -> String {
         let shown = &self.body[..self.body.len().min(MAX_SHOWN)];
         format!("{} {}", self.status_line(), String::from_utf8_lossy(shown))
@@ -44,20 +44,20 @@ impl Fetched {
 /// An error fetching a document. Displays the message of Go's HTTP client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GetError {
-    /// Nothing was answered.
+    /// No response was received.
     #[error("Get {}: {failure}", quote(.url))]
     Request {
-        /// Where it was asked for, perhaps another place than at first.
+        /// The requested URL, possibly after redirects.
         url: String,
-        /// Why.
+        /// The cause.
         failure: GetFailure,
     },
-    /// What was answered could not be read to its end.
+    /// The response body could not be read completely.
     #[error("unable to read response body of {}: {failure}", quote(.url))]
     Body {
-        /// Where it was asked for, perhaps another place than at first.
+        /// The requested URL, possibly after redirects.
         url: String,
-        /// Why.
+        /// The cause.
         failure: GetFailure,
     },
 }
@@ -65,31 +65,31 @@ pub enum GetError {
 /// The cause of a failed fetch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GetFailure {
-    /// The URL is none, or an answer sends on to where nobody can go; what Go says of it.
+    /// The URL is invalid or a redirect cannot be followed. Holds Go's message.
     #[error("{0}")]
     Place(String),
-    /// No secure connection leads there.
+    /// The URL's scheme is not secure.
     #[error("unsupported protocol scheme {}", quote(.0))]
     Scheme(String),
-    /// The connection failed; what Go says of it.
+    /// The connection failed. Holds Go's message.
     #[error("{0}")]
     Transport(String),
-    /// Time is over.
+    /// The request timed out.
     #[error("context deadline exceeded")]
     Timeout,
-    /// It has more bytes than this.
+    /// The body exceeds this many bytes.
     #[error("it is larger than {0} bytes")]
     TooLarge(usize),
 }
 
-/// So much of a failure's document is repeated, in bytes.
+/// The maximum bytes quoted from an error body.
 const MAX_SHOWN: usize = 1024;
 
 /// Fetches a document, with an optional bearer token. The token is sent only to the host of `url`, and nothing is sent
 /// over an insecure connection.
 ///
 /// # Errors
-/// It could not be had.
+/// The document cannot be fetched.
 pub async fn get(client: &HttpsClient, url: &str, token: Option<&str>, call: Call) -> Result<Fetched, GetError> {
     let deadline = Instant::now() + call.timeout;
     let first: Option<String> = authority(url);
@@ -152,7 +152,7 @@ async fn read(response: Response<Incoming>, url: &str, limit: usize, deadline: I
     }
 }
 
-/// How long a document may be kept (RFC 9111).
+/// Returns how long a response may be cached (RFC 9111).
 fn max_age(cache_control: &str, age: &str) -> Option<Duration> {
     let directives = || cache_control.split(',').map(|d| d.trim().to_ascii_lowercase());
     if directives().any(|d| d == "no-store" || d.starts_with("no-cache")) {
@@ -160,7 +160,7 @@ fn max_age(cache_control: &str, age: &str) -> Option<Duration> {
     }
     let seconds: u64 = directives().find_map(|d| d.strip_prefix("max-age=")?.trim_matches('"').parse().ok())?;
     let age = age.trim().parse().unwrap_or(0);
-    // Nobody's keys are good for longer than a day without a look.
+    // Never trust keys for more than a day without checking again.
     Some(Duration::from_secs(seconds.saturating_sub(age).min(24 * 3600)))
 }
 

@@ -20,17 +20,17 @@ pub use error::{KubeconfigError, KubeconfigFault};
 pub struct Kubeconfig {
     /// The server's URL, with its path.
     pub server: String,
-    /// The name that its certificate must have, if that is not the URL's host.
+    /// The name required in its certificate, if not the URL's host.
     pub server_name: Option<String>,
-    /// Whether any certificate will do.
+    /// Whether any certificate is accepted.
     pub insecure: bool,
-    /// The authorities that its certificate is judged by; none: those of the machine.
+    /// The CAs that verify its certificate; the system roots if unset.
     pub authorities: Option<ContentSource>,
-    /// The certificate to show, and its key.
+    /// The client certificate and key.
     pub identity: Option<(ContentSource, ContentSource)>,
-    /// What to say in the Authorization header.
+    /// The credentials for the Authorization header.
     pub credentials: Credentials,
-    /// Headers to act as somebody else.
+    /// The impersonation headers.
     pub impersonation: Vec<(String, String)>,
 }
 
@@ -46,19 +46,19 @@ pub enum ContentSource {
 /// The credentials of a client.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Credentials {
-    /// Nothing.
+    /// No credentials.
     #[default]
     None,
     /// A bearer token.
     Token(String),
     /// A bearer token in a file, which may change.
     TokenFile(PathBuf),
-    /// A name and a password.
+    /// A username and password.
     Basic(String, String),
 }
 
 impl fmt::Debug for Kubeconfig {
-    /// Without secrets.
+    /// Omits secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Kubeconfig").field("server", &self.server).finish_non_exhaustive()
     }
@@ -68,12 +68,12 @@ impl Kubeconfig {
     /// Reads a file. Paths in it are relative to its directory.
     ///
     /// # Errors
-    /// What is wrong with it, with its name.
+    /// The file is unusable. The error includes its name.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
         load(path, Self::of)
     }
 
-    /// The users of a file, whoever they are for, and the name of the current context's. Paths in it are relative to its
+    /// Reads all of a file's users, and the name of the current context's user. Paths are relative to the file's
     /// directory.
     pub(crate) fn users(path: &Path) -> Result<(Vec<(String, Self)>, String), KubeconfigError> {
         load(path, Self::users_of)
@@ -96,7 +96,7 @@ impl Kubeconfig {
         Ok((users, current))
     }
 
-    /// One that names no server and no user.
+    /// Returns a configuration with no server or user.
     fn of_nobody() -> Self {
         Kubeconfig {
             server: String::new(),
@@ -109,7 +109,7 @@ impl Kubeconfig {
         }
     }
 
-    /// Whether something is said in other files, which may change.
+    /// Returns whether it references other files, which may change.
     pub(crate) fn names_files(&self) -> bool {
         let is_file = |source: &ContentSource| matches!(source, ContentSource::File(_));
         self.authorities.as_ref().is_some_and(is_file)
@@ -117,7 +117,7 @@ impl Kubeconfig {
             || matches!(self.credentials, Credentials::TokenFile(_))
     }
 
-    /// The current context of a decoded file.
+    /// Resolves the current context of a decoded file.
     fn of(document: &Value, directory: &Path) -> Result<Self, KubeconfigFault> {
         let root = Part { value: document, name: "config", of: "", directory };
         let context_name = root.text("current-context")?;
@@ -132,7 +132,7 @@ impl Kubeconfig {
         };
         let user = root.named("users", "user", &user_name)?;
         let mut config = cluster.cluster(&cluster_name).map_err(KubeconfigFault::invalid)?;
-        // What a user says of itself is said over TLS only.
+        // User credentials are sent only over TLS.
         if let Some(user) = user.filter(|_| config.server.starts_with("https://")) {
             user.user(&user_name, &mut config).map_err(KubeconfigFault::invalid)?;
         }
@@ -140,7 +140,7 @@ impl Kubeconfig {
     }
 }
 
-/// What `read` makes of the document in a file and of the directory that paths in it are relative to.
+/// Calls `read` with the decoded file and the base directory for its relative paths.
 fn load<T>(path: &Path, read: impl FnOnce(&Value, &Path) -> Result<T, KubeconfigFault>) -> Result<T, KubeconfigError> {
     let text = std::fs::read(path);
     let text = text.map_err(|error| KubeconfigError::Open { path: path.to_owned(), why: plain(&error) })?;
@@ -149,12 +149,12 @@ fn load<T>(path: &Path, read: impl FnOnce(&Value, &Path) -> Result<T, Kubeconfig
     found.map_err(|fault| KubeconfigError::Load { path: path.to_owned(), fault })
 }
 
-/// An object of the file.
+/// An object in the file.
 struct Part<'a> {
     value: &'a Value,
-    /// What kind of object.
+    /// The kind of object.
     name: &'a str,
-    /// What the list calls it.
+    /// The name of its list entry.
     of: &'a str,
     directory: &'a Path,
 }
@@ -193,7 +193,7 @@ impl<'a> Part<'a> {
         }
     }
 
-    /// The entry of this name of a list of named objects.
+    /// Finds an entry by name in a list of named objects.
     fn named(&self, list: &str, key: &'a str, name: &'a str) -> Result<Option<Part<'a>>, KubeconfigFault> {
         let mut entries = self.list(list)?.iter().filter(|entry| entry.str_at(&["name"]).unwrap_or_default() == name);
         let Some(entry) = entries.next() else { return Ok(None) };
@@ -208,7 +208,7 @@ impl<'a> Part<'a> {
         }))
     }
 
-    /// What a file or what base64 says, not both.
+    /// Reads either a file reference or base64 data, but not both.
     fn source(&self, file: &str, data: &str) -> Result<Option<ContentSource>, KubeconfigFault> {
         let (path, text) = (self.text(file)?, self.text(data)?);
         if !path.is_empty() && !text.is_empty() {
@@ -307,7 +307,7 @@ impl<'a> Part<'a> {
     }
 }
 
-/// The document of a file, JSON or YAML.
+/// Decodes a JSON or YAML file.
 fn decode(text: &[u8]) -> Result<Value, KubeconfigFault> {
     let is_json = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
     let document = match is_json {
@@ -325,24 +325,24 @@ fn decode(text: &[u8]) -> Result<Value, KubeconfigFault> {
     Err(KubeconfigFault::UnknownKind { kind: kind.to_owned(), version: version.to_owned() })
 }
 
-/// What the system said, as Go says it.
+/// Formats an OS error as Go does.
 fn plain(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
-/// A byte of a header's name: what has no place there is escaped.
+/// Encodes one byte of a header name, escaping it if it is not allowed.
 fn header_byte(byte: u8) -> String {
     let plain = byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte);
     if plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }
 
-/// A URL that has a scheme and a host.
+/// Parses a URL that has a scheme and a host.
 fn whole(text: &str) -> Option<GoUrl<'_>> {
     GoUrl::parse(text).ok().filter(|url| !url.scheme.is_empty() && !url.host.is_empty())
 }
 
-/// The URL of a server, which may be a host and a port only.
+/// Builds the URL of a server, which may be given as just a host and port.
 fn url(server: &str, tls: bool) -> Result<String, KubeconfigFault> {
     if let Some(url) = whole(server) {
         if !matches!(url.scheme.as_str(), "http" | "https") {

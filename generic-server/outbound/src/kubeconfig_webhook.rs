@@ -18,7 +18,7 @@ use crate::{
     webhook::Access,
 };
 
-/// How often files are read that the kubeconfig names (client-go: tokens once a minute).
+/// The reload interval for files that the kubeconfig references (client-go reloads tokens once a minute).
 const READ_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A webhook client configured by a kubeconfig file.
@@ -26,17 +26,17 @@ pub struct KubeconfigWebhook {
     config: Kubeconfig,
     dial: Option<Dial>,
     current: ArcSwap<Loaded>,
-    /// When the files were read last.
+    /// When the files were last read.
     read: Mutex<Instant>,
 }
 
-/// What the files said, and the webhook made of it.
+/// The file contents and the webhook built from them.
 struct Loaded {
     files: Files,
     webhook: Webhook,
 }
 
-/// The content of everything that may be in a file.
+/// The contents of all settings that can come from a file.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Files {
     bundle: Vec<u8>,
@@ -45,18 +45,18 @@ pub(crate) struct Files {
 }
 
 impl KubeconfigWebhook {
-    /// Reads a kubeconfig file and those that it names.
+    /// Reads a kubeconfig file and the files it references.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// One of the files is unusable.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
         Self::load_through(path, None)
     }
 
-    /// The same, whose connections are opened by `dial`, if there is one.
+    /// Loads a webhook that connects through `dial`, if given.
     ///
     /// # Errors
-    /// What is wrong with the files.
+    /// One of the files is unusable.
     pub fn load_through(path: &Path, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
         let config = Kubeconfig::load(path)?;
         let files = Files::read(&config)?;
@@ -65,17 +65,17 @@ impl KubeconfigWebhook {
         Ok(KubeconfigWebhook { config, dial, current: ArcSwap::from_pointee(loaded), read: Mutex::new(Instant::now()) })
     }
 
-    /// Sends a document and gives the answer's body.
+    /// Sends a document and returns the response body.
     ///
     /// # Errors
-    /// Why there is none.
+    /// The call fails.
     pub async fn call(&self, document: impl Into<Bytes>, call: Call) -> Result<Bytes, CallError> {
         self.reread().await;
         let current = self.current.load_full();
         current.webhook.call(document, call).await
     }
 
-    /// Takes what the files say now, once in a while. Where they say nothing that can be used, what they said before counts.
+    /// Reloads the files periodically, keeping the previous contents if the new ones are unusable.
     async fn reread(&self) {
         let is_due = {
             let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
@@ -164,7 +164,7 @@ impl Loaded {
     }
 }
 
-/// The headers that say who calls.
+/// Builds the headers that identify the caller.
 pub(crate) fn headers_of(config: &Kubeconfig, files: &Files) -> Result<HeaderMap, KubeconfigError> {
     let mut headers = HeaderMap::new();
     let authorization = match (&config.credentials, &files.token) {
@@ -198,7 +198,7 @@ mod tests {
 
     use super::*;
 
-    /// A server without TLS that answers each request by what `answer` makes of the number of requests before and of it.
+    /// Starts a plaintext server that responds by calling `answer` with the number of earlier requests and the request.
     async fn serve(answer: fn(usize, &Request<Incoming>) -> Response<Full<Bytes>>) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

@@ -1,7 +1,10 @@
 //! Outbound requests to aggregated API servers, webhooks, kubelets, pods and services.
 //!
-//! `client` makes HTTPS clients, `egress` opens their connections through proxies where it is configured, `resolve` finds services, `webhook` sends a document and gets the answer, with a deadline and a limit, and
-//! with upstream's words for what goes wrong (`failure`); `get` fetches one, `kubeconfig_webhook` is a webhook that a `kubeconfig` file names, `webhook_users` says as whom others are called, and `backoff` says when a call is made again. `redirect` follows answers to another place, `answer` reads what kind of document came.
+//! `client` builds HTTPS clients, `egress` routes their connections through configured proxies, and `resolve` finds
+//! services. `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's error
+//! messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig` file,
+//! `webhook_users` selects credentials for other webhooks, and `backoff` schedules retries. `redirect` follows
+//! redirects, and `answer` reads a response's kind.
 //!
 //! ```
 //! use std::{cell::Cell, time::Duration};

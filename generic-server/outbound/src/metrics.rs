@@ -7,7 +7,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, cor
 
 use crate::certificates;
 
-/// The families, which are one in a process.
+/// The process-wide metric families.
 struct Families {
     requests: IntCounterVec,
     durations: HistogramVec,
@@ -15,7 +15,7 @@ struct Families {
     response_sizes: HistogramVec,
 }
 
-/// Seconds.
+/// Bucket bounds, in seconds.
 const SECONDS: [f64; 12] = [0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0, 30.0, 60.0];
 const BYTES: [f64; 11] =
     [64.0, 256.0, 512.0, 1024.0, 4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
@@ -44,13 +44,13 @@ pub fn register_requests(registry: &Registry) {
         Box::new(response_sizes.clone()),
     ];
     for family in all {
-        // Another server in the same process (of a test) may have shown its own.
+        // Another server in the same process (in tests) may have registered its own.
         let _ = registry.register(family);
     }
     certificates::register(registry);
 }
 
-/// A request with a body of so many bytes has an answer, or none.
+/// Records a request's body size and its response status, if any.
 pub(crate) fn sent(method: &Method, host: &str, bytes: usize, answer: Option<StatusCode>) {
     let code = answer.as_ref().map_or("<error>", StatusCode::as_str);
     FAMILIES.requests.with_label_values(&[code, method.as_str(), host]).inc();
@@ -59,12 +59,12 @@ pub(crate) fn sent(method: &Method, host: &str, bytes: usize, answer: Option<Sta
     }
 }
 
-/// A call, with all its requests, took so long.
+/// Records the duration of a call, including all its requests.
 pub(crate) fn took(method: &Method, host: &str, time: Duration) {
     FAMILIES.durations.with_label_values(&[method.as_str(), host]).observe(time.as_secs_f64());
 }
 
-/// An answer has so many bytes.
+/// Records a response's size in bytes.
 pub(crate) fn received(method: &Method, host: &str, bytes: usize) {
     FAMILIES.response_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
 }

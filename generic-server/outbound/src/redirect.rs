@@ -3,22 +3,22 @@
 use apimachinery::meta::{go_text::quote, go_url::GoUrl};
 use http::{Method, Response, StatusCode, header};
 
-/// So many requests are made in all.
+/// The maximum total number of requests.
 const MAX_REQUESTS: usize = 10;
 
-/// Where a request goes on.
+/// The target of a redirect.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Next {
     pub(crate) url: String,
     pub(crate) method: Method,
-    /// Whether the document is sent along.
+    /// Whether the body is resent.
     pub(crate) with_body: bool,
 }
 
-/// Where an answer sends its client, which has made `requests` so far; `None`: nowhere.
+/// Returns the redirect target after `requests` requests, or `None` if there is none.
 ///
 /// # Errors
-/// Why it cannot be followed: what Go's client says, with the URL that it says it of.
+/// The redirect cannot be followed. Returns the Go client's message and the URL it refers to.
 pub(crate) fn next<B>(
     answer: &Response<B>,
     url: &str,

@@ -10,16 +10,16 @@ use crate::egress::Egress;
 /// A reference to a service and port.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ServiceRef {
-    /// Its namespace.
+    /// The service's namespace.
     pub namespace: Str,
-    /// Its name.
+    /// The service's name.
     pub name: Str,
     /// The port of the service.
     pub port: u16,
 }
 
 impl ServiceRef {
-    /// The name that the server's certificate must have.
+    /// Returns the name required in the server's certificate.
     pub fn server_name(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
     }
@@ -28,9 +28,9 @@ impl ServiceRef {
 /// The reason a service is unavailable, as reported in the `Available` condition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Unavailable {
-    /// A word for programs.
+    /// A machine-readable reason.
     pub reason: &'static str,
-    /// A sentence for people.
+    /// A human-readable message.
     pub message: String,
 }
 
@@ -40,21 +40,21 @@ pub enum ResolveError {
     /// There is no such service.
     #[error("service {0:?} not found")]
     NotFound(Str),
-    /// It has no cluster IP.
+    /// The service has no cluster IP.
     #[error("cannot route to service with ClusterIP \"None\"")]
     Headless,
-    /// It does not listen on this port.
+    /// The service does not expose this port.
     #[error("no service port {port} found for service {name:?}")]
     NoPort {
-        /// Its name.
+        /// The service's name.
         name: Str,
         /// The port.
         port: u16,
     },
-    /// Nothing is behind it that is ready.
+    /// The service has no ready endpoints.
     #[error("no endpoints available for service {0:?}")]
     NoEndpoints(Str),
-    /// It is of a type that is not dialled.
+    /// The service's type cannot be dialed.
     #[error("unsupported service type {0:?}")]
     Type(String),
 }
@@ -63,23 +63,23 @@ pub enum ResolveError {
 pub struct Resolver {
     /// The services.
     pub services: Arc<Cache>,
-    /// What the keys of services start with.
+    /// The key prefix of services.
     pub service_prefix: Str,
     /// The endpoint slices.
     pub slices: Arc<Cache>,
-    /// What the keys of endpoint slices start with.
+    /// The key prefix of endpoint slices.
     pub slice_prefix: Str,
-    /// Whether endpoints are dialled, rather than the cluster IP.
+    /// Whether to dial endpoints instead of the cluster IP.
     pub to_endpoints: bool,
-    /// Through which proxies connections leave.
+    /// The egress proxies.
     pub egress: Egress,
 }
 
 impl Resolver {
-    /// Host and port to dial.
+    /// Returns the host and port to dial.
     ///
     /// # Errors
-    /// There is nowhere to dial.
+    /// There is no address to dial.
     pub fn resolve(&self, service: &ServiceRef) -> Result<(String, u16), ResolveError> {
         let ServiceRef { name, port, .. } = service;
         let found = self.find(service).ok_or_else(|| ResolveError::NotFound(name.clone()))?;
@@ -100,7 +100,8 @@ impl Resolver {
                 endpoint(&self.slices_of(service), port_name, family.unwrap_or_default())
                     .ok_or_else(|| ResolveError::NoEndpoints(name.clone()))
             }
-            // A name is nobody's endpoint: whoever may write services must not send this server's identity anywhere.
+            // An external name is not an endpoint: users who can write services must not be able to send this server's
+            // identity to arbitrary hosts.
             "ExternalName" if !self.to_endpoints => {
                 Ok((found.str_at(&["spec", "externalName"]).unwrap_or_default().to_owned(), *port))
             }
@@ -108,10 +109,10 @@ impl Resolver {
         }
     }
 
-    /// Whether the service is there and, if it has a cluster IP, has something behind it.
+    /// Checks that the service exists and, if it has a cluster IP, has endpoints.
     ///
     /// # Errors
-    /// What the condition `Available` says.
+    /// Returns the failure to report in the `Available` condition.
     pub fn check(&self, service: &ServiceRef) -> Result<(), Unavailable> {
         let ServiceRef { namespace, name, port } = service;
         let found = self.find(service).ok_or_else(|| Unavailable {
@@ -159,13 +160,13 @@ impl Resolver {
     }
 }
 
-/// The port of a service with this number.
+/// Returns the service port with this number.
 fn service_port(service: &Value, port: u16) -> Option<&Value> {
     let ports = service.at(&["spec", "ports"]).and_then(Value::as_array)?;
     ports.iter().find(|p| p.get("port").and_then(Value::as_i64) == Some(i64::from(port)))
 }
 
-/// Any ready endpoint that serves the named port; one of the service's first address family if there is one.
+/// Picks a ready endpoint for the named port, preferring the service's first address family.
 fn endpoint(slices: &[Value], port_name: &str, family: &str) -> Option<(String, u16)> {
     let any = uuid::Uuid::new_v4().as_u64_pair().0 as usize;
     let is_preferred = |slice: &&Value| slice.str_at(&["addressType"]) == Some(family);
@@ -184,7 +185,7 @@ fn endpoint(slices: &[Value], port_name: &str, family: &str) -> Option<(String, 
     })
 }
 
-/// All items, beginning somewhere in the middle.
+/// Iterates over all items from an arbitrary offset.
 fn from_any(items: &[Value], any: usize) -> impl Iterator<Item = &Value> {
     let (before, after) = items.split_at(any.checked_rem(items.len()).unwrap_or_default());
     after.iter().chain(before)

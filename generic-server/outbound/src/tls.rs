@@ -13,11 +13,11 @@ use crate::certificates::ServerCertificates;
 /// The trust roots for verifying server certificates.
 #[derive(Clone, Copy, Debug)]
 pub enum Trust<'a> {
-    /// Those that these authorities (PEM) have signed.
+    /// Certificates signed by these CAs (PEM).
     Bundle(&'a [u8]),
-    /// Those that the machine believes.
+    /// Certificates that the system trusts.
     System,
-    /// Any, as long as the server holds its key.
+    /// Any certificate whose key the server holds.
     Anybody,
 }
 
@@ -35,26 +35,26 @@ pub struct Identity {
 /// An error building a client.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ClientError {
-    /// TLS cannot be spoken as configured.
+    /// The TLS configuration is unusable.
     #[error(transparent)]
     Tls(#[from] rustls::Error),
-    /// The bundle holds no authority that can be trusted.
+    /// The bundle contains no usable CA.
     #[error(transparent)]
     Authorities(#[from] BundleError),
-    /// This server's own certificate and key cannot be shown; the text says which of the two is wrong, and how.
+    /// This server's own certificate or key is unusable; the message says which and why.
     #[error("{0}")]
     Identity(String),
-    /// The name that the other certificate must have is neither a DNS name nor an IP address.
+    /// The name required in the peer's certificate is neither a DNS name nor an IP address.
     #[error("invalid dns name")]
     ServerName(String),
 }
 
-/// The name that a certificate must have, as TLS takes it.
+/// Parses the name required in a certificate into a TLS server name.
 pub(crate) fn server_name(name: &str) -> Result<ServerName<'static>, ClientError> {
     ServerName::try_from(name.to_owned()).map_err(|_| ClientError::ServerName(name.to_owned()))
 }
 
-/// The TLS configuration of a client that trusts and shows this, and notes what is wrong with the server's certificates.
+/// Builds a client TLS configuration with this trust and identity that records problems with the server's certificates.
 pub(crate) fn tls_config(
     trust: Trust<'_>,
     identity: Option<&Identity>,
@@ -82,7 +82,7 @@ pub(crate) fn tls_config(
     })
 }
 
-/// The authorities that the machine believes; read when they are first needed.
+/// The system roots, loaded on first use.
 static SYSTEM: LazyLock<Arc<Roots>> =
     LazyLock::new(|| Arc::new(Roots::from_der(&rustls_native_certs::load_native_certs().certs)));
 

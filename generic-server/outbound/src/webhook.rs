@@ -27,25 +27,25 @@ use super::{
     tls::ClientError,
 };
 
-/// So often a webhook is called again that asks for patience (client-go: the same).
+/// The maximum retries when a webhook asks to retry later (same as client-go).
 const MAX_RETRIES: usize = 10;
 
 /// The address of a webhook.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WebhookTarget {
-    /// At an address: `https://host:port/path`.
+    /// A URL: `https://host:port/path`.
     Url(Str),
-    /// Behind a service of this cluster.
+    /// A service in this cluster.
     Service {
         /// The service.
         service: ServiceRef,
-        /// The path there; empty for the root.
+        /// The URL path; empty for the root.
         path: Str,
     },
 }
 
 impl WebhookTarget {
-    /// Where a `clientConfig` says that a webhook is.
+    /// Reads the target from a `clientConfig`.
     fn of(config: &Value) -> Self {
         let Some(service) = config.get("service").filter(|s| s.as_object().is_some()) else {
             return WebhookTarget::Url(config.str_at(&["url"]).unwrap_or_default().into());
@@ -56,7 +56,7 @@ impl WebhookTarget {
         WebhookTarget::Service { service: service_ref, path: text("path") }
     }
 
-    /// Its host and port, if it has some.
+    /// Returns the host and port, if any.
     fn host(&self) -> Option<(String, u16)> {
         match self {
             WebhookTarget::Service { service, .. } => Some((service.server_name(), service.port)),
@@ -67,7 +67,7 @@ impl WebhookTarget {
         }
     }
 
-    /// Host and port, as metrics show them: those of the configuration, not of the places that it sends on to.
+    /// Returns the host and port for metrics: the configured ones, ignoring redirects.
     fn shown_host(&self) -> String {
         match self {
             WebhookTarget::Service { service, .. } => format!("{}:{}", service.server_name(), service.port),
@@ -85,54 +85,54 @@ pub struct Webhook {
     shown_host: String,
     access: Access,
     services: Option<Arc<Resolver>>,
-    /// Whether it hears of which trace a call is part.
+    /// Whether calls propagate the trace context.
     is_traced: bool,
     client: OnceLock<Result<HttpsClient, ClientError>>,
     certificates: ServerCertificates,
 }
 
-/// Who is told what is wrong with a webhook's certificate: a key and a text for the audit log.
+/// A callback that receives problems with a webhook's certificate as an audit annotation key and value.
 type Annotate<'a> = &'a (dyn Fn(String, &'static str) + Sync);
 
-/// Whom to believe that it is the webhook, and what to tell it.
+/// The settings for verifying a webhook and authenticating to it.
 #[derive(Default)]
 pub(crate) struct Access {
-    /// PEM; empty for the authorities that the machine believes.
+    /// The PEM CA bundle; empty for the system roots.
     pub(crate) bundle: Vec<u8>,
-    /// Whether any certificate will do.
+    /// Whether any certificate is accepted.
     pub(crate) insecure: bool,
-    /// The name that its certificate must have; `None`: that of the service or of the URL's host.
+    /// The name required in its certificate; `None` uses the service name or the URL's host.
     pub(crate) server_name: Option<String>,
-    /// The certificate to show.
+    /// The client certificate.
     pub(crate) identity: Option<Identity>,
-    /// Opens connections; `None`: as it is opened to what the services' resolver knows, or as usual.
+    /// The dialer; `None` uses the service resolver's, or connects directly.
     pub(crate) dial: Option<Dial>,
-    /// Headers that say who calls. They go to the webhook alone, not to where it sends on to.
+    /// Headers that identify the caller. Sent only to the webhook, not to redirect targets.
     pub(crate) headers: HeaderMap,
 }
 
 /// The time and size limits of one call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
-    /// How long it may take in all.
+    /// The overall timeout.
     pub timeout: Duration,
-    /// The largest answer that is read, in bytes.
+    /// The maximum response size, in bytes.
     pub limit: usize,
 }
 
-/// Where a call goes.
+/// The destination of a call.
 struct Address {
-    /// With the timeout, as upstream's errors show it.
+    /// The URL including the timeout, as shown in upstream's errors.
     shown: String,
-    /// The name that the certificate must have.
+    /// The name required in the certificate.
     host: String,
-    /// What is dialled.
+    /// The dialed address.
     dialled: String,
     uri: Uri,
 }
 
 impl Webhook {
-    /// A webhook. `bundle` holds the authorities of its certificate.
+    /// Creates a webhook. `bundle` holds the CAs for its certificate.
     pub fn new(target: WebhookTarget, bundle: Vec<u8>, services: Arc<Resolver>) -> Self {
         let webhook = Webhook::with_access(target, Access { bundle, ..Access::default() }, Some(services));
         Webhook { is_traced: true, ..webhook }
@@ -144,13 +144,13 @@ impl Webhook {
         Webhook { target, shown_host, access, services, is_traced: false, client: OnceLock::new(), certificates }
     }
 
-    /// The webhook of a `clientConfig` (of a webhook configuration or of a custom resource definition).
+    /// Creates a webhook from the `clientConfig` of a webhook configuration or custom resource definition.
     pub fn of_config(config: &Value, services: Arc<Resolver>) -> Self {
         let bundle = STANDARD.decode(config.str_at(&["caBundle"]).unwrap_or_default()).unwrap_or_default();
         Webhook::new(WebhookTarget::of(config), bundle, services)
     }
 
-    /// The same, called as the one of these users who is for its host.
+    /// Creates a webhook from its configuration, authenticating as the user that matches its host.
     pub fn of_config_as(config: &Value, services: Arc<Resolver>, users: Option<&WebhookUsers>) -> Self {
         let mut webhook = Webhook::of_config(config, services);
         let user = users.and_then(|users| {
@@ -164,19 +164,19 @@ impl Webhook {
         webhook
     }
 
-    /// Sends a document and gives the answer's body, perhaps from another place that the webhook sends to. Who asks for
-    /// patience is called again, as often as the time allows.
+    /// Sends a document and returns the response body, following redirects. Retries when the webhook asks to, as time
+    /// allows.
     ///
     /// # Errors
-    /// What upstream's client says, and what can be done about it.
+    /// Returns the upstream client's message, and how the failure can be handled.
     pub async fn call(&self, document: impl Into<Bytes>, call: Call) -> Result<Bytes, CallError> {
         self.call_noting(document, call, &|_, _| ()).await
     }
 
-    /// [`Webhook::call`], which tells for the audit log what is wrong with the webhook's certificate.
+    /// Like [`Webhook::call`], but reports problems with the webhook's certificate for the audit log.
     ///
     /// # Errors
-    /// As [`Webhook::call`].
+    /// See [`Webhook::call`].
     pub async fn call_noting(
         &self,
         document: impl Into<Bytes>,
@@ -273,12 +273,12 @@ impl Webhook {
         }
     }
 
-    /// Whether it can be called at all.
+    /// Checks that the webhook's client can be built.
     pub(crate) fn check(&self) -> Result<(), ClientError> {
         self.client.get_or_init(|| self.connect()).as_ref().map(|_| ()).map_err(Clone::clone)
     }
 
-    /// What is behind a service is in the cluster, a URL in the control plane.
+    /// Returns the dialer. Services use the cluster network and URLs the control plane network.
     fn dial(&self) -> Option<&Dial> {
         let of_services = self.services.as_ref().and_then(|services| {
             let network = match &self.target {
@@ -304,7 +304,7 @@ impl Webhook {
         webhook_client(self.dial(), trust, name, identity.as_ref(), &self.certificates)
     }
 
-    /// The URL of a call.
+    /// Returns the URL of a call.
     fn shown(&self, timeout: Duration) -> String {
         let base = match &self.target {
             WebhookTarget::Url(url) => url.to_string(),
@@ -342,12 +342,12 @@ struct Hop {
     with_body: bool,
 }
 
-/// A failure in the words of Go's client, which calls all requests by the method of the first.
+/// Formats a failure like Go's client, which always reports the method of the first request.
 fn failed(url: &str, why: String) -> String {
     format!("Post {}: {why}", go_text::quote(url))
 }
 
-/// The body of an answer that is no failure.
+/// Reads the body of a successful response.
 async fn read(
     response: Response<Incoming>,
     address: &Address,

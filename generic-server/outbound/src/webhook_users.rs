@@ -17,7 +17,7 @@ pub struct WebhookUsers {
     current: String,
 }
 
-/// What a webhook is told of who calls.
+/// The credentials presented to a webhook.
 #[derive(Clone, Default)]
 pub(crate) struct WebhookUser {
     pub(crate) identity: Option<Identity>,
@@ -25,17 +25,17 @@ pub(crate) struct WebhookUser {
 }
 
 impl fmt::Debug for WebhookUsers {
-    /// Without secrets.
+    /// Omits secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.by_name.keys()).finish()
     }
 }
 
 impl WebhookUsers {
-    /// Reads a kubeconfig file and those that it names.
+    /// Reads a kubeconfig file and the files it references.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// One of the files is unusable.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
         let (users, current) = Kubeconfig::users(path)?;
         let mut by_name = HashMap::with_capacity(users.len());
@@ -47,8 +47,8 @@ impl WebhookUsers {
         Ok(WebhookUsers { by_name, current })
     }
 
-    /// The user for a host: the one of its name, then of the closest `*.` name that it is below, each with the port and then, if
-    /// that is 443, without; then `*`, then the current one.
+    /// Returns the user for a host. Tries the exact name and then the closest `*.` wildcard, first with the port and,
+    /// for 443, without it; then `*`; then the current user.
     pub(crate) fn of(&self, host: &str, port: u16) -> Option<&WebhookUser> {
         let with_port = format!("{host}:{port}");
         let targets = std::iter::once(with_port.as_str()).chain((port == 443).then_some(host));
@@ -59,7 +59,7 @@ impl WebhookUsers {
     }
 }
 
-/// The names by which the user of a target may be called.
+/// Returns the candidate user names for a target.
 fn names_of(target: &str) -> impl Iterator<Item = String> {
     let below = target.match_indices('.').map(move |(at, _)| format!("*{}", &target[at..]));
     std::iter::once(target.to_owned()).chain(below)

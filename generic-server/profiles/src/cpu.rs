@@ -14,9 +14,9 @@ use prost::Message;
 
 use crate::ProfileError;
 
-/// So often a second of the processor's time is a stack noted (Go's profiler: the same).
+/// Stack samples per second of CPU time (same as Go's profiler).
 const HERTZ: i32 = 100;
-/// Between two stacks, in nanoseconds.
+/// The sampling interval, in nanoseconds.
 const PERIOD: i64 = 1_000_000_000 / HERTZ as i64;
 const CPU: (&str, &str) = ("cpu", "nanoseconds");
 
@@ -24,12 +24,12 @@ const CPU: (&str, &str) = ("cpu", "nanoseconds");
 /// thread names. Dropping the future stops profiling. The first call permanently allocates about 20 MB.
 ///
 /// # Errors
-/// Another one is being made, or the system refuses.
+/// Another profile is in progress, or the system denies profiling.
 pub async fn cpu(duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let (alive, end) = mpsc::channel::<()>();
     let made = tokio::task::spawn_blocking(move || {
         let guard = ProfilerGuardBuilder::default().frequency(HERTZ).build().map_err(refused)?;
-        // Whoever waits no longer drops the sender.
+        // A caller that stops waiting drops the sender.
         let _ = end.recv_timeout(duration);
         let report = guard.report().build_unresolved().map_err(refused)?;
         drop(guard);
@@ -47,8 +47,8 @@ fn refused(error: pprof::Error) -> ProfileError {
     }
 }
 
-/// What the library's message of pprof lacks. A message is a series of fields, and a gzipped file a series of members: these
-/// follow it.
+/// The fields missing from the library's pprof message. They can be appended because a message is a sequence of fields
+/// and a gzip file a sequence of members.
 #[derive(Message)]
 struct Times {
     #[prost(int64, tag = "10")]
@@ -60,8 +60,8 @@ struct Times {
 fn encode(report: &UnresolvedReport, duration: Duration) -> Result<Vec<u8>, ProfileError> {
     let mut profile = StackProfile { mappings: MAPPINGS.clone().unwrap_or_default(), ..StackProfile::default() };
     for (stack, count) in &report.data {
-        // The outermost function comes first. All but the innermost are told by where they go on after a call; what is looked
-        // up is one before.
+        // The outermost function comes first. All frames but the innermost hold return addresses, so look up the
+        // preceding address.
         let mut addrs: Vec<usize> = stack.frames.iter().map(|frame| frame.ip).collect();
         addrs.iter_mut().take(1).for_each(|innermost| *innermost += 1);
         addrs.reverse();

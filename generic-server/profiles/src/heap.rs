@@ -9,7 +9,7 @@ use crate::ProfileError;
 /// Returns the memory in use by allocation stack, as a gzipped pprof `Profile` in bytes.
 ///
 /// # Errors
-/// The allocator does not profile, or there is no place for a temporary file.
+/// Allocator profiling is off, or a temporary file cannot be created.
 pub async fn heap() -> Result<Vec<u8>, ProfileError> {
     let made = tokio::task::spawn_blocking(|| {
         let control = PROF_CTL.as_ref().ok_or(ProfileError::NoHeapProfiler)?;

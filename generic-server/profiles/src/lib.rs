@@ -1,9 +1,9 @@
 //! Profiles of this process for `go tool pprof`: CPU time ([`cpu`]) and memory in use ([`heap`]), both with symbolized
 //! stacks.
 //!
-//! The names come from the symbol table of the executable, the stacks from its unwinding tables: neither frame pointers nor
-//! debug information are needed. While nobody asks, profiles of the processor cost nothing; the allocator notes the stack of
-//! one allocation in some MiB.
+//! Names come from the executable's symbol table and stacks from its unwind tables, so neither frame pointers nor debug
+//! information are needed. CPU profiling costs nothing until requested; the allocator samples one allocation stack
+//! every few MiB.
 
 mod cpu;
 mod heap;
@@ -14,10 +14,10 @@ pub use heap::heap;
 /// A profiling error.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
-    /// Another profile of the processor is being made.
+    /// Another CPU profile is in progress.
     #[error("cpu profiling already in use")]
     Busy,
-    /// The signal, its timer or the file of samples could not be had.
+    /// The signal, its timer or the sample file could not be set up.
     #[error("{0}")]
     Cpu(#[source] pprof::Error),
     /// The allocator was built, or started, without its profiler.
@@ -26,7 +26,7 @@ pub enum ProfileError {
     /// The allocator could not write its profile.
     #[error("{0:#}")]
     Heap(Box<dyn std::error::Error + Send + Sync>),
-    /// The profile could not be compressed, or nobody waits for it.
+    /// The profile could not be compressed, or the caller stopped waiting.
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! Profiles of a process that has something to do, read as pprof reads them.
+//! Tests profiles of a busy process by reading them as pprof does.
 
 use std::{
     hint::black_box,
@@ -18,7 +18,7 @@ use prost::Message;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// The fields of pprof's messages that are looked at here.
+/// The fields of pprof's messages that these tests inspect.
 #[derive(Message)]
 struct Profile {
     #[prost(message, repeated, tag = "2")]
@@ -86,7 +86,7 @@ impl Profile {
         &self.texts[usize::try_from(place).expect("a place")]
     }
 
-    /// The names of a stack's functions, from the innermost.
+    /// Returns a stack's function names, innermost first.
     fn stack(&self, sample: &Sample) -> Vec<&str> {
         let location = |id| self.locations.iter().find(|location| location.id == id).expect("a location");
         let function = |id| self.functions.iter().find(|function| function.id == id).expect("a function");
@@ -94,7 +94,7 @@ impl Profile {
         lines.map(|line| self.text(function(line.function).name)).collect()
     }
 
-    /// The sum of the samples that have such a function in their stack.
+    /// Sums the samples whose stack contains a matching function.
     fn sum(&self, name: &str) -> i64 {
         let within = |sample: &&Sample| self.stack(sample).iter().any(|function| function.contains(name));
         self.samples.iter().filter(within).map(|sample| sample.values[0]).sum()
@@ -131,7 +131,7 @@ async fn the_processors_time_is_told_by_functions_and_threads() {
         .map(|label| (profile.text(label.key), profile.text(label.text)))
         .collect();
     assert!(!threads.is_empty() && threads.iter().all(|label| *label == ("thread", "burner")), "{threads:?}");
-    // Whoever waits no longer ends it: the next can be had.
+    // Dropping the future stops the profile, so another can start.
     drop(tokio::time::timeout(Duration::from_millis(50), profiles::cpu(Duration::from_secs(300))).await);
     for _ in 0..100 {
         match profiles::cpu(Duration::from_millis(10)).await {

@@ -1,4 +1,5 @@
-//! What `--runtime-config` says: `cargo run --example runtime_config -- api/beta=true batch/v1/cronjobs=false`.
+//! Shows the effect of `--runtime-config`: `cargo run --example runtime_config -- api/beta=true
+//! batch/v1/cronjobs=false`.
 
 use std::{collections::BTreeMap, env, process::ExitCode};
 

@@ -53,15 +53,15 @@ pub fn decode_object(
     Ok((value, problems))
 }
 
-/// Versions that documents of a kind may still be of, although another is served: apiVersion, kind. They have the members of
-/// the served one.
+/// The apiVersion and kind of older versions that are still accepted although another is served. They have the served
+/// version's fields.
 const OLDER: [(&str, &str); 1] = [("policy/v1beta1", "Eviction")];
 
 /// The expected type of a body.
 pub struct Expected<'a> {
     /// The kind that the document must have.
     pub gvk: GvkRef<'a>,
-    /// The resource that it is sent to.
+    /// The target resource.
     pub row: &'a Resource,
 }
 
@@ -79,8 +79,8 @@ impl Expected<'_> {
         Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {why}"))
     }
 
-    /// The document, what a strict reader minds in it, and whether its deepest parts are cut off: those of a built-in type
-    /// may still turn out to be unknown fields, which go.
+    /// Returns the document, its strict decoding errors, and whether its deepest parts were truncated. In a built-in
+    /// type those may yet prove to be unknown fields, which are dropped.
     fn parse(
         &self,
         bytes: &[u8],
@@ -88,7 +88,7 @@ impl Expected<'_> {
         validation: FieldValidation,
     ) -> Result<(Value, Vec<String>, bool), Status> {
         let strict = validation != FieldValidation::Ignore;
-        // Whoever looks for the kind alone does not mind numbers elsewhere.
+        // Kind detection ignores invalid numbers elsewhere.
         let json_error = |e: json::JsonError| match e {
             json::JsonError::NumberRange(_) => self.unhandled(e),
             e => self.unrecognized(&format!("couldn't get version/kind; json parse error: {e}"), bytes),
@@ -118,7 +118,7 @@ impl Expected<'_> {
         let envelope = protobuf::envelope(bytes).map_err(|e| self.unrecognized(&e.to_string(), bytes))?;
         let older = OLDER.contains(&(envelope.api_version, self.gvk.kind));
         let api_version = if older { "" } else { envelope.api_version };
-        // Here a group version that is none counts as not said.
+        // An invalid group version counts as unset here.
         let named = GroupVersion::parse(api_version).unwrap_or_default();
         let (group, version) = match named.version.as_str() {
             "" => (self.gvk.group, self.gvk.version),
@@ -136,7 +136,7 @@ impl Expected<'_> {
         protobuf::decode_raw(id, envelope.raw).map_err(|e| self.unhandled(e))
     }
 
-    /// The document's apiVersion and kind, as it says. A custom resource is asked for them by name.
+    /// Returns the document's declared apiVersion and kind. For a custom resource, the keys must match exactly.
     fn type_of(&self, value: &Value, bytes: &[u8], media: Media) -> Result<(String, String), Status> {
         let text = matches!(media, Media::Json).then_some(bytes);
         let named = |key| type_text(value, key, text).map_err(|why| self.unrecognized(&why.to_string(), bytes));
@@ -148,7 +148,7 @@ impl Expected<'_> {
         Ok((own("apiVersion"), own("kind")))
     }
 
-    /// Fills in kind and apiVersion, or refuses another kind's document.
+    /// Fills in kind and apiVersion, or rejects a document of another kind.
     fn check_kind(
         &self,
         value: Value,
@@ -173,11 +173,11 @@ impl Expected<'_> {
             Some((_, rest)) if rest.contains('/') => {
                 return Err(self.unrecognized(&format!("unexpected GroupVersion string: {api_version}"), bytes));
             }
-            Some(("", version)) => version.to_owned(), // the core group may be named by nothing
+            Some(("", version)) => version.to_owned(), // an empty group means the core group
             Some((group, "")) if group == self.gvk.group => expected.clone(),
             _ => api_version,
         };
-        // A scale is a built-in type, whoever is scaled.
+        // A Scale is a built-in type, whatever its parent resource.
         if self.row.built_in || (self.gvk.kind != self.row.kind && api_version.is_empty()) {
             let older = OLDER.contains(&(api_version.as_str(), self.gvk.kind));
             let api_version = if api_version.is_empty() || older { expected.clone() } else { api_version };
@@ -192,7 +192,7 @@ impl Expected<'_> {
                 return Err(self.without_kind(bytes, validation));
             }
             if (api_version != expected || kind != self.gvk.kind) && self.gvk.kind == self.row.kind {
-                // Metadata are read before anybody looks at the type.
+                // Metadata is decoded before the type is checked.
                 schema::read_custom(&self.row.schema, &mut value.clone()).map_err(|why| {
                     let version = api_version.rsplit('/').next().unwrap_or_default();
                     let wanted = self.gvk.kind;
@@ -216,7 +216,7 @@ impl Expected<'_> {
         Ok(value)
     }
 
-    /// A custom resource that does not say what it is. Who reads strictly has heard of no type then.
+    /// Builds the error for a custom resource without a kind. Strict decoding reports the type as unrecognized.
     fn without_kind(&self, bytes: &[u8], validation: FieldValidation) -> Status {
         let why = format!("Object 'Kind' is missing in '{}'", String::from_utf8_lossy(bytes));
         match validation {
@@ -225,8 +225,8 @@ impl Expected<'_> {
         }
     }
 
-    /// A document of another type: it is refused as unknown, as one that cannot be read (`read` says why), or as one that
-    /// is none of the type wanted, in this order.
+    /// Rejects a document of another type as unknown, undecodable (`read` gives the reason), or not the expected type,
+    /// in that order.
     fn other_kind(&self, found: GvkRef<'_>, read: impl FnOnce() -> Result<(), DecodeError>) -> Status {
         let GvkRef { group, version, kind } = found;
         let why = match other_kind(self.gvk, found, read) {
@@ -288,8 +288,8 @@ pub fn package_of(group: &str) -> &str {
     }
 }
 
-/// [`conform`] of what applying a configuration has made of an object. What the schema of a custom resource does not specify
-/// goes without a word: an apply has told already of fields that are not declared.
+/// Like [`conform`], for the result of an apply. Silently prunes fields outside a custom resource's schema, since the
+/// apply has already reported undeclared fields.
 pub(crate) fn conform_applied(
     row: &Resource,
     kind: GvkRef<'_>,
@@ -306,7 +306,7 @@ pub(crate) fn conform_applied(
 /// Coerces a document to the row's type. Unknown fields are dropped and recorded in `problems`.
 ///
 /// # Errors
-/// It is not of the type, or the kind refuses it.
+/// The document does not match the type, or the kind rejects it.
 pub fn conform(
     row: &Resource,
     kind: GvkRef<'_>,
@@ -316,7 +316,7 @@ pub fn conform(
     conform_text(row, kind, value, None, problems)
 }
 
-/// [`conform`] of a document that was read from this JSON text.
+/// Like [`conform`], for a document parsed from this JSON text.
 fn conform_text(
     row: &Resource,
     kind: GvkRef<'_>,
@@ -339,7 +339,7 @@ fn conform_text(
         return Ok(value);
     }
     let mut value = value;
-    // An empty list asks to forget all managers, as [{}] does; decoding would drop it.
+    // An empty list clears all managers, as [{}] does, but decoding would drop it.
     if value.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
         value.set(&["metadata", "managedFields"], vec![Value::object()]);
     }
@@ -361,7 +361,7 @@ pub fn defaulted(row: &Resource, mut value: Value) -> Value {
     default_in_storage_version(row, value)
 }
 
-/// Computed defaults are those of the storage version, by way of which every object goes.
+/// Applies computed defaults in the storage version, which every object passes through.
 fn default_in_storage_version(row: &Resource, value: Value) -> Value {
     let Some(Converter::Rule(conversion)) = &row.conversion else {
         let mut value = value;
@@ -373,7 +373,7 @@ fn default_in_storage_version(row: &Resource, value: Value) -> Value {
     conversion.from_storage(stored)
 }
 
-/// How many containers are in each other.
+/// Returns the nesting depth.
 fn depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
@@ -382,7 +382,7 @@ fn depth(value: &Value) -> usize {
     }
 }
 
-/// What a strict reader minds in a document of a built-in type, in the order in which it was written.
+/// Returns the strict decoding errors of a built-in type's document, in source order.
 fn in_order_of_text(bytes: &[u8], row: &Resource, kind: GvkRef<'_>) -> Vec<String> {
     let own = kind.kind == row.kind;
     let shape = if own { Some(&*row.schema) } else { builtin::schema_of(kind) };
@@ -425,7 +425,7 @@ pub fn report(
     Ok(())
 }
 
-/// The start of a body as upstream quotes it in errors: text if it looks like JSON, hexadecimal otherwise.
+/// Returns the start of a body as upstream quotes it in errors: text if it looks like JSON, otherwise hex.
 pub(crate) fn excerpt(bytes: &[u8]) -> String {
     const SHOWN: usize = 30;
     if bytes.is_empty() {

@@ -1,6 +1,6 @@
 //! Descriptions of the built-in types for `kubectl explain`, collected at build time.
 
-/// Records `definition US member US text RS`, sorted by bytes.
+/// Records of the form `definition US member US text RS`, sorted bytewise.
 static DOCS: &str = include_str!(concat!(env!("OUT_DIR"), "/docs.txt"));
 
 const RECORD: char = '\u{1e}';
@@ -21,7 +21,7 @@ pub fn of_type(definition: &str) -> Option<&'static str> {
 /// Returns the description of a field, by its JSON name. Fields common to all kinds share one description.
 pub fn of_member(definition: &str, member: &str) -> Option<&'static str> {
     find(definition, member).or_else(|| match member {
-        // What is gathered says of the type what upstream says of its member.
+        // The extracted docs attach to the type what upstream attaches to its member.
         "object" if definition == WATCH_EVENT => find(definition, "")?.split_once("\n\n").map(|(_, text)| text),
         "apiVersion" | "kind" => find("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions", member),
         "metadata" if definition.ends_with("List") => find("io.k8s.apimachinery.pkg.apis.meta.v1.Status", member),
@@ -29,12 +29,12 @@ pub fn of_member(definition: &str, member: &str) -> Option<&'static str> {
     })
 }
 
-/// The definition of the stable version, for those that only emulated versions have.
+/// Returns the stable counterpart of a definition that exists only in emulated versions.
 fn stable(definition: &str) -> Option<String> {
     definition.contains(".v1beta1.").then(|| definition.replace(".v1beta1.", ".v1."))
 }
 
-/// Binary search over the text: a probe goes back to the start of the record it hits.
+/// Binary searches the text. Each probe backs up to the start of its record.
 fn find(definition: &str, member: &str) -> Option<&'static str> {
     let (mut low, mut high) = (0, DOCS.len());
     while low < high {
@@ -52,7 +52,7 @@ fn find(definition: &str, member: &str) -> Option<&'static str> {
     None
 }
 
-/// The start of the character that a byte belongs to.
+/// Rounds a byte offset down to a character boundary.
 fn floor(mut at: usize) -> usize {
     while !DOCS.is_char_boundary(at) {
         at -= 1;

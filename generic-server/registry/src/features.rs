@@ -26,7 +26,7 @@ impl PartialEq for Features {
 static DEFAULT: LazyLock<Features> = LazyLock::new(|| GateState::default().features());
 
 impl Features {
-    /// Whether a feature is on. One that nobody knows is off.
+    /// Returns whether a feature is enabled. Unknown features are disabled.
     pub fn is_on(&self, gate: &str) -> bool {
         self.0.contains(gate)
     }

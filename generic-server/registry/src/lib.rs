@@ -26,7 +26,7 @@ mod store;
 
 pub use store::*;
 
-// The tests of the handlers share this fixture, so it names this crate from the outside.
+// The handler tests share this fixture, so it refers to this crate by its external name.
 #[cfg(test)]
 extern crate self as registry;
 #[cfg(test)]

@@ -12,27 +12,27 @@ pub const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPote
 /// The handling of unknown and duplicate fields in a body.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldValidation {
-    /// Drop them in silence.
+    /// Drop them silently.
     Ignore,
-    /// Drop them and say so in Warning headers.
+    /// Drop them and report them in Warning headers.
     #[default]
     Warn,
-    /// Refuse the request.
+    /// Reject the request.
     Strict,
 }
 
 /// Options of a create, an update or a patch.
 #[derive(Clone, Debug, Default)]
 pub struct WriteOptions {
-    /// Do all but write.
+    /// Whether to do everything except write.
     pub dry_run: bool,
-    /// Who manages the fields that this write sets: the parameter, or the start of the User-Agent.
+    /// The manager of the fields this write sets: the parameter, or the User-Agent prefix.
     pub field_manager: Str,
-    /// What to do about unknown fields.
+    /// How unknown fields are handled.
     pub field_validation: FieldValidation,
-    /// Take over fields that others manage (apply only).
+    /// Whether to take ownership of other managers' fields (apply only).
     pub force: bool,
-    /// What the request itself says, as admission shows it.
+    /// The options as the client sent them, which admission sees.
     pub asked: AskedOptions,
 }
 
@@ -102,7 +102,7 @@ impl WriteOptions {
         })
     }
 
-    /// The options of a create or an update as a document without its kind: what is not asked for is left out.
+    /// Returns the create or update options as a document, omitting the kind and unset options.
     pub(crate) fn document(&self) -> Value {
         let mut document = Value::object();
         if self.dry_run {
@@ -116,7 +116,8 @@ impl WriteOptions {
     }
 }
 
-/// The User-Agent up to its first slash, without what cannot be printed, at most 128 bytes: the default field manager.
+/// Returns the default field manager: the User-Agent up to its first slash, without unprintable characters, truncated
+/// to 128 bytes.
 fn manager_of_agent(agent: &str) -> Str {
     let name: String = agent.split('/').next().unwrap_or("").chars().filter(|c| !c.is_control()).collect();
     let end = (0..=name.len().min(128)).rev().find(|i| name.is_char_boundary(*i)).unwrap_or(0);
@@ -148,16 +149,16 @@ pub fn refuse(kind: &str, errors: Vec<FieldError>) -> Result<(), Status> {
 /// The deletion propagation policy for an object's dependents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
-    /// They are left alone.
+    /// Dependents are kept.
     Orphan,
-    /// They go after the object.
+    /// Dependents are deleted after the object.
     Background,
-    /// They go before the object.
+    /// Dependents are deleted before the object.
     Foreground,
 }
 
 impl Propagation {
-    /// As clients name it.
+    /// Returns the name that clients use.
     const fn name(self) -> &'static str {
         match self {
             Propagation::Orphan => "Orphan",
@@ -170,25 +171,25 @@ impl Propagation {
 /// Options of a delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// Seconds that the object may live on.
+    /// The grace period, in seconds.
     pub grace_period_seconds: Option<i64>,
-    /// Only if the object has this uid.
+    /// The uid precondition.
     pub uid: Option<Str>,
-    /// Only if the object is at this resourceVersion.
+    /// The resourceVersion precondition.
     pub resource_version: Option<Str>,
-    /// What becomes of dependents; none: the kind decides.
+    /// The policy for dependents; the kind's default if unset.
     pub propagation: Option<Propagation>,
-    /// The old form of `propagation`.
+    /// The legacy form of `propagation`.
     pub orphan_dependents: Option<bool>,
-    /// Do all but delete.
+    /// Whether to do everything except delete.
     pub dry_run: bool,
-    /// Delete although the stored object cannot be read.
+    /// Whether to delete even though the stored object is unreadable.
     pub ignore_store_read_error: bool,
 }
 
 impl DeleteOptions {
-    /// From a body (a DeleteOptions document) or, without one, from the query. The option to delete what cannot be read
-    /// counts only if the server deletes such objects.
+    /// Reads the options from a DeleteOptions body or, without one, from the query. The option to delete unreadable
+    /// objects applies only if the server allows that.
     pub fn read(query: &Query, body: Option<Value>, deletes_unreadable: bool) -> Result<Self, Status> {
         let body = match body {
             Some(body) => body,
@@ -237,7 +238,7 @@ impl DeleteOptions {
         })
     }
 
-    /// The options as a document without its kind: what is not asked for is left out.
+    /// Returns the options as a document, omitting the kind and unset options.
     pub(crate) fn document(&self) -> Value {
         let mut document = Value::object();
         if self.dry_run {
@@ -285,7 +286,7 @@ impl DeleteOptions {
     }
 }
 
-/// [`IGNORE_READ_ERROR`] goes with no other option.
+/// Validates that [`IGNORE_READ_ERROR`] is not combined with other options.
 fn validate_alone(body: &Value, errors: &mut Vec<FieldError>) {
     for name in ["dryRun", "propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"] {
         let is_set = match body.get(name) {

@@ -12,10 +12,10 @@ use tokio::task::AbortHandle;
 
 use super::{BodyError, Source};
 
-/// What is smaller than this is little even if a connection's hundred streams all hold as much.
+/// The size below which a body is negligible, even on all hundred streams of a connection.
 pub(super) const WORTH_IT: u64 = 64 << 10;
 
-/// The source until the deadline, nothing afterwards.
+/// A source that is dropped at its deadline.
 pub(super) struct Expiring {
     source: Arc<Mutex<Option<Source>>>,
     timer: AbortHandle,
@@ -28,7 +28,7 @@ impl Expiring {
         let expires = source.clone();
         let timer = tokio::spawn(async move {
             tokio::time::sleep_until(deadline.into()).await;
-            // Dropped outside the lock: it may be much.
+            // Drop outside the lock, since it may be large.
             let expired = expires.lock().unwrap_or_else(PoisonError::into_inner).take();
             drop(expired);
         });

@@ -10,19 +10,19 @@ use flate2::{Compression, write::GzEncoder};
 
 use super::{BodyError, Joined};
 
-/// Upstream's level: the least work.
+/// Upstream's compression level, the fastest.
 const LEVEL: Compression = Compression::new(1);
-/// So many bytes are compressed in one go, a fraction of a millisecond's work; then other tasks have their turn.
+/// The bytes compressed before yielding to other tasks, a fraction of a millisecond's work.
 const TURN: usize = 128 * 1024;
-/// A frame is sent when so many compressed bytes are there.
+/// The number of compressed bytes that triggers a frame.
 const FRAME: usize = 16 * 1024;
 
-/// What is left to be compressed, and what is left to be sent.
+/// The input left to compress and the output left to send.
 pub(super) struct Gzip {
     source: Joined,
     /// `None` once the trailer is written.
     encoder: Option<GzEncoder<Vec<u8>>>,
-    /// Drawn from the source, not compressed yet.
+    /// Bytes pulled from the source but not yet compressed.
     rest: Bytes,
 }
 
@@ -106,7 +106,7 @@ mod tests {
             Bytes::from(vec![b'x'; 10_000])
         });
         let mut body = Body::chunks(chunks, Some(10_000_000)).gzip();
-        // So even a text makes no frame within a turn: it waits for its next one.
+        // Input this uniform does not fill a frame in one turn, so the body yields.
         assert!(body.frame().now_or_never().is_none());
         let drawn = drawn.load(std::sync::atomic::Ordering::Relaxed);
         assert!((1..=TURN / 10_000 + 2).contains(&drawn), "{drawn}");

@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, Decompress, FlushCompress, FlushDecompress};
 
-/// Larger texts become several pieces: one is unpacked at a time.
+/// The size at which content is split into pieces, which are decompressed one at a time.
 const LIMIT: usize = 64 * 1024;
-/// What ends a deflate stream: an empty last block.
+/// The empty final block that ends a deflate stream.
 const LAST_BLOCK: [u8; 2] = [3, 0];
 /// The header of a gzip member: deflate, no name, no time, an unknown system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
@@ -21,7 +21,7 @@ pub struct Piece {
     packed: OnceLock<Packed>,
 }
 
-/// Blocks of a deflate stream that refer to nothing before them and end at a byte.
+/// Deflate blocks that reference no earlier data and end on a byte boundary.
 #[derive(Debug)]
 struct Packed {
     blocks: Bytes,
@@ -29,25 +29,25 @@ struct Packed {
 }
 
 impl Piece {
-    /// A piece that is kept as it is. It is compressed when that is first asked for.
+    /// Creates an uncompressed piece, which is compressed on first demand.
     pub fn plain(text: impl Into<Bytes>) -> Arc<Piece> {
         let text = text.into();
         Arc::new(Piece { length: text.len(), text: Some(text), packed: OnceLock::new() })
     }
 
-    /// A piece that is kept compressed.
+    /// Creates a piece that is stored compressed.
     fn packed(text: &[u8]) -> Arc<Piece> {
         let packed = Packed::of(text, Compression::default());
         Arc::new(Piece { length: text.len(), text: None, packed: packed.into() })
     }
 
-    /// Bytes of the text.
+    /// Returns the uncompressed length in bytes.
     #[allow(clippy::len_without_is_empty, reason = "nobody asks for an empty one")]
     pub fn len(&self) -> usize {
         self.length
     }
 
-    /// The text.
+    /// Returns the uncompressed content.
     pub fn text(&self) -> Bytes {
         match (&self.text, self.packed.get()) {
             (Some(text), _) => text.clone(),
@@ -68,7 +68,7 @@ impl Packed {
         loop {
             let done = usize::try_from(compress.total_in()).unwrap_or(usize::MAX);
             let rest = text.get(done..).unwrap_or_default();
-            // All is written once the flush leaves room behind it.
+            // The output is complete once a flush leaves spare capacity.
             if compress.compress_vec(rest, &mut blocks, FlushCompress::Sync).is_err() {
                 break;
             }
@@ -114,14 +114,14 @@ impl PieceWriter {
         self.pending.clear();
     }
 
-    /// The pieces of all that was written.
+    /// Returns everything written as pieces.
     pub fn finish(mut self) -> Vec<Arc<Piece>> {
         self.flush();
         self.pieces
     }
 }
 
-/// The gzip member of these pieces, as a chain of what is kept, and its length.
+/// Returns these pieces as a gzip member chained from their cached blocks, and its length.
 pub(super) fn gzip(pieces: Vec<Arc<Piece>>) -> (impl Iterator<Item = Bytes> + Send, u64) {
     let mut crc = Crc::new();
     let mut length = HEADER.len() + LAST_BLOCK.len() + 8;

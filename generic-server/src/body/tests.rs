@@ -4,7 +4,7 @@ use http_body_util::BodyExt;
 
 use super::*;
 
-/// The sizes of the frames that a body makes, without waiting.
+/// Returns the sizes of the frames that a body yields without waiting.
 fn frames(mut body: Body) -> Vec<usize> {
     let mut sizes = Vec::new();
     while let Some(Some(frame)) = body.frame().now_or_never() {

@@ -18,12 +18,12 @@ impl Document {
         Document { value, json: OnceLock::new() }
     }
 
-    /// The document.
+    /// Returns the document.
     pub fn value(&self) -> &Value {
         &self.value
     }
 
-    /// The document as JSON, with the newline that ends every JSON answer.
+    /// Returns the document as JSON, with the newline that ends every JSON response.
     pub fn json(&self) -> Bytes {
         let write = || {
             let mut text = json::encode_document(&self.value);
@@ -34,7 +34,7 @@ impl Document {
     }
 }
 
-/// An ETag of a hash.
+/// Formats a hash as an ETag.
 pub(super) fn etag(hash: &digest::Digest) -> String {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let mut etag = String::with_capacity(130);

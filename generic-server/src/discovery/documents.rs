@@ -18,14 +18,14 @@ use super::{
 #[derive(Debug, Default)]
 pub struct Documents {
     by_name: OrdMap<Str, Arc<Part>>,
-    /// As [`super::merge`] orders them, the core group among them.
+    /// The groups in [`super::merge`] order, including the core group.
     ordered: OrdMap<(Reverse<i64>, Str), Arc<Part>>,
     group_list: Kept,
     aggregated_core: Kept,
     aggregated_groups: Kept,
 }
 
-/// A listing, and the one before it, as far as either was asked for.
+/// The current and previous listings, each present only if it was requested.
 #[derive(Debug, Default)]
 struct Kept {
     before: Option<Arc<Listing>>,
@@ -33,7 +33,7 @@ struct Kept {
 }
 
 impl Kept {
-    /// The same listing of the next state.
+    /// Returns this listing's slot for the next state.
     fn next(&self) -> Kept {
         Kept { before: self.now.get().or(self.before.as_ref()).cloned(), now: OnceLock::new() }
     }
@@ -52,11 +52,11 @@ impl Kept {
 struct Part {
     group: Group,
     document: OnceLock<Document>,
-    /// One a version.
+    /// One document per version.
     resources: Vec<OnceLock<Option<Document>>>,
-    /// What the list of groups says of it.
+    /// Its entry in the group list.
     listed: OnceLock<Arc<Segment>>,
-    /// What the aggregated document says of it; nothing if nobody serves it.
+    /// Its entry in the aggregated document; none if it is not served.
     aggregated: OnceLock<Option<Arc<Segment>>>,
 }
 
@@ -84,7 +84,7 @@ impl Part {
         made.as_ref()
     }
 
-    /// Whether the documents say what a group is now.
+    /// Returns whether the documents are up to date for a group.
     fn says(&self, group: &Group) -> bool {
         let same = |(a, b): (&Version, &Version)| {
             let resources = match (&a.resources, &b.resources) {
@@ -101,12 +101,12 @@ impl Part {
 }
 
 impl Documents {
-    /// Of groups as [`super::merge`] makes them, the core group among them.
+    /// Builds the documents for groups produced by [`super::merge`], including the core group.
     pub fn new(groups: &[Group]) -> Self {
         Documents::default().with(groups.iter().map(|group| (group.name.clone(), Some(group.clone()))))
     }
 
-    /// These documents with other groups of some names, or none. What has stayed as it was is kept.
+    /// Returns these documents with the named groups replaced or removed, reusing unchanged parts.
     #[must_use]
     pub fn with(&self, changes: impl IntoIterator<Item = (Str, Option<Group>)>) -> Self {
         let (mut by_name, mut ordered) = (self.by_name.clone(), self.ordered.clone());
@@ -141,7 +141,7 @@ impl Documents {
         self.ordered.values().filter(|part| !part.group.name.is_empty())
     }
 
-    /// `/api`: the versions of the core group, and where the server is to be found from everywhere.
+    /// Returns `/api`: the core group's versions and the server address for all clients.
     pub fn core_versions(&self, server_address: &str) -> Value {
         object! {
             "kind" => "APIVersions",
@@ -152,24 +152,24 @@ impl Documents {
         }
     }
 
-    /// `/apis`: all groups but the core one.
+    /// Returns `/apis`: all groups except the core group.
     pub fn group_list(&self) -> &Listing {
         let frame = (r#"{"kind":"APIGroupList","apiVersion":"v1","groups":["#, "]}\n");
         self.group_list.get(frame, self.named().map(|part| part.listed()))
     }
 
-    /// Whether a group other than the core one is served.
+    /// Returns whether this non-core group is served.
     pub fn has_group(&self, name: &str) -> bool {
         !name.is_empty() && self.by_name.contains_key(name)
     }
 
-    /// `/apis/GROUP`
+    /// Returns `/apis/GROUP`.
     pub fn group(&self, name: &str) -> Option<&Document> {
         let part = self.by_name.get(name).filter(|_| !name.is_empty())?;
         Some(part.document.get_or_init(|| Document::new(group_document(&part.group))))
     }
 
-    /// `/api/v1` and `/apis/GROUP/VERSION`; `None` also for versions whose resources are not known.
+    /// Returns `/api/v1` or `/apis/GROUP/VERSION`. Also returns `None` if the version's resources are unknown.
     pub fn resources(&self, group: &str, version: &str) -> Option<&Document> {
         let part = self.by_name.get(group)?;
         let at = part.group.versions.iter().position(|v| v.name == version)?;
@@ -177,12 +177,12 @@ impl Documents {
         part.resources[at].get_or_init(make).as_ref()
     }
 
-    /// `/api` as an APIGroupDiscoveryList.
+    /// Returns `/api` as an APIGroupDiscoveryList.
     pub fn aggregated_core(&self) -> &Listing {
         self.aggregated_core.get(AGGREGATED, self.core().filter_map(|part| part.aggregated()))
     }
 
-    /// `/apis` as an APIGroupDiscoveryList.
+    /// Returns `/apis` as an APIGroupDiscoveryList.
     pub fn aggregated_groups(&self) -> &Listing {
         self.aggregated_groups.get(AGGREGATED, self.named().filter_map(|part| part.aggregated()))
     }
@@ -195,11 +195,11 @@ pub fn in_old_version(listing: &Listing) -> Listing {
     )
 }
 
-/// What stands around the items of an APIGroupDiscoveryList.
+/// The JSON before and after the items of an APIGroupDiscoveryList.
 const AGGREGATED: (&str, &str) =
     (r#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{},"items":["#, "]}\n");
 
-/// What a listing says of a group, in text.
+/// Encodes a group's entry in a listing.
 fn part(part: json::Part, value: &Value) -> Vec<u8> {
     let mut text = Vec::with_capacity(512);
     json::encode_part_into(&mut text, part, value, None);
@@ -238,12 +238,12 @@ fn resource_list(group: &Group, version: &Version) -> Option<Value> {
         "resources" => version.resources.as_ref()?.list.clone(),
     };
     if !group.name.is_empty() {
-        out.set(&["apiVersion"], "v1"); // the core group's list is older than apiVersion in it
+        out.set(&["apiVersion"], "v1"); // the core group's list predates this field
     }
     Some(out)
 }
 
-/// Whether a version is more than somebody's claim that it is served here.
+/// Returns whether a version is actually served, rather than only declared to be served here.
 fn is_served(version: &&Version) -> bool {
     version.resources.is_some() || version.freshness == Freshness::Stale
 }

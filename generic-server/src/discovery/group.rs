@@ -12,7 +12,7 @@ use super::{Resources, compare_versions, priority};
 pub struct Group {
     /// The name; empty for the core group.
     pub name: Str,
-    /// `groupPriorityMinimum`: groups stand by it, highest first, then by name.
+    /// `groupPriorityMinimum`: groups sort by it, highest first, then by name.
     pub priority: i64,
     /// The versions.
     pub versions: Vec<Version>,
@@ -23,27 +23,27 @@ pub struct Group {
 pub struct Version {
     /// The name.
     pub name: Str,
-    /// `versionPriority`: versions stand by it, highest first, then the most mature first.
+    /// `versionPriority`: versions sort by it, highest first, then most mature first.
     pub priority: i64,
-    /// What it serves. `None` where nobody has said so yet (a remote server that never answered): such a version is listed
-    /// in its group and has no resources.
+    /// The served resources, or `None` if not yet known (a remote server that never responded). Such a version is
+    /// listed in its group without resources.
     pub resources: Option<Arc<Resources>>,
-    /// Whether the resources are what is served now.
+    /// Whether the resources are up to date.
     pub freshness: Freshness,
 }
 
 /// Whether a version's discovery information is up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Freshness {
-    /// It is.
+    /// Up to date.
     #[default]
     Current,
-    /// The server behind it does not answer; this is what it said last.
+    /// The last known state of a server that is not responding.
     Stale,
 }
 
 impl Freshness {
-    /// As documents have it.
+    /// Returns the name used in documents.
     pub const fn name(self) -> &'static str {
         match self {
             Freshness::Current => "Current",
@@ -107,7 +107,7 @@ pub fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
 }
 
 impl Group {
-    /// Adds what only another server has of the group: versions, and resources of versions.
+    /// Adds the group's versions and resources that only another server has.
     pub fn complete(&mut self, other: &Group) {
         for version in &other.versions {
             match self.versions.iter_mut().find(|known| known.name == version.name) {

@@ -10,21 +10,21 @@ use aws_lc_rs::digest::{self, Digest};
 use super::document::etag;
 use crate::body::Piece;
 
-/// A block ends at about one in so many segments.
+/// The approximate average number of segments per block.
 const ABOUT: u32 = 32;
-/// More segments are in no block.
+/// The maximum number of segments per block.
 const MAX_SEGMENTS: usize = 128;
 
-/// What a listing says of one thing, without the comma before it.
+/// One entry of a listing, without its leading comma.
 #[derive(Debug)]
 pub(super) struct Segment {
     text: Vec<u8>,
-    /// Whether a block ends behind it.
+    /// Whether a block ends after it.
     ends: bool,
 }
 
 impl Segment {
-    /// What is said of `name`.
+    /// Creates the entry for `name`.
     pub(super) fn new(name: &str, text: Vec<u8>) -> Arc<Self> {
         // FNV-1a
         let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
@@ -32,10 +32,10 @@ impl Segment {
     }
 }
 
-/// Some segments, written.
+/// An encoded run of segments.
 #[derive(Debug)]
 struct Block {
-    /// Whether others come before it.
+    /// Whether other blocks precede it.
     follows: bool,
     segments: Vec<Arc<Segment>>,
     piece: Arc<Piece>,
@@ -71,7 +71,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// `head`, the segments, `tail`. Blocks that were in the listing `before` are taken from it.
+    /// Builds a listing from `head`, the segments and `tail`, reusing blocks from `before`.
     pub(super) fn new<'a>(
         (head, tail): (&'static str, &'static str),
         segments: impl Iterator<Item = &'a Arc<Segment>>,
@@ -105,24 +105,24 @@ impl Listing {
         Listing { head, blocks, tail, etag }
     }
 
-    /// The document as JSON, with the newline that ends every JSON answer.
+    /// Returns the document as JSON, with the newline that ends every JSON response.
     pub fn json(&self) -> Vec<Arc<Piece>> {
         let blocks = self.blocks.iter().map(|block| block.piece.clone());
         std::iter::once(self.head.clone()).chain(blocks).chain(std::iter::once(self.tail.clone())).collect()
     }
 
-    /// The same list as a document that begins otherwise. The ETag stays: it is that of what is listed.
+    /// Returns the listing with a different head. The ETag is unchanged because it covers only the entries.
     pub(super) fn beginning_with(&self, head: &'static str) -> Listing {
         let head = Piece::plain(head.as_bytes());
         Listing { head, blocks: self.blocks.clone(), tail: self.tail.clone(), etag: self.etag.clone() }
     }
 
-    /// The ETag: a hash of what is listed, quoted.
+    /// Returns the ETag: a quoted hash of the entries.
     pub fn etag(&self) -> &Str {
         &self.etag
     }
 
-    /// The document.
+    /// Returns the decoded document.
     pub fn value(&self) -> Value {
         let text: Vec<u8> = self.json().iter().flat_map(|piece| piece.text()).collect();
         apimachinery::codec::json::decode(&text).expect("this server has written it")

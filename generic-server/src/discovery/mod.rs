@@ -1,8 +1,8 @@
 //! API discovery: `/api`, `/apis`, and the paths below them. Documents are built from resource table rows and from
 //! other servers' contributions, and are cached until the rows change.
 //!
-//! A server turns its rows into [`Group`]s ([`groups_of`]); [`merge`] joins the parts of several servers;
-//! [`Documents`] holds what is sent.
+//! A server turns its rows into [`Group`]s ([`groups_of`]); [`merge`] combines those of several servers; [`Documents`]
+//! holds the responses.
 
 mod document;
 mod documents;

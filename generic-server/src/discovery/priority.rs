@@ -3,13 +3,13 @@
 /// The priorities of a local group version, as set in its APIService.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Priority {
-    /// `groupPriorityMinimum`: groups stand by it, highest first.
+    /// `groupPriorityMinimum`: groups sort by it, highest first.
     pub group: i64,
-    /// `versionPriority`: a group's versions stand by it, highest first.
+    /// `versionPriority`: a group's versions sort by it, highest first.
     pub version: i64,
 }
 
-/// Group and version, and their priorities. Groups that are not here have custom resources.
+/// Groups and versions with their priorities. Unlisted groups hold custom resources.
 const LOCAL: [(&str, &str, i64, i64); 36] = [
     ("", "v1", 18000, 1),
     ("apiregistration.k8s.io", "v1", 20000, 15),

@@ -15,14 +15,14 @@ const CUSTOM: [Verb; 8] =
 /// One group version's resources.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Resources {
-    /// `resources` of an APIResourceList: subresources are entries of their own.
+    /// The `resources` of an APIResourceList, where subresources are separate entries.
     pub list: Value,
-    /// `resources` of a version in an APIGroupDiscoveryList: subresources stand in their resources.
+    /// The `resources` of a version in an APIGroupDiscoveryList, where subresources nest in their resources.
     pub aggregated: Value,
 }
 
 impl Resources {
-    /// Of rows of one group version, in the order given.
+    /// Builds the resources from one group version's rows, in the given order.
     pub fn from_rows<'a>(rows: impl IntoIterator<Item = &'a Resource>) -> Self {
         let (mut list, mut aggregated) = (Vec::new(), Vec::new());
         for row in rows {
@@ -33,7 +33,7 @@ impl Resources {
         Resources { list: list.into(), aggregated: aggregated.into() }
     }
 
-    /// Of the `resources` of an APIResourceList that another server sent. Entries without a name are dropped.
+    /// Reads the `resources` of another server's APIResourceList, dropping unnamed entries.
     pub fn from_list(list: &Value) -> Self {
         let mut aggregated: Vec<Value> = Vec::new();
         for entry in list.as_array().unwrap_or_default() {
@@ -43,7 +43,7 @@ impl Resources {
                 Some((parent, sub)) => {
                     let found = aggregated.iter().position(|r| r.str_at(&["resource"]) == Some(parent));
                     let at = found.unwrap_or_else(|| {
-                        // A server may serve a subresource of something that it does not serve.
+                        // A server may serve a subresource without its parent.
                         aggregated.push(object! { "resource" => parent, "scope" => scope(entry) });
                         aggregated.len() - 1
                     });
@@ -54,7 +54,7 @@ impl Resources {
         Resources { list: list.clone(), aggregated: aggregated.into() }
     }
 
-    /// Of the `resources` of a version in an APIGroupDiscoveryList that another server sent.
+    /// Reads the `resources` of a version in another server's APIGroupDiscoveryList.
     pub fn from_aggregated(aggregated: &Value) -> Self {
         let mut list = Vec::new();
         for resource in aggregated.as_array().unwrap_or_default() {
@@ -69,7 +69,7 @@ impl Resources {
         Resources { list: list.into(), aggregated: aggregated.clone() }
     }
 
-    /// With the resources that only another server has.
+    /// Returns these resources plus those that only another server has.
     #[must_use]
     pub fn with_others_of(&self, other: &Resources) -> Self {
         let own = self.aggregated.as_array().unwrap_or_default();
@@ -152,7 +152,7 @@ fn aggregated_entry(row: &Resource) -> Value {
     entry
 }
 
-/// Built-in rows leave the group and version out where they are the row's own; custom resources name them.
+/// Builds a response kind. Built-in rows omit their own group and version; custom resources include them.
 fn response_kind(row: &Resource, group: &Str, version: &Str, kind: &Str) -> Value {
     let own = row.built_in && (group, version) == (&row.group, &row.version);
     let (group, version) = if own { (Str::default(), Str::default()) } else { (group.clone(), version.clone()) };
@@ -171,7 +171,7 @@ fn push(resource: &mut Value, sub: Value) {
     list.as_array_mut().expect("made a list above").push(sub);
 }
 
-/// Copies members that are there and say something.
+/// Copies the members that are present and not null.
 fn copy(from: &Value, to: &mut Map, names: &[(&str, &str)]) {
     for (old, new) in names {
         if let Some(value) = from.get(old).filter(|v| !matches!(v, Value::Null)) {

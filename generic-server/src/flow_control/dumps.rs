@@ -31,7 +31,7 @@ impl Endpoint for Dumps {
     }
 }
 
-/// RFC 3339 with nanoseconds; what has no time yet has Go's zero one.
+/// Formats a time as RFC 3339 with nanoseconds, using Go's zero time if unset.
 fn time(time: Option<SystemTime>) -> String {
     let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
     let Some(since) = since else { return "0001-01-01T00:00:00Z".to_owned() };

@@ -45,7 +45,7 @@ pub struct Flow {
     metrics: Arc<FlowMetrics>,
 }
 
-/// What tells flows of one schema apart.
+/// What distinguishes the flows of one schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Distinguisher {
     Nothing,
@@ -54,7 +54,7 @@ enum Distinguisher {
 }
 
 impl Flow {
-    /// Of a FlowSchema; the level's uid and the level. An object that is only imagined has no uid.
+    /// Builds a flow from a FlowSchema, its level's uid and the level. A synthesized object has no uid.
     fn new(schema: &Value, level_uid: &str, levels: &Levels) -> Option<Self> {
         let rules = schema.at(&["spec", "rules"]).and_then(Value::as_array).unwrap_or_default();
         let name = schema.str_at(&["metadata", "name"])?;
@@ -77,16 +77,16 @@ impl Flow {
         })
     }
 
-    /// Says in an answer's headers which flow its request belonged to.
+    /// Sets the response headers that identify the request's flow.
     pub(crate) fn mark(&self, headers: &mut HeaderMap) {
         headers.insert(FLOW_SCHEMA, self.uid.clone());
         headers.insert(PRIORITY_LEVEL, self.level_uid.clone());
     }
 
-    /// Waits for the request's turn, `patience` at most.
+    /// Waits up to `patience` for the request to be dispatched.
     ///
     /// # Errors
-    /// There is no turn for it.
+    /// The request is rejected.
     pub async fn admit(&self, request: &Request, work: Work, patience: Duration) -> Result<Seat, Rejected> {
         let info = &request.info;
         let distinguisher = match self.distinguisher {
@@ -108,7 +108,7 @@ impl Flow {
         admitted
     }
 
-    /// What a request will need, by what is stored and watched of its resource.
+    /// Estimates a request's work from its resource's stored objects and watchers.
     pub fn estimate(&self, request: &Request, tables: &[Arc<ArcSwap<ResourceTable>>]) -> Work {
         let info = &request.info;
         let registry = || {
@@ -140,18 +140,18 @@ impl Flow {
     }
 }
 
-/// Whether a watch sends what there is before it sends changes.
+/// Returns whether a watch sends the initial state before changes.
 fn begins_with_state(request: &Request) -> bool {
     let asked = request.query.get("sendInitialEvents").is_some_and(|value| value == "true" || value == "1");
     asked || matches!(request.query.get("resourceVersion").unwrap_or(""), "" | "0")
 }
 
-/// Whether a request counts as a write.
+/// Returns whether a request counts as a write.
 pub(crate) fn is_mutating(info: &RequestInfo) -> bool {
     !matches!(info.verb_name(), "get" | "list" | "watch")
 }
 
-/// What dumps show of a request.
+/// A request's description in dumps.
 struct Description {
     user: Arc<User>,
     info: RequestInfo,
@@ -176,17 +176,18 @@ impl Describe for Description {
 }
 
 impl FlowControl {
-    /// For a server of so many levels' seats. There are no flows yet, and what belongs to none is not limited.
+    /// Creates flow control over these levels' seats. There are no flows yet, and requests that match none are not
+    /// limited.
     pub fn new(levels: Levels) -> Self {
         FlowControl { flows: ArcSwap::default(), levels }
     }
 
-    /// The levels.
+    /// Returns the levels.
     pub fn levels(&self) -> &Levels {
         &self.levels
     }
 
-    /// Exchanges what is configured: the levels; and FlowSchemas, each with the uid of the level that it names.
+    /// Replaces the configured levels and FlowSchemas. Each schema comes with the uid of the level it references.
     pub fn configure(
         &self,
         levels: impl IntoIterator<Item = LevelConfig>,
@@ -200,7 +201,7 @@ impl FlowControl {
         self.flows.store(Arc::new(flows));
     }
 
-    /// The schema of a request: the first that matches.
+    /// Returns the first schema that matches a request.
     pub fn classify(&self, user: &User, info: &RequestInfo) -> Option<Arc<Flow>> {
         self.flows.load().iter().find(|flow| flow.rules.iter().any(|rule| rule.matches(user, info))).cloned()
     }

@@ -3,7 +3,7 @@
 use apimachinery::{Str, Value, request::RequestInfo};
 use auth::User;
 
-/// Who, and which requests of theirs.
+/// A rule that matches subjects and their requests.
 #[derive(Debug)]
 pub(super) struct Rule {
     subjects: Vec<Subject>,

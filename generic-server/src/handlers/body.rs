@@ -20,27 +20,27 @@ use crate::{
     request::{Request, RequestBody},
 };
 
-/// The largest body that a write may have, in bytes.
+/// The maximum body size of a write, in bytes.
 pub(super) const LIMIT: usize = 3 << 20;
 
-/// A body that was read before anybody asked for it.
+/// A body that was read ahead of its use.
 #[derive(Clone)]
 struct ReadAhead(Result<Bytes, Status>);
 
-/// Whether the body may be longer than `most` bytes.
+/// Returns whether the body may exceed `most` bytes.
 pub(super) fn may_exceed(request: &Request, most: usize) -> bool {
     let size = request.body.as_ref().map(|body| (body.is_end_stream(), body.size_hint().upper()));
     size.is_some_and(|(ended, upper)| !ended && upper.is_none_or(|upper| upper > most as u64))
 }
 
-/// Reads the body now. What comes of it is told to whoever asks.
+/// Reads the body now and saves the result for later.
 pub(super) async fn read_ahead(request: &mut Request) {
     let body = receive(request).await;
     request.extensions.insert(ReadAhead(body));
 }
 
-/// How many values the body holds that was read ahead, roughly: of texts what separates them is counted; a message may
-/// have one in few bytes, and CBOR a name and one in two.
+/// Estimates the number of values in the read-ahead body. Counts separators in text; protobuf can hold a value in a few
+/// bytes, and CBOR a name and value in two.
 pub(super) fn values_ahead(request: &Request) -> usize {
     match request.extensions.get() {
         Some(ReadAhead(Ok(bytes))) => {
@@ -86,7 +86,7 @@ async fn receive(request: &mut Request) -> Result<Bytes, Status> {
             return Err(too_large());
         }
         if first.is_empty() {
-            first = data; // small bodies come in one piece and are not copied
+            first = data; // single-chunk bodies are not copied
         } else {
             if rest.is_empty() {
                 rest.reserve(announced.clamp(first.len() + data.len(), LIMIT));
@@ -99,7 +99,7 @@ async fn receive(request: &mut Request) -> Result<Bytes, Status> {
     Ok(if rest.is_empty() { first } else { rest.freeze() })
 }
 
-/// Reads on for a while without keeping anything: a client that is still sending would not hear the answer.
+/// Discards a bounded amount of the body, because a client that is still sending would miss the response.
 async fn drain(body: &mut RequestBody) {
     let mut left = 8 * LIMIT;
     while let Some(Ok(frame)) = body.frame().await {
@@ -110,7 +110,7 @@ async fn drain(body: &mut RequestBody) {
     }
 }
 
-/// Has a patch recorded, as JSON if it came in CBOR.
+/// Records a patch for auditing, converting CBOR to JSON.
 pub(super) fn record_patch(request: &Request, bytes: &Bytes, kind: PatchType) {
     if kind.applied() != Some(Media::Cbor) {
         request.audit.patch(bytes);
@@ -121,7 +121,7 @@ pub(super) fn record_patch(request: &Request, bytes: &Bytes, kind: PatchType) {
     }
 }
 
-/// The encoding of a request's body.
+/// Returns the encoding of a request body.
 pub(super) fn media_of(request: &Request) -> Result<Media, Status> {
     let readable = readable_media(&request.extensions);
     request_media(request.header(http::header::CONTENT_TYPE), readable)
@@ -138,7 +138,7 @@ pub async fn read_object(
 ) -> Result<Value, Status> {
     let media = media_of(request)?;
     let bytes = read_body(request).await?;
-    // The scale of a custom resource is no type of its server, which finds no other words for what is wrong with it.
+    // The custom resource server does not know the Scale type, so it has only this one error message for it.
     let refused = |status| if row.built_in || kind.kind == row.kind { status } else { Status::bad_request(NO_SCALE) };
     let (value, problems) = decode_object(&bytes, media, row, kind, validation).map_err(refused)?;
     report(&Expected { gvk: kind, row }, validation, problems, warnings).map_err(refused)?;

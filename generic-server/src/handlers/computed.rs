@@ -13,13 +13,13 @@ use crate::{endpoint::Endpoint, request::Request, response::Response, table::Tab
 /// The source of a virtual resource's objects. The objects are few and include `kind` and `apiVersion`.
 #[async_trait]
 pub trait ComputedSource: Send + Sync {
-    /// All of them.
+    /// Returns all objects.
     async fn all(&self) -> Vec<Value>;
 
-    /// The one of a name.
+    /// Returns the named object.
     ///
     /// # Errors
-    /// There is none.
+    /// The object does not exist.
     async fn one(&self, name: &str) -> Result<Value, Status>;
 }
 
@@ -30,7 +30,7 @@ pub struct Computed<S> {
 }
 
 impl<S: ComputedSource> Computed<S> {
-    /// Of a row and the source of its objects.
+    /// Creates an endpoint from a row and the source of its objects.
     pub fn new(row: Resource, source: S) -> Self {
         let entry = TableEntry {
             row,

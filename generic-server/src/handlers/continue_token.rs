@@ -6,27 +6,27 @@ use base64::{
     engine::general_purpose::{GeneralPurpose, NO_PAD},
 };
 
-/// As Go reads and writes base64: bits left over at the end do not matter.
+/// Go-compatible base64, which ignores trailing bits.
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, NO_PAD.with_decode_allow_trailing_bits(true));
 
-/// A continue token, opened.
+/// A decoded continue token.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ContinueToken {
-    /// The revision to go on at; none means the latest (an inconsistent rest).
+    /// The revision to resume at; none means the latest (an inconsistent continuation).
     pub revision: Option<u64>,
-    /// Where to go on, below the collection's prefix.
+    /// The key to resume at, relative to the collection's prefix.
     pub start: String,
 }
 
 impl ContinueToken {
-    /// The token.
+    /// Encodes the token.
     pub(super) fn token(&self) -> String {
         let revision = self.revision.map_or(-1, |r| r as i64);
         let value = object! { "v" => "meta.k8s.io/v1", "rv" => revision, "start" => self.start.as_str() };
         URL_SAFE.encode(json::encode(&value))
     }
 
-    /// Opens a token; the error is the answer to the request that brought it.
+    /// Decodes a token. The error is the response to the request that supplied it.
     pub(super) fn open(token: &str) -> Result<Self, Status> {
         let bad =
             |why: String| Status::bad_request(format!("invalid continue token: continue key is not valid: {why}"));
@@ -34,7 +34,7 @@ impl ContinueToken {
             base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => {
                 bad(format!("illegal base64 data at input byte {at}"))
             }
-            // What is left of a group of four.
+            // An incomplete group of four.
             _ => bad(format!("illegal base64 data at input byte {}", token.len() - token.len() % 4)),
         })?;
         let value = json::decode(&bytes).map_err(|e| bad(e.to_string()))?;
@@ -52,7 +52,7 @@ impl ContinueToken {
         if start.is_empty() {
             return Err(bad("encoded start key empty (version meta.k8s.io/v1)".into()));
         }
-        // It stays below the collection's prefix, whatever it says: it must be as Go's path.Clean would leave it.
+        // The key must not escape the collection's prefix, so require the form that Go's path.Clean produces.
         let below = start.strip_prefix('/').unwrap_or(start);
         if !below.is_empty() && below.split('/').any(|part| matches!(part, "" | "." | "..")) {
             return Err(bad(start.to_owned()));

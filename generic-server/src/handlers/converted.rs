@@ -14,7 +14,7 @@ use super::{
     transform::{ListMeta, View},
 };
 
-/// The page that the options ask for, of a snapshot.
+/// Selects the requested page from a snapshot.
 pub(super) async fn select(
     lister: &Arc<Lister>,
     row: &Resource,
@@ -28,7 +28,7 @@ pub(super) async fn select(
     let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
     let names = options.selection.of_names();
     let entries: Vec<&CacheEntry> = match names.name() {
-        // Where it can only be in one place.
+        // The named object has only one possible key.
         Some(name) if start.is_none() && namespace.is_empty() != lister.row.namespaced => {
             snapshot.get(&format!("{prefix}{name}")).into_iter().collect()
         }
@@ -40,7 +40,7 @@ pub(super) async fn select(
         return Err(lister.unreadable_items(&unreadable[..most]));
     }
     let candidates: Vec<Arc<Object>> = entries.into_iter().filter_map(CacheEntry::object).cloned().collect();
-    // A list of any state is answered whole.
+    // A list at any resourceVersion is not paginated.
     let limit = if options.resource_version == "0" { 0 } else { options.limit };
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
@@ -62,8 +62,8 @@ pub(super) async fn select(
     Ok(Page { objects, meta, search })
 }
 
-/// What a watch with a selector tells of an event among all objects of these names; nothing if the object neither is
-/// selected nor was.
+/// Applies a watch's selector to an event filtered only by names. Returns none if the object matches neither now nor
+/// before.
 pub(super) async fn seen(
     lister: &Lister,
     view: &View,

@@ -6,7 +6,7 @@ use registry::{Write, decode::check_namespace, options::WriteKind};
 use super::{Target, body, transform::View};
 use crate::response::Response;
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let row = &target.entry.row;
     let view = View::of_request(&target.request, &target.entry)?;

@@ -13,7 +13,7 @@ use crate::{
     table::TableEntry,
 };
 
-/// Refuses what is not served: what has no place at all with a plain 404, the rest with a Status.
+/// Rejects unserved requests: with a plain 404 if there is no such route, otherwise with a Status.
 pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Option<Response>, Status> {
     let (info, row) = (&request.info, &entry.row);
     let in_namespace = !info.namespace.is_empty();
@@ -28,7 +28,7 @@ pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Optio
         row.subresource(&info.subresource).ok_or_else(|| Status::not_found(&resource, &info.name))?.verbs
     };
     if !verbs.contains(info.verb) {
-        // Methods that make no verb have no name.
+        // Methods that map to no verb get an empty name.
         let verb = if info.verb == Verb::Other { String::new() } else { info.verb.to_string() };
         return Err(Status::method_not_supported(&resource, &verb));
     }

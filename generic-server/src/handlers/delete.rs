@@ -7,7 +7,7 @@ use registry::{Deleted, Write, options::WriteOptions};
 use super::{Target, delete_options::read_options, permission, transform::View};
 use crate::response::{Response, document};
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     let options = read_options(&mut target.request, target.registry.settings()).await?;
@@ -16,7 +16,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         return Err(Status::forbidden(&target.registry.group_resource(), &info.name, why));
     }
     if options.propagation.is_none() && options.orphan_dependents.is_none() {
-        warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // also if there is no object
+        warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // even with no object
     }
     let write_options = WriteOptions { dry_run: options.dry_run, ..WriteOptions::default() };
     let mut write = Write {
@@ -38,7 +38,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     };
     target.settle(options.dry_run, &info.namespace, &info.name).await;
     let response = match deleted {
-        // Whoever asks with the old form of the option that dependents go hears that the object is still there.
+        // When the legacy option requests cascading deletion, report that the object still exists.
         Deleted::Marked(bytes) if options.orphan_dependents == Some(false) => {
             view.bytes(StatusCode::ACCEPTED, &target.registry, &bytes).await?
         }
@@ -46,7 +46,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         Deleted::Gone(bytes) if target.entry.row.strategy.traits().returns_deleted_object => {
             view.bytes(StatusCode::OK, &target.registry, &bytes).await?
         }
-        // Nobody could read it, so nothing of it can be told.
+        // The object was unreadable, so none of it can be returned.
         Deleted::Unread => {
             let status = object! {
                 "kind" => "Status", "apiVersion" => "v1", "metadata" => Value::object(), "status" => "Success",

@@ -10,7 +10,7 @@ use registry::{
 use super::{Target, delete_options::read_options, list::read_page, list_options::ListOptions, transform::View};
 use crate::response::Response;
 
-/// Answers the request: the list of what was deleted.
+/// Serves the request, returning the list of deleted objects.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     view.check_list()?;
@@ -22,7 +22,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
         refuse("DeleteOptions", vec![FieldError::invalid(IGNORE_READ_ERROR, true, why)])?;
     }
     if options.propagation.is_none() && options.orphan_dependents.is_none() {
-        warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // also if there are no objects
+        warnings.extend(target.registry.row.strategy.traits().orphan_warning.map(str::to_owned)); // even with no objects
     }
     let info = &target.request.info;
     let page = read_page(&target.registry, &view, &info.namespace, &list).await?;
@@ -48,7 +48,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
                     target_ref.settle(options_ref.dry_run, namespace, object.name()).await;
                     Ok(())
                 }
-                Err(status) if status.is_not_found() => Ok(()), // somebody was faster
+                Err(status) if status.is_not_found() => Ok(()), // concurrently deleted
                 Err(status) => Err(status),
             };
             (result, warnings)

@@ -14,12 +14,12 @@ use registry::{RegistrySettings, options::DeleteOptions};
 use super::body;
 use crate::request::Request;
 
-/// The kind that is expected, and what a body is that does not say.
+/// The expected kind, and the default for a body without one.
 const KIND: &str = "DeleteOptions";
-/// Where upstream's decoder of options registers its kinds.
+/// Where upstream's options decoder registers its kinds.
 const SCHEME: &str = "pkg/apis/meta/internalversion/scheme/register.go:27";
 
-/// The options in the body, or else in the query.
+/// Reads the options from the body, or else from the query.
 pub(super) async fn read_options(request: &mut Request, settings: &RegistrySettings) -> Result<DeleteOptions, Status> {
     let bytes = body::read_body(request).await?;
     if bytes.is_empty() {
@@ -30,21 +30,21 @@ pub(super) async fn read_options(request: &mut Request, settings: &RegistrySetti
     request.audit.options(|| {
         let mut document = value.clone();
         document.set(&["kind"], KIND);
-        // Upstream records the version that it has decoded the options to.
+        // Upstream audits the version it decoded the options into.
         document.set(&["apiVersion"], "meta.k8s.io/__internal");
         document
     });
     DeleteOptions::read(&request.query, Some(value), settings.deletes_unreadable)
 }
 
-/// The options in a body, or what the decoder says of it.
+/// Decodes the options in a body, or returns the decoder's error message.
 fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
     let value = match media {
         Media::Json => json::decode(bytes).map_err(|e| format!("couldn't get version/kind; json parse error: {e}"))?,
         Media::Yaml => yaml::decode(bytes).map_err(|e| e.to_string())?,
         Media::Protobuf => {
             let envelope = protobuf::envelope(bytes).map_err(|e| e.to_string())?;
-            // Here a group version that is none counts as not said.
+            // An invalid group version counts as unset here.
             let version = GroupVersion::parse(envelope.api_version).unwrap_or_default();
             if envelope.kind == "Table" && is_known(&version, envelope.kind) {
                 return Err(registry::decode::no_message("v1.Table"));
@@ -73,7 +73,7 @@ fn options_schema() -> &'static Schema {
     builtin::schema_of(GvkRef::new("", "v1", KIND)).expect("the table has DeleteOptions")
 }
 
-/// Refuses what is not the kind, whatever its group version.
+/// Rejects any other kind, regardless of group version.
 fn check_kind(version: &GroupVersion, kind: &str) -> Result<(), String> {
     if matches!(kind, "" | KIND) {
         return Ok(());
@@ -81,12 +81,12 @@ fn check_kind(version: &GroupVersion, kind: &str) -> Result<(), String> {
     if is_known(version, kind) {
         return Err(format!("converting (v1.{kind}) to (v1.{KIND}): unknown conversion"));
     }
-    // What says no version is of that of the options.
+    // A missing version defaults to that of the options.
     let version = if version.version.is_empty() { "meta.k8s.io/v1".to_owned() } else { version.to_string() };
     Err(format!("no kind {kind:?} is registered for version {version:?} in scheme {SCHEME:?}"))
 }
 
-/// Whether upstream's decoder of options knows a kind: some in every group version, others in that of the meta API.
+/// Returns whether upstream's options decoder knows a kind: some in every group version, others only in the meta API's.
 fn is_known(version: &GroupVersion, kind: &str) -> bool {
     const EVERYWHERE: [&str; 7] =
         ["APIGroup", "APIGroupList", "APIResourceList", "APIVersions", "CreateOptions", "Status", "UpdateOptions"];

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{offload, response::Response};
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     if target.request.query.flag("export") {
         let text = "the export parameter, deprecated since v1.14, is no longer supported";
@@ -39,13 +39,13 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     Box::pin(async { offload::run(&target.request.user.name, pin!(shown)).await }).await?
 }
 
-/// The state that a resourceVersion asks for.
+/// Returns the state that the resourceVersion selects.
 fn version(target: &Target) -> Result<ReadAt, Status> {
     Ok(match target.request.query.get("resourceVersion").unwrap_or("") {
         "" => ReadAt::Latest,
         "0" => ReadAt::Any,
         text => {
-            // Kinds that are forgotten in time are in no cache of upstream's, and its store words it otherwise.
+            // Upstream does not cache expiring kinds, and its store words the error differently.
             let revision = match target.entry.row.strategy.traits().expires {
                 true => parse_resource_version(text)?,
                 false => parse_revision(text).map_err(|error| Status::unknown_error(error.to_string()))?,

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::response::Response;
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let view = View::of_request(&target.request, &target.entry)?;
     let features = &target.registry.settings().features;
@@ -37,13 +37,13 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
 pub(super) struct Page {
     /// The objects.
     pub objects: Vec<Arc<Object>>,
-    /// What the list says about itself.
+    /// The list metadata.
     pub meta: ListMeta,
-    /// How the objects were found, and how many were looked at.
+    /// How the objects were found, and how many were examined.
     pub search: (FoundBy, usize),
 }
 
-/// Reads the page that the options ask for.
+/// Reads the requested page.
 pub(super) async fn read_page(
     registry: &Arc<Registry>,
     view: &View,
@@ -78,12 +78,12 @@ fn select(
     snapshot: &Snapshot,
     at: ReadAt,
 ) -> Result<Page, Status> {
-    // A list of any state (resourceVersion "0") is answered whole, as upstream's cache does.
+    // A list at any state (resourceVersion "0") is not paginated, matching upstream's cache.
     let limit = if options.resource_version == "0" { 0 } else { options.limit };
     let prefix = registry.namespace_prefix(namespace);
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
-    // One that is named, where it can only be in one place, is no page of others.
+    // A named object with only one possible key needs no pagination.
     if let Some(name) = options.selection.name()
         && options.continuation.is_none()
         && namespace.is_empty() != registry.row.namespaced
@@ -96,7 +96,7 @@ fn select(
     let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
     let mut objects = Vec::new();
     let go_on = |last: &Arc<Object>| go_on_after(last, &prefix, snapshot, at);
-    // An index answers for pinned fields and labels (pods of a node, of an application) without a look at the others.
+    // An index serves pinned fields and labels (a node's or an application's pods) without scanning other objects.
     let terms = options.selection.terms();
     if let Some(indexed) = snapshot.by_terms(&terms, &prefix, start.as_deref()) {
         let is_field = terms.iter().any(|term| matches!(term, Term::Field(..)));
@@ -105,7 +105,8 @@ fn select(
             objects.push(object.clone());
             if objects.len() == limit {
                 let after = format!("{}\0", object.key());
-                // A first page of an indexed field ends with those of the same value, as upstream's index has it.
+                // On the first page for an indexed field, only objects with the same value count as remaining, as with
+                // upstream's index.
                 let fields = terms.iter().filter(|term| start.is_none() && matches!(term, Term::Field(..)));
                 let mut rest =
                     fields.map(|field| snapshot.by_terms(std::slice::from_ref(field), &prefix, Some(&after)));
@@ -136,7 +137,8 @@ fn select(
                 continue;
             }
         };
-        // Also what would not be selected continues a page: upstream does not look at it before it is asked to.
+        // Even an object that would not match yields a continue token: upstream does not examine it until the next page
+        // is requested.
         if limit > 0 && objects.len() == limit {
             meta.continuation = go_on(&objects[limit - 1]);
             meta.remaining = everything.then(|| 1 + entries.count());
@@ -152,7 +154,7 @@ fn select(
     Ok(Page { objects, meta, search: (FoundBy::Walk, looked_at) })
 }
 
-/// The token of a list that goes on after this object.
+/// Builds the continue token that resumes after this object.
 pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot, at: ReadAt) -> String {
     let revision = match at {
         ReadAt::Exact(revision) => revision,
@@ -161,7 +163,7 @@ pub(super) fn go_on_after(last: &Object, prefix: &str, snapshot: &Snapshot, at: 
     ContinueToken { revision: Some(revision), start: format!("{}\0", &last.key()[prefix.len()..]) }.token()
 }
 
-/// The 410 of a list whose state is gone; a client that pages gets a token to go on without consistency.
+/// Builds the 410 for a list whose state has expired. A paginating client gets a token to continue inconsistently.
 async fn expired(registry: &Registry, options: &ListOptions) -> Status {
     let Some(continuation) = &options.continuation else { return Status::compacted_list() };
     let current = registry.cache().read(ReadAt::Latest).await.map(|s| s.revision()).ok();

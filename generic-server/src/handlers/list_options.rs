@@ -23,23 +23,23 @@ use storage::{
 use super::{continue_token::ContinueToken, point_in_time, shard::Shard};
 use crate::request::Request;
 
-/// The options of a list, a watch or a deletion of a collection.
+/// The options of a list, watch or collection delete.
 pub(super) struct ListOptions {
     /// The selection.
     pub selection: Arc<Selection>,
-    /// As sent.
+    /// The resourceVersion as sent.
     pub resource_version: Str,
     /// `Exact`, `NotOlderThan` or empty.
     pub version_match: Str,
-    /// The moment whose state a list is of.
+    /// The point in time to list at.
     pub at: Option<SystemTime>,
-    /// The most objects in one answer; 0 means all.
+    /// The maximum objects per response; 0 means unlimited.
     pub limit: usize,
-    /// Where a list goes on.
+    /// The position where a list resumes.
     pub continuation: Option<ContinueToken>,
-    /// Whether a watch wants bookmarks.
+    /// Whether a watch requests bookmarks.
     pub bookmarks: bool,
-    /// Whether a watch begins with the state there is.
+    /// Whether a watch starts with the current state.
     pub send_initial_events: Option<bool>,
     /// How long a watch lasts.
     pub timeout: Option<Duration>,
@@ -51,7 +51,7 @@ pub(super) struct Selection {
     labels: LabelSelector,
     /// Terms on metadata.name, metadata.namespace and the row's selectable fields.
     fields: Vec<(Place, Str, bool)>,
-    /// The part of the collection that is asked for, if not all of it.
+    /// The requested shard, if any.
     shard: Option<Shard>,
 }
 
@@ -63,45 +63,46 @@ enum Place {
 }
 
 impl Selection {
-    /// Whether everything is selected.
+    /// Returns whether everything is selected.
     pub(super) fn is_everything(&self) -> bool {
         self.labels.is_everything() && self.fields.is_empty() && self.shard.is_none()
     }
 
-    /// What a list says of the part that it is of, if it is of one.
+    /// Returns the shard selector for the list metadata, if any.
     pub(super) fn shard(&self) -> Option<String> {
         self.shard.as_ref().map(Shard::text)
     }
 
-    /// Whether a request for this name alone may have the selection: it pins the name, or no field at all.
+    /// Returns whether the selection is valid in a request for this one name: it pins that name or has no field terms.
     pub(super) fn is_of(&self, name: &str) -> bool {
         self.fields.is_empty() || self.name() == Some(name)
     }
 
-    /// The name that is pinned, if one is.
+    /// Returns the pinned name, if any.
     pub(super) fn name(&self) -> Option<&str> {
         self.fields.iter().find(|(place, _, equal)| *place == Place::Name && *equal).map(|(_, value, _)| value.as_str())
     }
 
-    /// Whether it depends on more than name and namespace, which are the same in all versions of an object.
+    /// Returns whether the selection depends on more than name and namespace, which are the same in all versions of an
+    /// object.
     pub(super) fn looks_into_objects(&self) -> bool {
         !self.labels.is_everything() || self.fields.iter().any(|(place, ..)| matches!(place, Place::Field(_)))
     }
 
-    /// As much of it as is the same in all versions of an object.
+    /// Returns the version-independent part of the selection.
     pub(super) fn of_names(&self) -> Selection {
         let fields = self.fields.iter().filter(|(place, ..)| !matches!(place, Place::Field(_)));
         Selection { labels: LabelSelector::default(), fields: fields.cloned().collect(), shard: self.shard.clone() }
     }
 
-    /// Whether an object is selected that has these labels and fields in the version asked for.
+    /// Returns whether an object matches, given its labels and fields in the requested version.
     pub(super) fn matches_with(&self, object: &Object, labels: &Labels, fields: &Fields) -> bool {
         let namespace = object.namespace().unwrap_or("");
         self.matches_parts(object.name(), namespace, |i| fields.get(i).unwrap_or_default(), |key| labels.get(key))
             && self.shard.as_ref().is_none_or(|shard| shard.matches(object))
     }
 
-    /// Whether an object that is in no cache is selected. Its row has no fields of its own to select by.
+    /// Returns whether an uncached object matches. Its row has no selectable fields of its own.
     pub(super) fn matches_value(&self, object: &Value) -> bool {
         let metadata = |member: &str| object.str_at(&["metadata", member]).unwrap_or_default();
         let label = |key: &str| object.str_at(&["metadata", "labels", key]);
@@ -127,7 +128,7 @@ impl Selection {
         fields && (self.labels.is_everything() || self.labels.matches_with(label))
     }
 
-    /// A selectable field that is pinned to a value, by its position: one of `preferred` if there is one.
+    /// Returns the position and value of a pinned selectable field, from `preferred` if possible.
     pub(super) fn pinned_field(&self, preferred: &[usize]) -> Option<(usize, &str)> {
         let pinned = || {
             self.fields.iter().filter_map(|(place, value, equal)| match place {
@@ -176,7 +177,7 @@ impl ListOptions {
         Ok(options)
     }
 
-    /// The same of what has no pages: a list goes on nowhere.
+    /// Reads the options without pagination, ignoring any continue token.
     pub(super) fn read_whole(
         request: &Request,
         row: &Resource,
@@ -216,7 +217,7 @@ impl ListOptions {
         })
     }
 
-    /// The state that a list wants.
+    /// Returns the state that a list requests.
     pub(super) fn read_at(&self) -> Result<ReadAt, Status> {
         if let Some(continuation) = &self.continuation {
             return Ok(continuation.revision.map_or(ReadAt::Latest, ReadAt::Exact));
@@ -232,7 +233,7 @@ impl ListOptions {
     }
 }
 
-/// The part of the collection that is asked for, with the feature.
+/// Returns the requested shard, if the feature is enabled.
 fn shard(request: &Request, features: &Features) -> Result<Option<Shard>, Status> {
     let text = request.query.get("shardSelector").filter(|text| !text.is_empty());
     let Some(text) = text.filter(|_| features.is_on("ShardedListAndWatch")) else { return Ok(None) };
@@ -240,18 +241,18 @@ fn shard(request: &Request, features: &Features) -> Result<Option<Shard>, Status
     Shard::parse(text).map(Some).map_err(refused)
 }
 
-/// Go's duration of so many seconds, which wraps around beyond 292 years. What is over before it begins lasts no time.
+/// Converts seconds to a duration as Go does, wrapping beyond 292 years. Negative results become zero.
 fn seconds(seconds: i64) -> Duration {
     let nanoseconds = seconds.wrapping_mul(1_000_000_000);
     Duration::from_nanos(u64::try_from(nanoseconds).unwrap_or(0))
 }
 
-/// A resourceVersion, or the 400 for what is none.
+/// Parses a resourceVersion, returning a 400 if it is invalid.
 pub(super) fn parse_resource_version(text: &str) -> Result<Revision, Status> {
     parse_revision(text).map_err(|error| Status::bad_request(format!("invalid resource version: {error}")))
 }
 
-/// A resourceVersion, or the field error for what is none.
+/// Parses a resourceVersion, returning a field error if it is invalid.
 pub(super) fn parse_revision(text: &str) -> Result<Revision, FieldError> {
     metadata::parse_version(text).map_err(|why| FieldError::invalid("resourceVersion", text, why.to_string()))
 }

@@ -51,20 +51,20 @@ pub struct Target {
     pub request: Request,
     /// The row.
     pub entry: Arc<TableEntry>,
-    /// The row's objects.
+    /// The row's registry.
     pub registry: Arc<Registry>,
 }
 
 impl Target {
-    /// Lets follow what must be done before a write is answered.
+    /// Runs the after-write hook, which must finish before the response.
     async fn settle(&self, dry_run: bool, namespace: &str, name: &str) {
         if let (false, Some(after)) = (dry_run, &self.entry.after_write) {
             after.written(namespace, name).await;
         }
     }
 
-    /// What is said of the resource as its registry calls it, of the resource as the request calls it: a registry may be several
-    /// groups', and a client hears of its own.
+    /// Rewrites a status to name the request's group instead of the registry's, since one registry may back several
+    /// groups.
     fn in_own_group(&self, mut status: Status) -> Status {
         let (own, known) = (&self.entry.row.group, &self.registry.row.group);
         if own == known {
@@ -82,7 +82,7 @@ impl Target {
         status
     }
 
-    /// [`Target::settle`] for an object as it was written.
+    /// Calls [`Target::settle`] for a written object.
     async fn settle_written(&self, dry_run: bool, written: &Written) {
         if self.entry.after_write.is_some() {
             let name = scan::text(&written.bytes, &["metadata", "name"]).unwrap_or_default();
@@ -112,13 +112,13 @@ async fn serve_by_size(mut request: Request, entry: Arc<TableEntry>) -> Result<R
     }
     let (user, wanted) = (request.user.clone(), response::wanted(&request));
     let work = async {
-        // An error may be as large as what it is about.
+        // An error can be as large as the object it describes.
         answer(request, entry).await.unwrap_or_else(|status| response::error(&status, wanted))
     };
     offload::run(&user.name, pin!(work)).await
 }
 
-/// Whether a request is a write whose document is read here.
+/// Returns whether a request is a write whose body is read here.
 fn is_write(request: &Request, entry: &TableEntry) -> bool {
     let info = &request.info;
     let is_handed_on = || {
@@ -128,14 +128,14 @@ fn is_write(request: &Request, entry: &TableEntry) -> bool {
     !matches!(info.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Connect | Verb::Other) && !is_handed_on()
 }
 
-/// Whether a write may bring a document of more bytes than that.
+/// Returns whether a write's body may exceed this many bytes.
 fn brings_more(request: &Request, entry: &TableEntry, bytes: usize) -> bool {
     is_write(request, entry) && body::may_exceed(request, bytes)
 }
 
-/// Whether a write is about more than is handled in place: what it brings, what is there, or many objects; or whether what
-/// judges it may take as long all the same. What is handed on is not read here, whatever its size, and reads know their
-/// objects themselves.
+/// Returns whether a write is too expensive to handle inline: a large body, a large stored object, many objects, or
+/// potentially slow validation. Proxied bodies are not read here, whatever their size, and reads check their own
+/// objects.
 fn is_large(request: &Request, entry: &TableEntry) -> bool {
     let (info, row) = (&request.info, &entry.row);
     match info.verb {
@@ -164,13 +164,13 @@ async fn answer(request: Request, entry: Arc<TableEntry>) -> Result<Response, St
     let answered = async {
         let answer = Box::pin(dispatch(request, entry)).await;
         let Some(serialization) = serialization.filter(|_| !is_watch) else { return answer };
-        // An error is written here, so that its span is in this one.
+        // Encode errors here so their span is a child of this one.
         let response = answer.unwrap_or_else(|status| response::error(&status, wanted));
         Ok(serialization.begin(response))
     };
     let answer = span.within(pin!(answered)).await;
     if is_watch {
-        return answer; // its span is that of the beginning
+        return answer; // the span covers only watch setup
     }
     answer.map(|response| response.map(|body| body.holding(Box::new(span))))
 }
@@ -187,7 +187,8 @@ async fn dispatch(request: Request, entry: Arc<TableEntry>) -> Result<Response, 
     }
     let Some(registry) = entry.registry.clone() else { return Err(Status::method_not_allowed()) };
     if !registry.cache().is_live() {
-        // Whoever watches from what is written now is to find it in the cache; but nobody is refused because it is not there.
+        // Wait for the cache so a watch starting from this write finds it there, but do not reject the request if it is
+        // not ready.
         Box::pin(registry.cache().ready_in_time()).await;
     }
     let target = Target { request, registry, entry: entry.clone() };
@@ -200,7 +201,8 @@ async fn dispatch(request: Request, entry: Arc<TableEntry>) -> Result<Response, 
     serve_object(target).await
 }
 
-/// Boxed, but for what is asked most and holds least: a request is as large as the largest of what may be awaited for it.
+/// Dispatches by verb, boxing all but the most frequent and smallest future, because a request's future is as large as
+/// the largest one it may await.
 async fn serve_object(target: Target) -> Result<Response, Status> {
     match target.request.info.verb {
         Verb::Get => get::serve(target).await,
@@ -228,7 +230,7 @@ async fn serve_write(mut target: Target) -> Result<Response, Status> {
     warned(&target.request, answer, &warnings)
 }
 
-/// The answer with its warnings, which a client hears of whatever came of its request.
+/// Adds warnings to the response, whether the request succeeded or failed.
 fn warned(request: &Request, answer: Result<Response, Status>, warnings: &[String]) -> Result<Response, Status> {
     if warnings.is_empty() {
         return answer;
@@ -237,7 +239,7 @@ fn warned(request: &Request, answer: Result<Response, Status>, warnings: &[Strin
     Ok(response::add_warnings(response, warnings))
 }
 
-/// Refuses what no route of the resource has: upstream registers routes for exactly these combinations.
+/// Rejects requests that match none of the resource's routes. Upstream registers exactly these combinations.
 fn check_route(request: &Request, entry: &TableEntry) -> Result<(), Status> {
     let (info, row) = (&request.info, &entry.row);
     let in_namespace = info.route == Route::Namespaced;
@@ -256,7 +258,7 @@ fn check_route(request: &Request, entry: &TableEntry) -> Result<(), Status> {
     let verbs = if info.subresource.is_empty() {
         let of_objects = [Verb::Get, Verb::Update, Verb::Patch, Verb::Delete];
         if !info.name.is_empty() && !collection && !of_objects.iter().any(|verb| row.verbs.contains(*verb)) {
-            return Err(Status::path_not_found()); // what is only made has no objects to name
+            return Err(Status::path_not_found()); // create-only resources have no named objects
         }
         row.verbs
     } else {
@@ -267,7 +269,7 @@ fn check_route(request: &Request, entry: &TableEntry) -> Result<(), Status> {
         subresource.verbs
     };
     if info.verb == Verb::Watch && !verbs.contains(Verb::Watch) && verbs.contains(Verb::List) {
-        // Lists have a route that takes `watch`, too; the paths of watches are only there for what can be watched.
+        // The list route also accepts `watch`, but watch paths exist only for watchable resources.
         return Err(match is_watch_path(&info.path) {
             true => Status::path_not_found(),
             false => {
@@ -296,7 +298,7 @@ fn check_route(request: &Request, entry: &TableEntry) -> Result<(), Status> {
     Ok(())
 }
 
-/// Whether it is one of the deprecated paths of watches: `/api/v1/watch/…`, `/apis/GROUP/VERSION/watch/…`.
+/// Returns whether this is a deprecated watch path: `/api/v1/watch/…`, `/apis/GROUP/VERSION/watch/…`.
 fn is_watch_path(path: &str) -> bool {
     let mut parts = path.split('/').filter(|part| !part.is_empty());
     let above = if parts.next() == Some("api") { 1 } else { 2 };

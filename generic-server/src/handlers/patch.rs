@@ -61,7 +61,7 @@ impl PatchType {
         }
     }
 
-    /// The encoding of a configuration that is applied.
+    /// Returns the encoding of an applied configuration.
     pub(super) fn applied(self) -> Option<Media> {
         match self {
             PatchType::Apply(media) => Some(media),
@@ -70,7 +70,7 @@ impl PatchType {
     }
 }
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let row = &target.entry.row;
     let kind = PatchType::read(&target.request, row)?;
@@ -110,7 +110,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
 pub(super) struct Document {
     kind: PatchType,
     patch: Value,
-    /// What is odd about the patch itself: repeated members, unknown ones in operations.
+    /// Strict decoding errors in the patch itself: duplicate members, and unknown ones in operations.
     oddities: Vec<String>,
     validation: FieldValidation,
 }
@@ -118,7 +118,7 @@ pub(super) struct Document {
 impl Document {
     /// Reads a patch that is not an applied configuration.
     pub(super) fn read(kind: PatchType, bytes: &Bytes, validation: FieldValidation) -> Result<Self, Status> {
-        // A strategic merge patch fails with the decoder's words alone.
+        // A strategic merge patch reports the decoder's message without a prefix.
         let prefix = if kind == PatchType::Strategic { "" } else { "error decoding patch: " };
         let (patch, mut oddities) =
             json::decode_strict(bytes).map_err(|e| Status::bad_request(format!("{prefix}{e}")))?;
@@ -134,7 +134,7 @@ impl Document {
         Ok(Document { kind, patch, oddities, validation })
     }
 
-    /// What the patch makes of an object of this type; not decoded yet.
+    /// Applies the patch to an object of this type. The result is not yet decoded.
     pub(super) fn applied_to(&self, current: &Value, schema: &Schema) -> Result<Value, Status> {
         let patched = match self.kind {
             PatchType::Json => json_patch::apply(current, &self.patch),
@@ -148,7 +148,7 @@ impl Document {
         }
     }
 
-    /// Decodes what the patch has made as a `kind` (group, version, kind).
+    /// Decodes the patched object as `kind` (group, version, kind).
     pub(super) fn decode(
         &self,
         row: &Resource,
@@ -163,7 +163,7 @@ impl Document {
         Ok(object)
     }
 
-    /// Warns of what a strict reader minds, or refuses the patch for it.
+    /// Reports strict decoding errors as warnings, or rejects the patch for them.
     fn judge(&self, patched: &Value, problems: Vec<String>, warnings: &mut Vec<String>) -> Result<(), Status> {
         match self.validation {
             FieldValidation::Ignore => {}
@@ -176,7 +176,7 @@ impl Document {
         Ok(())
     }
 
-    /// A patch leaves the kind of a built-in document as it is.
+    /// Checks that a patch does not change a built-in document's kind.
     pub(super) fn check_kind(&self, wanted: GvkRef<'_>, patched: &Value) -> Result<(), Status> {
         let text = |key: &str| patched.str_at(&[key]).unwrap_or_default();
         let (version, kind) = (text("apiVersion"), text("kind"));
@@ -188,13 +188,13 @@ impl Document {
         if found == wanted { Ok(()) } else { Err(self.other_kind(wanted, found, patched)) }
     }
 
-    /// The refusal of a patch that makes another kind of the object.
+    /// Builds the error for a patch that changes the object's kind.
     fn other_kind(&self, wanted: GvkRef<'_>, found: GvkRef<'_>, patched: &Value) -> Status {
         let why = registry::decode::other_kind(wanted, found, || registry::decode::check_readable(found, patched));
         self.invalid(patched, why.unwrap_or_else(|| registry::decode::unconverted(wanted, found)))
     }
 
-    /// The refusal of what the patch would make of the object.
+    /// Builds the error for an invalid patch result.
     fn invalid(&self, patched: &Value, why: String) -> Status {
         let shown = match self.kind {
             PatchType::Strategic => go_format(&self.patch),
@@ -215,8 +215,8 @@ struct Patch<'a> {
 }
 
 impl Patch<'_> {
-    /// A built-in object whose JSON was patched must still be read as one of its kind. One without a kind is of the one that
-    /// it was; one without an apiVersion has no members but those.
+    /// Checks that a built-in object still decodes as its kind after its JSON is patched. A missing kind defaults to
+    /// the original; without an apiVersion, only those two members are recognized.
     fn of_built_in_kind(&self, mut patched: Value) -> Result<Value, Status> {
         let row = self.row;
         if self.document.kind == PatchType::Strategic {
@@ -252,7 +252,7 @@ impl Patch<'_> {
         Ok(patched)
     }
 
-    /// A patch cannot turn an object into one of another kind.
+    /// Checks that a patch does not change the object's kind.
     fn of_its_kind(&self, patched: Value) -> Result<Value, Status> {
         let row = self.row;
         if row.built_in {
@@ -287,7 +287,7 @@ impl Patch<'_> {
         }
     }
 
-    /// The members that an object cannot have in the version that a patch gives it, where there is no such version.
+    /// Reports the members that become unknown when a patch sets a nonexistent version.
     fn unknown_elsewhere(&self, patched: &Value) -> Vec<String> {
         let row = self.row;
         let version = patched.str_at(&["apiVersion"]).unwrap_or("");
@@ -333,7 +333,7 @@ fn invalid_patch(shown: &str, why: String) -> Status {
     Status::invalid(&GroupKind::new("", ""), "", vec![error])
 }
 
-/// What a failed patch means for the client.
+/// Converts a patch failure into an error for the client.
 fn refuse(error: &PatchError) -> Status {
     match error {
         PatchError::BadRequest(text) => Status::bad_request(text.clone()),

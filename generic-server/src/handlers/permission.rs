@@ -12,7 +12,7 @@ use registry::Change;
 
 use crate::request::Request;
 
-/// A change by somebody who may make objects only if the authorizer says so.
+/// A change that may create an object only if the authorizer allows it.
 pub(super) struct Permitted<'a> {
     change: &'a dyn Change,
     authorizer: &'a dyn Authorizer,
@@ -21,13 +21,13 @@ pub(super) struct Permitted<'a> {
 }
 
 impl<'a> Permitted<'a> {
-    /// The change that a request asks for.
+    /// Wraps a request's change.
     pub(super) fn new(change: &'a dyn Change, request: &'a Request) -> Self {
         Permitted { change, authorizer: &*request.authorizer, info: &request.info, user: &request.user }
     }
 }
 
-/// Whether the user may delete an object that cannot be read; the refusal is as upstream's admission tells it.
+/// Checks that the user may delete an unreadable object. The error matches upstream's admission error.
 pub(super) async fn may_delete_unreadable(request: &Request) -> Result<(), Status> {
     const VERB: &str = "unsafe-delete-ignore-read-errors";
     let info = RequestInfo { verb: Verb::Other, method: VERB.into(), ..request.info.clone() };

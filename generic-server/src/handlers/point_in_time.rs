@@ -1,7 +1,8 @@
 //! `?at=TIME`: point-in-time get and list, an extension specific to this server.
 //!
-//! TIME is RFC 3339, to the millisecond. The state is that of the last write by then, and the answer is that of a list at that
-//! resourceVersion with resourceVersionMatch=Exact. Whoever may read an object now may read what it was.
+//! TIME is RFC 3339, with millisecond precision. The state is that of the last write up to then, and the response
+//! matches a list at that resourceVersion with resourceVersionMatch=Exact. Anyone who can read an object now can read
+//! its history.
 
 use std::time::SystemTime;
 
@@ -14,7 +15,7 @@ use storage::{Error, Revision, cache::CacheError};
 
 use crate::request::Request;
 
-/// The moment that a request asks for; 400 for what is none, and for one to come.
+/// Returns the requested time, or a 400 if it is invalid or in the future.
 pub(super) fn moment(request: &Request) -> Result<Option<SystemTime>, Status> {
     let Some(text) = request.query.get("at").filter(|text| !text.is_empty()) else { return Ok(None) };
     if request.query.get("resourceVersion").is_some_and(|version| !version.is_empty()) {
@@ -28,7 +29,7 @@ pub(super) fn moment(request: &Request) -> Result<Option<SystemTime>, Status> {
     Ok(Some(time.into()))
 }
 
-/// Refuses a moment where there is none: writes, and watches.
+/// Rejects a point in time on writes and watches, which do not support one.
 pub(super) fn refuse(request: &Request) -> Result<(), Status> {
     match request.query.get("at").is_some_and(|text| !text.is_empty()) {
         true => Err(Status::bad_request("at is for get and list alone")),
@@ -36,7 +37,7 @@ pub(super) fn refuse(request: &Request) -> Result<(), Status> {
     }
 }
 
-/// The revision of the state at a moment; 410 if it is not kept.
+/// Returns the revision at a point in time, or a 410 if it is not retained.
 pub(super) async fn revision(lister: &Lister, time: SystemTime) -> Result<Revision, Status> {
     lister.cache().revision_at(time).await.map_err(|error| match error {
         CacheError::Expired { .. } => Status::compacted_list(),

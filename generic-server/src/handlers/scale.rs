@@ -26,12 +26,12 @@ use super::{
 };
 use crate::response::Response;
 
-/// Where the parts of a scale stand in an object.
+/// The paths of a scale's fields in an object.
 struct Paths {
     replicas: Vec<Str>,
     status_replicas: Vec<Str>,
     selector: Option<Vec<Str>>,
-    /// The selector is a set of labels, not one that matches labels and expressions (replication controllers).
+    /// Whether the selector is a plain label map (replication controllers) rather than match labels and expressions.
     is_plain: bool,
 }
 
@@ -48,7 +48,7 @@ impl Paths {
         }
     }
 
-    /// The scale of an object. A custom resource must have the number of replicas.
+    /// Builds an object's scale. A custom resource must have the replicas field.
     fn scale_of(&self, row: &Resource, object: &Value) -> Result<Value, Status> {
         let path: Vec<&str> = self.replicas.iter().map(Str::as_str).collect();
         if !row.built_in && object.at(&path).is_none() {
@@ -99,13 +99,13 @@ pub fn rescale(row: &Resource, scale: &Value, object: &mut Value) {
     object.set(&Paths::of(row).replicas.iter().map(Str::as_str).collect::<Vec<_>>(), replicas);
 }
 
-/// Whether a path leads to a map whose keys are data.
+/// Returns whether a path leads to a map with arbitrary keys.
 fn is_map(schema: &Schema, path: &[Str]) -> bool {
     let found = path.iter().try_fold(schema, |at, name| Some(&at.as_object()?.field(name)?.schema));
     found.is_some_and(|schema| matches!(schema.resolve().shape, Shape::Map(_)))
 }
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let view = ScaleView::of_request(&target)?;
     let paths = Paths::of(&target.entry.row);
@@ -123,7 +123,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     warned(&target.request, answer, &warnings)
 }
 
-/// Changes the scale; gives it as it is then.
+/// Updates the scale and returns the result.
 async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -> Result<Value, Status> {
     let verb = target.request.info.verb;
     let patch = match verb {
@@ -163,7 +163,7 @@ async fn write(target: &mut Target, paths: &Paths, warnings: &mut Vec<String>) -
     Ok(paths.scale(&target.registry.value_in_version(&target.entry.row, object).await?))
 }
 
-/// What a request makes of the scale.
+/// The requested change to the scale.
 enum NewScale {
     Whole(Value),
     Patched(Document),
@@ -188,7 +188,7 @@ async fn read_patch(
     Ok(NewScale::Applied(config))
 }
 
-/// A scale to no replicas does not name them.
+/// Omits the replicas field if it is zero.
 fn without_zero(mut scale: Value) -> Value {
     let path = ["spec", "replicas"];
     if scale.at(&path).and_then(Value::as_i64) == Some(0) {
@@ -218,7 +218,7 @@ impl Change for SetReplicas<'_> {
             NewScale::Patched(patch) => self.tracked(&before, self.patched(&before, patch, warnings)?),
         };
         let replicas = scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0);
-        // Custom resources say in their own words what is wrong with them.
+        // Custom resources report this with their own error message.
         if replicas < 0 && self.row.built_in {
             let error = FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0");
             return Err(Status::invalid(&GroupKind::new("autoscaling", "Scale"), self.name, vec![error]));

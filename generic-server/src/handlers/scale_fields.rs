@@ -29,16 +29,16 @@ pub(super) struct ScaleFields<'a> {
 }
 
 impl ScaleFields<'_> {
-    /// Gives a scale the managers of its object that own the replicas.
+    /// Copies to a scale the parent object's managers that own the replicas.
     pub(super) fn show(&self, object: &Value, scale: &mut Value) {
-        // Managers that do not decode are none, as for other writes.
+        // Undecodable managers count as absent, as in other writes.
         let shown = self.with_paths(|paths| paths.of_parent(object.at(&PATH)));
         if let Ok(Some(fields)) = shown {
             scale.set(&PATH, fields);
         }
     }
 
-    /// Notes which fields an update of the scale sets.
+    /// Records the fields that a scale update sets.
     pub(super) fn track(&self, old: &Value, new: &mut Value) {
         self.with_write(|write| apply::track_update(Some(old), new, scale_schema(), write));
     }
@@ -49,7 +49,7 @@ impl ScaleFields<'_> {
         applied.map_err(Status::from)
     }
 
-    /// Gives the object the managers that it has after the scale was written.
+    /// Updates the parent object's managers after a scale write.
     pub(super) fn carry_back(&self, scale: &Value, object: &mut Value) {
         let back = self.with_paths(|paths| paths.to_parent(object.at(&PATH), scale.at(&PATH), &self.row.api_version()));
         match back {
@@ -72,7 +72,7 @@ impl ScaleFields<'_> {
         })
     }
 
-    /// Calls `run` with where the replicas are in each version of the kind.
+    /// Calls `run` with the replicas path in each version of the kind.
     fn with_paths<T>(&self, run: impl FnOnce(&Scale<'_>) -> T) -> T {
         let versions: Vec<(Str, Option<Vec<&str>>)> = self
             .versions

@@ -7,7 +7,7 @@ use registry::printer;
 use super::{Target, transform::View};
 use crate::{negotiate::Offer, response::Response};
 
-/// How a request wants to see a scale.
+/// A request's view of a scale.
 pub(super) struct ScaleView(View);
 
 impl ScaleView {

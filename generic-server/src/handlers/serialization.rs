@@ -9,7 +9,7 @@ use crate::{
     response::Response,
 };
 
-/// What such a span says of its request, which is gone by then.
+/// The request attributes for a serialization span, which starts after the request is dropped.
 pub(crate) struct Serialization {
     audit_id: Str,
     method: http::Method,
@@ -18,7 +18,7 @@ pub(crate) struct Serialization {
 }
 
 impl Serialization {
-    /// Nothing where nothing is traced.
+    /// Captures the attributes, or returns none if no trace is being recorded.
     pub(crate) fn of(request: &Request) -> Option<Self> {
         traces::is_recording().then(|| Serialization {
             audit_id: request.audit_id.clone(),
@@ -28,7 +28,7 @@ impl Serialization {
         })
     }
 
-    /// Begins the span, which ends when the answer has been sent. An answer that is no document has none.
+    /// Starts the span, which ends once the response is sent. Responses that are not documents get none.
     pub(crate) fn begin(&self, response: Response) -> Response {
         let content_type = response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let Some(media_type) = content_type.filter(|text| text.starts_with("application/")) else { return response };

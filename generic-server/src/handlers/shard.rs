@@ -11,22 +11,22 @@ use storage::cache::Object;
 
 /// One more than the greatest hash.
 const END: &str = "0x10000000000000000";
-/// The digits of a hash.
+/// The number of digits in a hash.
 const DIGITS: usize = 16;
 
-/// What a hash is made of.
+/// The field that is hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Key {
     Uid,
     Namespace,
 }
 
-/// A range of hashes, without its end.
+/// A range of hashes with an exclusive end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Range {
     start: Str,
     end: Str,
-    /// The same as numbers.
+    /// The numeric bounds.
     numbers: std::ops::Range<u128>,
 }
 
@@ -38,10 +38,10 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Reads a selector.
+    /// Parses a selector.
     ///
     /// # Errors
-    /// Why it is none, in upstream's words.
+    /// Returns upstream's message if the selector is invalid.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         if text.is_empty() {
@@ -64,7 +64,7 @@ impl Shard {
         Ok(Shard { key: *key, ranges: found.into_iter().map(|(_, range)| range).collect() })
     }
 
-    /// Whether an object is in it.
+    /// Returns whether an object is in the shard.
     pub(super) fn matches(&self, object: &Object) -> bool {
         match self.key {
             Key::Namespace => self.has(object.namespace().unwrap_or("")),
@@ -72,7 +72,7 @@ impl Shard {
         }
     }
 
-    /// The same of an object that is in no cache.
+    /// Returns whether an uncached object is in the shard.
     pub(super) fn matches_value(&self, object: &Value) -> bool {
         let member = if self.key == Key::Uid { "uid" } else { "namespace" };
         self.has(object.str_at(&["metadata", member]).unwrap_or_default())
@@ -83,7 +83,7 @@ impl Shard {
         self.ranges.iter().any(|range| range.numbers.contains(&hash))
     }
 
-    /// As lists say it of themselves.
+    /// Formats the selector for list metadata.
     pub(super) fn text(&self) -> String {
         let one = |range: &Range| format!("shardRange({}, '{}', '{}')", self.key.path(), range.start, range.end);
         self.ranges.iter().map(one).collect::<Vec<_>>().join(" || ")
@@ -99,12 +99,12 @@ impl Key {
     }
 }
 
-/// The hash FNV-1a of 64 bits.
+/// Computes the 64-bit FNV-1a hash.
 fn fnv1a(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// The ranges of calls of `shardRange`, one or several with `||` between them.
+/// Collects the ranges of one or more `shardRange` calls joined by `||`.
 fn collect(expr: &Expr, found: &mut Vec<(Key, Range)>) -> Result<(), String> {
     let ExprKind::Call(call) = &expr.kind else {
         return Err(format!("unexpected expression kind {}; expected shardRange() call or || operator", kind(expr)));
@@ -178,7 +178,7 @@ fn hexadecimal(expr: &Expr, name: &str) -> Result<(Str, u128), String> {
     Ok((text, number))
 }
 
-/// The number that upstream has for what an expression is.
+/// Returns upstream's number for an expression kind.
 fn kind(expr: &Expr) -> u8 {
     match &expr.kind {
         ExprKind::Call(_) => 1,
@@ -192,7 +192,7 @@ fn kind(expr: &Expr) -> u8 {
     }
 }
 
-/// What Go calls the type of a constant.
+/// Returns the Go type name of a literal.
 fn go_type(literal: &Literal) -> &'static str {
     match literal {
         Literal::Null => "structpb.NullValue",
@@ -217,7 +217,7 @@ mod tests {
         for uid in ["", "a", "f8f61e6b-74b1-4e2c-b1f5-5a8b0a0f6d2b", "00000000-0000-0000-0000-000000000000"] {
             assert!(first.has(uid) != second.has(uid), "{uid}");
         }
-        // The hash of nothing, and of "a", as FNV-1a has them.
+        // The FNV-1a hashes of the empty string and "a".
         assert_eq!((fnv1a(b""), fnv1a(b"a")), (0xcbf2_9ce4_8422_2325, 0xaf63_dc4c_8601_ec8c));
     }
 

@@ -13,11 +13,11 @@ use crate::{
     request::{Request, audit_id_cut, client_address, protocol},
 };
 
-/// User agents are cut to so many bytes, and marked.
+/// The length in bytes at which user agents are truncated and marked.
 const MAX_USER_AGENT: usize = 1024;
 
-/// The span of whoever answers a request for an object or a collection. What is handed on has none, and a watch only if it
-/// begins as a list.
+/// Starts the handler span for an object or collection request. Proxied requests have none, and watches have one only
+/// if they start with a list.
 pub(super) fn of_handler(request: &Request, row: &Resource) -> Span {
     if !traces::is_recording() {
         return Span::NONE;
@@ -59,7 +59,7 @@ pub(super) fn of_handler(request: &Request, row: &Resource) -> Span {
     })
 }
 
-/// Whether a watch begins with everything that is there.
+/// Returns whether a watch starts with the full current state.
 fn lists(query: &Query) -> bool {
     query.get("sendInitialEvents") == Some("true") && query.flag("allowWatchBookmarks")
 }
@@ -73,7 +73,7 @@ fn scope(request: &Request) -> &'static str {
     }
 }
 
-/// The span of a cache that reads one object.
+/// Starts the span for reading one object from a cache.
 pub(super) fn of_get(request: &Request, key: impl FnOnce() -> String) -> Span {
     let version = request.query.get("resourceVersion").unwrap_or_default();
     let span = traces::span("cacher.Get", |a| {
@@ -87,7 +87,7 @@ pub(super) fn of_get(request: &Request, key: impl FnOnce() -> String) -> Span {
     span
 }
 
-/// The span of a cache that reads a collection, or begins a watch of one.
+/// Starts the span for listing a collection from a cache, or starting a watch on it.
 pub(super) fn of_cache(name: &'static str, request: &Request, resource: impl FnOnce() -> GroupResource) -> Span {
     traces::span(name, |a| {
         a.text("audit-id", audit_id_cut(&request.audit_id));

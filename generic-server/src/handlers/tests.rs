@@ -1,4 +1,4 @@
-//! Requests without a body, from their path to their answer.
+//! Tests requests without a body, from path to response.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ struct Answer {
 }
 
 impl Served {
-    /// Serves config maps, of which there are some in the namespace `default`.
+    /// Serves config maps, with some already in the `default` namespace.
     async fn with(names: &[&str]) -> Self {
         let rows = vec![testing::config_maps()];
         let settings = RegistrySettings::default();
@@ -64,7 +64,7 @@ impl Served {
         self.send((method, path), accept, None, http::Extensions::new()).await
     }
 
-    /// Asks a server that has CBOR, and sends a document in it.
+    /// Sends a CBOR document to a server with CBOR enabled.
     async fn send_cbor(&self, (method, path): (Method, &str), content_type: &'static str, body: Bytes) -> Answer {
         let mut extensions = http::Extensions::new();
         extensions.insert(ServesCbor);
@@ -126,9 +126,9 @@ async fn one_object_is_read_by_its_name() {
     assert_eq!((missing.code, missing.text(&["reason"])), (404, "NotFound"));
     assert_eq!(missing.text(&["message"]), "configmaps \"b\" not found");
     assert_eq!(missing.text(&["details", "name"]), "b");
-    // A get takes any state that is at least as new.
+    // A get accepts any state that is at least as new.
     assert_eq!(served.get("/a?resourceVersion=0").await.code, 200);
-    // Upstream's get finds an unreadable version in its storage, which makes it an error of the server.
+    // Upstream's get detects a malformed version in the storage layer, so it is a server error.
     assert_eq!(served.get("/a?resourceVersion=x").await.code, 500);
     let future = served.get("/a?resourceVersion=100000").await;
     assert_eq!((future.code, future.text(&["details", "causes"])), (504, ""));
@@ -179,7 +179,7 @@ async fn documents_come_and_go_as_cbor_where_the_server_has_it() {
     assert_eq!((none.text(&["kind"]), none.body.get("items")), ("ConfigMapList", Some(&Vec::<Value>::new().into())));
     let missing = served.send_cbor((Method::GET, "/b"), CBOR, empty.clone()).await;
     assert_eq!((missing.code, missing.content_type.as_str(), missing.text(&["reason"])), (404, CBOR, "NotFound"));
-    // What upstream's router refuses is JSON.
+    // Rejections by upstream's router are JSON.
     let refused = served.send_cbor((Method::PUT, ""), CBOR, empty.clone()).await;
     assert_eq!((refused.code, refused.content_type.as_str()), (405, "application/json"));
     let watch = served.send_cbor((Method::GET, "?watch=1&timeoutSeconds=1"), CBOR, empty).await;

@@ -41,13 +41,13 @@ pub struct View {
     include: Include,
     /// The row's version, if not all objects are stored in it.
     version: Option<VersionForm>,
-    /// Who wants to know what is answered.
+    /// The audit recorder for the response.
     audit: Recorder,
-    /// How upstream's messages call the objects, if not as the row's.
+    /// The type name in upstream's messages, if different from the row's.
     shown_as: Option<&'static str>,
 }
 
-/// What a table's rows carry of their objects.
+/// How much of its object each table row includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Include {
     Nothing,
@@ -57,18 +57,18 @@ enum Include {
 
 /// The metadata of a list.
 pub struct ListMeta {
-    /// The revision of the state it shows.
+    /// The revision of the listed state.
     pub revision: u64,
-    /// Where to go on; empty at the end.
+    /// The continue token; empty on the last page.
     pub continuation: String,
-    /// How many more there are, if that is known.
+    /// The number of remaining items, if known.
     pub remaining: Option<usize>,
-    /// The part of the collection that it is of, if not of all.
+    /// The shard that the list covers, if any.
     pub shard: Option<String>,
 }
 
 impl View {
-    /// Negotiates what the request's Accept header asks for.
+    /// Negotiates the view from the request's Accept header.
     pub fn of_request(request: &Request, entry: &Arc<TableEntry>) -> Result<Self, Status> {
         let offer = match request.info.subresource.as_str() {
             _ if !entry.row.built_in => &Offer::CUSTOM,
@@ -78,7 +78,7 @@ impl View {
         Self::with_printer(request, entry, offer, entry.row.printer.clone())
     }
 
-    /// [`View::of_request`] of what is printed otherwise than the row's objects.
+    /// Like [`View::of_request`], with a printer other than the row's.
     pub(super) fn with_printer(
         request: &Request,
         entry: &Arc<TableEntry>,
@@ -107,54 +107,54 @@ impl View {
         Ok(View { entry: entry.clone(), printer, accepted, include, version, audit, shown_as: None })
     }
 
-    /// Of objects that upstream's messages call by this type, whatever the row's is.
+    /// Overrides the row's type name in upstream-compatible messages.
     pub(super) fn shown_as(mut self, go_type: &'static str) -> Self {
         self.shown_as = Some(go_type);
         self
     }
 
-    /// The encoding.
+    /// Returns the encoding.
     pub fn media(&self) -> Media {
         self.accepted.media
     }
 
-    /// The same without indentation: the events of a watch are one line each, whatever the client would like.
+    /// Disables indentation: watch events are one line each, whatever the client requests.
     pub fn compact(mut self) -> Self {
         self.accepted.pretty = false;
         self
     }
 
-    /// What was agreed on.
+    /// Returns the negotiation result.
     pub fn accepted(&self) -> Accepted {
         self.accepted
     }
 
-    /// Whether the JSON of objects can be sent as it is.
+    /// Returns whether objects' JSON can be sent as is.
     pub fn is_raw(&self) -> bool {
         self.accepted == Accepted::JSON
     }
 
-    /// Whether all objects are stored in the version asked for.
+    /// Returns whether all objects are stored in the requested version.
     pub fn is_stored(&self) -> bool {
         self.version.is_none()
     }
 
-    /// Whether somebody else must be asked for objects in the version asked for.
+    /// Returns whether the requested version needs remote conversion.
     pub fn is_remote(&self) -> bool {
         self.version.as_ref().is_some_and(VersionForm::is_remote)
     }
 
-    /// The version asked for, if somebody else must be asked for objects in it, who may give them other labels.
+    /// Returns the requested version if it needs remote conversion, which may change labels.
     pub(super) fn remote_version(&self) -> Option<&VersionForm> {
         self.version.as_ref().filter(|version| version.is_remote())
     }
 
-    /// The row of the request.
+    /// Returns the request's row.
     pub(super) fn row(&self) -> &Resource {
         &self.entry.row
     }
 
-    /// The JSON of a cached object in the version asked for.
+    /// Returns a cached object's JSON in the requested version.
     pub async fn fetch(&self, lister: &Lister, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &self.version {
             Some(version) => Box::pin(lister.in_version(version, object)).await,
@@ -162,16 +162,16 @@ impl View {
         }
     }
 
-    /// Has many objects converted that are about to be asked for one by one, as far as there is room to keep them.
+    /// Converts in bulk objects that are about to be fetched individually, as far as cache space allows.
     pub async fn prepare(&self, lister: &Arc<Lister>, objects: Vec<Arc<Object>>) {
-        // What fails here fails again when the object is asked for, and the client hears of it then.
+        // A failure here recurs when the object is fetched, and is reported to the client then.
         let _ = self.convert_all(lister, &objects).await;
     }
 
-    /// Has all objects converted by whom they must be converted.
+    /// Runs any remote conversions that the objects need.
     ///
     /// # Errors
-    /// What the first that is not converted is refused with.
+    /// Returns the first conversion failure.
     pub(super) async fn convert_all(&self, lister: &Arc<Lister>, objects: &[Arc<Object>]) -> Result<(), Status> {
         if let Some(version) = self.remote_version() {
             let mut batches = lister.stream_in_version(version.clone(), objects.to_vec());
@@ -180,7 +180,7 @@ impl View {
         Ok(())
     }
 
-    /// One cached object.
+    /// Responds with one cached object.
     pub async fn object(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {
         self.audit.timed(Layer::Transform, std::pin::pin!(self.shown(code, lister, object))).await
     }
@@ -196,19 +196,19 @@ impl View {
         Ok(self.recorded(self.respond(code, self.whole(shown)), &bytes))
     }
 
-    /// The body of one document. Compact JSON ends with a line feed, which stored text does not have.
+    /// Builds the body of one document. Compact JSON ends with a line feed, which stored JSON lacks.
     fn whole(&self, bytes: Bytes) -> Body {
         let compact = self.accepted.media == Media::Json && !self.accepted.pretty;
         if compact && bytes.last() != Some(&b'\n') { Body::line(bytes) } else { Body::full(bytes) }
     }
 
-    /// The result of a write.
+    /// Responds with the result of a write.
     pub async fn written(&self, lister: &Lister, written: &Written) -> Result<Response, Status> {
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         self.bytes(code, lister, &written.bytes).await
     }
 
-    /// Bytes of one object in the version that it is stored in.
+    /// Responds with one object, given its bytes in the stored version.
     pub async fn bytes(&self, code: StatusCode, lister: &Lister, bytes: &Bytes) -> Result<Response, Status> {
         self.audit.timed(Layer::Transform, self.shown_bytes(code, lister, bytes)).await
     }
@@ -234,7 +234,7 @@ impl View {
         Ok(self.recorded(self.respond(code, self.whole(self.encode_one(bytes, true)?)), bytes))
     }
 
-    /// An answer whose object is recorded as this JSON, whatever it is encoded as.
+    /// Attaches this JSON as the response's audited object, regardless of its encoding.
     fn recorded(&self, mut response: Response, json: &Bytes) -> Response {
         if self.audit.wants_response() && matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. }) {
             response.extensions_mut().insert(Shown::json(vec![json.clone()]));
@@ -242,7 +242,7 @@ impl View {
         response
     }
 
-    /// The JSON of an object in the form asked for. `columns`: whether a table of one names its columns.
+    /// Encodes an object's JSON in the requested form. `columns` includes column definitions in a single-row table.
     pub fn encode_one(&self, bytes: &Bytes, columns: bool) -> Result<Bytes, Status> {
         Ok(match self.accepted.form {
             Form::Table { .. } => self.encode_table(&decode(bytes)?, columns),
@@ -272,7 +272,7 @@ impl View {
         Ok(encode(&value, self.accepted).into())
     }
 
-    /// A PartialObjectMetadata of an object's bytes.
+    /// Builds a PartialObjectMetadata from an object's bytes.
     fn metadata_document(&self, bytes: &Bytes, beta: bool) -> Result<Bytes, Status> {
         let document = metadata_document(bytes, beta)?;
         let hidden = self.entry.row.strategy.traits().hidden_annotations;
@@ -284,7 +284,7 @@ impl View {
         Ok(json::encode(&value).into())
     }
 
-    /// Takes what metadata say of members of upstream's internal type out of them.
+    /// Removes the annotations that represent fields of upstream's internal type.
     fn hide_annotations(&self, metadata: &mut Value) {
         for name in self.entry.row.strategy.traits().hidden_annotations {
             if metadata.remove_at(&["annotations", name]).is_some()
@@ -295,7 +295,7 @@ impl View {
         }
     }
 
-    /// A value in the row's version, in the form asked for.
+    /// Encodes a value of the row's version in the requested form.
     pub fn encode_value(&self, value: &Value, columns: bool) -> Result<Bytes, Status> {
         match self.accepted.form {
             Form::Whole | Form::Aggregated { .. } => Ok(encode(value, self.accepted).into()),
@@ -303,7 +303,7 @@ impl View {
         }
     }
 
-    /// A document that is in no cache.
+    /// Responds with an uncached document.
     pub(super) fn document(&self, code: StatusCode, value: &Value) -> Result<Response, Status> {
         let bytes = match self.accepted.form {
             Form::Whole | Form::Aggregated { .. } => encode(value, self.accepted).into(),
@@ -314,7 +314,7 @@ impl View {
         Ok(self.respond(code, self.whole(bytes)))
     }
 
-    /// A list of documents that are in no cache.
+    /// Responds with a list of uncached documents.
     pub(super) fn documents(&self, values: Vec<Value>) -> Result<Response, Status> {
         self.check_list()?;
         let now = time::Timestamp::now().seconds();
@@ -352,7 +352,7 @@ impl View {
         Ok(self.respond(StatusCode::OK, Body::full(encode(&list, self.accepted))))
     }
 
-    /// One event of a watch around an encoded object.
+    /// Wraps an encoded object in a watch event.
     pub fn watch_frame(&self, kind: &str, object: &Bytes) -> Bytes {
         match self.accepted.media {
             Media::Protobuf => return protobuf::watch_frame(kind, object).into(),
@@ -387,7 +387,7 @@ impl View {
         self.printer.columns().iter().map(definition).collect::<Vec<_>>().into()
     }
 
-    /// `now`: what ages are counted from, in seconds.
+    /// Builds a table row. `now` is the reference time for ages, in seconds.
     fn table_row(&self, object: &Value, now: i64) -> Value {
         let mut row = object! { "cells" => self.printer.cells(object, now) };
         let members = row.make_object();
@@ -410,7 +410,7 @@ impl View {
         row
     }
 
-    /// A number for the form among the forms that the cache keeps, `None` if it should not be kept.
+    /// Returns the form's cache ID, or `None` if it should not be cached.
     pub fn form_id(&self) -> Option<FormId> {
         self.form_id_of(self.accepted.form)
     }
@@ -426,7 +426,7 @@ impl View {
         Some(self.version.as_ref().map_or(FormId(form), |version| version.form(form)))
     }
 
-    /// A response in the agreed encoding.
+    /// Builds a response in the negotiated encoding.
     pub fn respond(&self, code: StatusCode, body: Body) -> Response {
         let mut response = response::bytes(code, self.accepted.media.name(), body);
         if self.audit.wants_response() {
@@ -435,7 +435,7 @@ impl View {
         response
     }
 
-    /// Refuses a form that only single objects have.
+    /// Rejects a form that applies only to single objects.
     pub fn check_list(&self) -> Result<(), Status> {
         if matches!(self.accepted.form, Form::Metadata { .. }) { Err(self.not_an_object()) } else { Ok(()) }
     }
@@ -450,12 +450,12 @@ impl View {
         not_a_list(asked, self.shown_as.map_or_else(|| self.go_type(""), str::to_owned).as_str())
     }
 
-    /// How upstream's messages call the row's type.
+    /// Returns the row's type name in upstream's messages.
     fn go_type(&self, suffix: &str) -> String {
         if !self.entry.row.built_in {
             return format!("unstructured.Unstructured{suffix}");
         }
-        // The internal type is of the group that has it in the store.
+        // The internal type belongs to the storage group.
         let package = package_of(&self.entry.row.storage_version.group);
         format!("{package}.{}{suffix}", self.entry.row.kind)
     }
@@ -470,12 +470,12 @@ fn meta_version(beta: bool) -> &'static str {
     if beta { "meta.k8s.io/v1beta1" } else { "meta.k8s.io/v1" }
 }
 
-/// The JSON of an object as a tree.
+/// Decodes an object's JSON.
 fn decode(bytes: &Bytes) -> Result<Value, Status> {
     json::decode(bytes).map_err(|error| Status::internal_error(format!("a stored object: {error}")))
 }
 
-/// A PartialObjectMetadata of an object's bytes, without a look at the rest of it.
+/// Builds a PartialObjectMetadata from an object's bytes without parsing the rest.
 fn metadata_document(bytes: &Bytes, beta: bool) -> Result<Bytes, Status> {
     let metadata = scan::metadata(bytes).ok_or_else(|| Status::internal_error("an object without metadata"))?;
     let mut out = BytesMut::with_capacity(metadata.range.len() + 96);

@@ -10,7 +10,7 @@ use registry::{
 use super::{Target, body, permission::Permitted, transform::View};
 use crate::response::Response;
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
     let row = &target.entry.row;
     let view = View::of_request(&target.request, &target.entry)?;

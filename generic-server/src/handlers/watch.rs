@@ -38,7 +38,7 @@ use crate::{
     transport::Lifecycle,
 };
 
-/// Answers the request.
+/// Serves the request.
 pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let begun = Instant::now();
     let view = View::of_request(&target.request, &target.entry)?.compact();
@@ -88,7 +88,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     drop(span);
     let body = match watcher {
         Ok(watcher) => events(watcher, frames, &target.request, listing),
-        // The request was well-formed: what cannot be watched from there is told as an event, as upstream.
+        // The request was well-formed, so report an unusable starting point as an event, as upstream does.
         Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => {
             Body::full(frames.status(&read_error(&error)))
         }
@@ -100,13 +100,13 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     Ok(response::bytes(StatusCode::OK, content_type, body))
 }
 
-/// How long a watch lasts that names no time: the least one, and up to as long again, so that not all end at once.
+/// Returns the default watch timeout: between the minimum and twice that, so watches do not all end at once.
 fn default_timeout(least: Duration) -> Option<Duration> {
     let share = f64::from(uuid::Uuid::new_v4().as_u64_pair().0 as u32) / f64::from(u32::MAX);
     (!least.is_zero()).then(|| least.mul_f64(1.0 + share))
 }
 
-/// Where the watch begins. An unreadable resourceVersion is a plain 500, as upstream answers it here.
+/// Returns the watch's starting point. An invalid resourceVersion is a plain 500, as upstream returns here.
 fn start_of(options: &ListOptions) -> Result<Start, Status> {
     let version = options.resource_version.as_str();
     let parsed = match version {
@@ -129,7 +129,7 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
     let info = &target.request.info;
     let name = options.selection.name().or_else(|| (!info.name.is_empty()).then_some(info.name.as_str()));
     let namespaced = target.entry.row.namespaced;
-    // A namespace stands in its own namespace in a path, but not in the store.
+    // A namespace object is in its own namespace in request paths, but not in the store.
     let namespace = (namespaced && !info.namespace.is_empty()).then(|| info.namespace.clone());
     match (name, namespace) {
         (Some(name), namespace) if namespace.is_some() == namespaced => {
@@ -143,28 +143,28 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
     }
 }
 
-/// The events as a body. It ends with the watch, or when the server goes down.
+/// Streams the events as a body, until the watch ends or the server shuts down.
 fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(Instant, &'static str)>) -> Body {
     let metrics = request.extensions.get::<Arc<Metrics>>();
     let counted =
         metrics.map(|metrics| (metrics.long_running(request), metrics.watches.of(&frames.entry.row, listing)));
-    // Waited for once a watch, not once an event: registering with the token takes its lock.
+    // Register once per watch, not per event, because registering with the token takes its lock.
     let server_ends: Pin<Box<dyn Future<Output = ()> + Send>> = match request.extensions.get::<Lifecycle>() {
         Some(lifecycle) => Box::pin(lifecycle.stream_end()),
         None => Box::pin(std::future::pending()),
     };
     let state = (watcher, frames, server_ends, counted);
-    // A list of partial objects cannot be made of an event: the first one ends the watch, as upstream.
+    // An event cannot be rendered as a list of partial objects, so the first one ends the watch, as upstream.
     let shows = !matches!(state.1.view.accepted().form, Form::MetadataList { .. });
     Body::stream(stream::unfold(state, move |(mut watcher, mut frames, mut server_ends, mut counted)| async move {
         let (frame, ends_list) = loop {
             let next = tokio::select! {
                 biased;
                 next = watcher.next() => next,
-                // Asked when there is nothing to send, not for each of many events.
+                // Polled only when there is nothing to send, not for every event in a burst.
                 () = &mut server_ends => None,
             };
-            // Too slow, or cut off from the store: the client lists and watches anew.
+            // The watcher is too slow or disconnected from the store; the client lists and watches again.
             let event = next?.ok().filter(|_| shows)?;
             if frames.failed {
                 return None;
@@ -173,7 +173,7 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
             match frames.selected(event).await {
                 Ok(Some(frame)) => break (frame, ends_list),
                 Ok(None) => {}
-                // What somebody else should have converted ends the watch, as a cache in that version would end upstream's.
+                // A failed remote conversion ends the watch, as upstream's cache for that version would.
                 Err(status) if frames.view.is_remote() => {
                     tracing::warn!(resource = %frames.lister.group_resource(), error = status.message, "a watch has ended");
                     return None;
@@ -194,21 +194,21 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
     }))
 }
 
-/// Encodes events in the form that was agreed on.
+/// An encoder of events in the negotiated form.
 struct Frames {
     view: View,
     entry: Arc<TableEntry>,
     lister: Arc<Lister>,
-    /// What is selected of the events, where that is known in the version asked for alone.
+    /// The event filter, if it can be evaluated only in the requested version.
     selection: Option<Arc<Selection>>,
-    /// Whether the next table names its columns: only a watch's first one does.
+    /// Whether the next table includes column definitions; only a watch's first one does.
     columns: bool,
-    /// An event could not be shown. The client has heard of it, and that is the end.
+    /// Whether an event failed to render. The client has been notified, and the watch ends.
     failed: bool,
 }
 
 impl Frames {
-    /// Has the objects converted that the watch begins with, all at once rather than event by event.
+    /// Converts the watch's initial objects in bulk rather than per event.
     async fn prepare(&self, start: Start, scope: &Scope) {
         if !self.view.is_remote() || !matches!(start, Start::Initial(_)) {
             return;
@@ -224,7 +224,7 @@ impl Frames {
         self.view.prepare(lister, objects).await;
     }
 
-    /// An event as the client hears of it, if it is one of what is selected.
+    /// Encodes an event for the client if it matches the selection.
     async fn selected(&mut self, event: WatchEvent) -> Result<Option<Bytes>, Status> {
         let event = match &self.selection {
             Some(selection) => converted::seen(&self.lister, &self.view, selection, event).await?,
@@ -236,7 +236,7 @@ impl Frames {
         }
     }
 
-    /// An event as the client hears of it. Large objects that have to be encoded anew are so outside of the reactor.
+    /// Encodes an event for the client. Large objects are re-encoded off the reactor.
     async fn shown(&mut self, event: &WatchEvent) -> Result<Bytes, Status> {
         let size = match event {
             WatchEvent::Object { object, .. } => object.bytes().len(),
@@ -278,7 +278,7 @@ impl Frames {
         frame.unwrap_or_else(|| Ok(Bytes::new()))
     }
 
-    /// A bookmark's object: nothing but its version (and what Go writes of an empty object of the type).
+    /// Builds a bookmark's object: only its resourceVersion, plus what Go emits for an empty object of the type.
     fn bookmark(&self, revision: u64, initial_events_end: bool) -> Value {
         let row = &self.entry.row;
         let mut object = object! {
@@ -298,7 +298,7 @@ impl Frames {
         object
     }
 
-    /// An error as the only event.
+    /// Encodes an error as the only event.
     fn status(&self, status: &Status) -> Bytes {
         let accepted = self.view.accepted().whole();
         let object = Bytes::from(response::encode(&status.to_value(), accepted));

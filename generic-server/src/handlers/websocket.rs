@@ -14,7 +14,7 @@ use streaming::{
 
 use crate::{body::Body, proxy::upgrade::switch, request::Request, response::Response};
 
-/// Sends the events of a watch, each a piece of the body, as messages: text where they are JSON, and else binary.
+/// Sends each watch event, one piece of the body, as a message: text for JSON, otherwise binary.
 pub(super) fn watch(request: &mut Request, events: Body, media: Media) -> Result<Response, Status> {
     let handshake = match handshake(request) {
         Ok(handshake) => handshake,
@@ -22,16 +22,17 @@ pub(super) fn watch(request: &mut Request, events: Body, media: Media) -> Result
     };
     let protocol = asked_protocols(&request.headers).next().map(str::to_owned);
     let encoding = if media == Media::Json { Encoding::Text } else { Encoding::Binary };
-    // A message needs no length before it.
+    // A WebSocket message needs no length prefix.
     let skipped = if media == Media::Protobuf { LENGTH } else { 0 };
     let events = Events { body: events, skipped };
     switch(request, handshake.answer(protocol.as_deref()), move |client| reader::messages(client, encoding, events))
 }
 
-/// How long the length is that stands before a message of protobuf in a stream.
+/// The size of a protobuf message's length prefix in a stream.
 const LENGTH: usize = 4;
 
-/// Watches are for browsers: they say where they come from. And who agrees on a protocol names one alone.
+/// Validates the handshake. These watches are for browsers, so an Origin is required, and at most one subprotocol may
+/// be offered.
 fn handshake(request: &Request) -> Result<Handshake, Refusal> {
     let handshake = Handshake::read(&request.method, &request.headers)?;
     let refuse = |status| Err(Refusal { status, text: "" });
@@ -58,7 +59,7 @@ fn refused(refusal: &Refusal) -> Response {
 /// The events of a body.
 struct Events {
     body: Body,
-    /// So many bytes of each are not sent.
+    /// The number of bytes skipped in each event.
     skipped: usize,
 }
 

@@ -19,7 +19,7 @@ pub struct Slis {
 }
 
 impl Slis {
-    /// None yet.
+    /// Creates empty metrics.
     pub fn new() -> Self {
         let registry = Registry::new();
         let last = Opts::new("kubernetes_healthcheck", "The result of the last run of a check: 1 is well.");
@@ -31,7 +31,7 @@ impl Slis {
         Slis { registry, last, all }
     }
 
-    /// Notes one result of the check `name` of a path (`livez`).
+    /// Records one result of the check `name` under a path (`livez`).
     pub(super) fn note(&self, path: &str, name: &str, well: bool) {
         self.last.with_label_values(&[name, path]).set(well.into());
         self.all.with_label_values(&[name, if well { "success" } else { "error" }, path]).inc();

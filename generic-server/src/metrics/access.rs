@@ -8,13 +8,13 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets,
 };
 
-/// What authorization counts, and what certificates of clients tell.
+/// Authorization and client certificate metrics.
 pub(crate) struct AccessMetrics {
     authorizations: Results<4>,
     expirations: Histogram,
 }
 
-/// Attempts and their durations by result. Both are looked up once, not once a request.
+/// Attempts and their durations by result. Both are looked up once, not per request.
 struct Results<const N: usize>([(IntCounter, Histogram); N]);
 
 impl<const N: usize> Results<N> {
@@ -33,7 +33,7 @@ impl<const N: usize> Results<N> {
     }
 }
 
-/// Seconds.
+/// Bucket bounds, in seconds.
 const LIFETIMES: [f64; 14] = [
     0.0,
     1800.0,
@@ -68,7 +68,7 @@ impl AccessMetrics {
         }
     }
 
-    /// A decision was made.
+    /// Records an authorization decision.
     pub(crate) fn authorized(&self, decision: &Decision, took: Duration) {
         let result = match decision.verdict {
             Verdict::Allow => 0,
@@ -79,7 +79,7 @@ impl AccessMetrics {
         self.authorizations.note(result, took);
     }
 
-    /// A certificate that lasts until then (seconds since 1970) has authenticated a request.
+    /// Records the expiry (seconds since 1970) of a certificate that authenticated a request.
     pub(crate) fn certificate_lasts(&self, until: i64, now: i64) {
         self.expirations.observe((until - now) as f64);
     }

@@ -8,20 +8,20 @@ use prometheus::proto::{Counter, Gauge, Histogram, Metric, MetricFamily, MetricT
 /// Operator-configured restrictions on expensive metrics.
 #[derive(Clone, Debug, Default)]
 pub struct MetricsFilter {
-    /// `--disabled-metrics`: families that are left out.
+    /// `--disabled-metrics`: the families to omit.
     pub disabled: BTreeSet<String>,
-    /// `--allow-metric-labels`: by family and label the values that are shown; all others are one, `unexpected`.
+    /// `--allow-metric-labels`: the allowed values by family and label; all others become `unexpected`.
     pub allowed: BTreeMap<(String, String), BTreeSet<String>>,
 }
 
 /// Native buckets, by family and labels.
 pub(super) type Natives = BTreeMap<String, BTreeMap<Labels, Buckets>>;
 
-/// What stands for all values of a label that are not allowed.
+/// The replacement for disallowed label values.
 const UNEXPECTED: &str = "unexpected";
 
 impl MetricsFilter {
-    /// The families as they are shown.
+    /// Filters the families for exposition.
     pub(super) fn apply(&self, families: Vec<MetricFamily>) -> (Vec<MetricFamily>, Natives) {
         let (families, natives) = histograms::split(families);
         if self.disabled.is_empty() && self.allowed.is_empty() {
@@ -39,7 +39,7 @@ impl MetricsFilter {
         (shown.map(|family| self.limited(family)).collect(), natives.collect())
     }
 
-    /// By label of a family the values that are shown.
+    /// Returns a family's allowed values by label.
     fn allowed_of(&self, name: &str) -> Vec<(&str, &BTreeSet<String>)> {
         let (first, last) = ((name.to_owned(), String::new()), (format!("{name}\0"), String::new()));
         self.allowed.range(first..last).map(|((_, label), values)| (label.as_str(), values)).collect()
@@ -68,7 +68,7 @@ impl MetricsFilter {
     }
 }
 
-/// Labels, of whose values all that are not allowed are one.
+/// Collapses all disallowed label values into one.
 fn limited(allowed: &[(&str, &BTreeSet<String>)], mut labels: Labels) -> Labels {
     for (name, value) in &mut labels {
         let limits = allowed.iter().find(|(limited, _)| limited == name);
@@ -79,7 +79,7 @@ fn limited(allowed: &[(&str, &BTreeSet<String>)], mut labels: Labels) -> Labels 
     labels
 }
 
-/// Adds the numbers of another metric of the same family.
+/// Adds the values of another metric in the same family.
 fn add(sum: &mut Metric, other: &Metric, kind: MetricType) {
     match kind {
         MetricType::COUNTER => {
@@ -105,14 +105,14 @@ fn add(sum: &mut Metric, other: &Metric, kind: MetricType) {
             total.set_bucket(buckets.collect());
             sum.set_histogram(total);
         }
-        // Quantiles of several are not known.
+        // Quantiles cannot be merged.
         MetricType::SUMMARY => {
             let mut total = Summary::default();
             total.set_sample_count(sum.get_summary().sample_count() + other.get_summary().sample_count());
             total.set_sample_sum(sum.get_summary().sample_sum() + other.get_summary().sample_sum());
             sum.set_summary(total);
         }
-        // There are no others here.
+        // No other types occur here.
         _ => {}
     }
 }

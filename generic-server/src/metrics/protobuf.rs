@@ -1,6 +1,6 @@
 //! The Prometheus protobuf exposition format: length-delimited `io.prometheus.client.MetricFamily` messages.
 //!
-//! Differs: nothing tells when a counter was made.
+//! Differs: counters have no creation timestamp.
 
 use apimachinery::codec::protobuf::wire::{BYTES, FIXED64, VARINT, key, put_bytes, put_varint};
 use histograms::{Buckets, ZERO_THRESHOLD, labels_of};
@@ -8,7 +8,7 @@ use prometheus::proto::{self, Metric, MetricFamily, MetricType};
 
 use super::filter::Natives;
 
-/// The families, with the native buckets that there are.
+/// Encodes the families with any native buckets.
 pub(super) fn encode(families: &[MetricFamily], natives: &Natives) -> Vec<u8> {
     let (mut out, mut message) = (Vec::new(), Vec::new());
     for family in families {
@@ -32,7 +32,7 @@ fn put_family(out: &mut Vec<u8>, family: &MetricFamily, natives: &Natives) {
     }
 }
 
-/// A kind of metrics as it is numbered.
+/// Returns a metric type's protobuf number.
 const fn number(kind: MetricType) -> u64 {
     match kind {
         MetricType::COUNTER => 0,
@@ -55,7 +55,7 @@ fn put_metric(out: &mut Vec<u8>, kind: MetricType, metric: &Metric, native: Opti
         MetricType::COUNTER => put_message(out, 3, |out| put_double(out, 1, metric.get_counter().get_value())),
         MetricType::HISTOGRAM => put_message(out, 7, |out| put_histogram(out, metric.get_histogram(), native)),
         MetricType::SUMMARY => put_message(out, 4, |out| put_summary(out, metric.get_summary())),
-        // There are none here.
+        // No untyped metrics occur here.
         MetricType::UNTYPED => {}
     }
 }
@@ -124,7 +124,7 @@ mod tests {
 
     use super::*;
 
-    /// Families of each kind, the histogram with native buckets, as upstream's server sends the like.
+    /// Encodes a family of each type, including a histogram with native buckets, like those upstream sends.
     #[test]
     fn families_are_encoded_as_prometheus_reads_them() {
         let registry = Registry::new();

@@ -11,7 +11,7 @@ use prometheus::IntCounter;
 
 use super::{Labels, Metrics};
 
-/// What the series of an answer are told apart by: its labels, its code, and whether it was a dry run.
+/// The key of a response's series: its labels, its code, and whether it was a dry run.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct SeriesKey {
     pub(super) labels: Labels,
@@ -19,7 +19,7 @@ pub(super) struct SeriesKey {
     pub(super) dry_run: &'static str,
 }
 
-/// The series of answers with one key. Those that only some of them count on are made when they are needed.
+/// The series for responses with one key. Those that only some responses use are created lazily.
 pub(super) struct Series {
     pub(super) requests: IntCounter,
     pub(super) durations: Histogram,
@@ -27,7 +27,7 @@ pub(super) struct Series {
     sizes: OnceLock<Histogram>,
 }
 
-/// All that were looked up: as many as the family of requests has.
+/// All series looked up so far: as many as the request counter family has.
 #[derive(Default)]
 pub(super) struct AllSeries(RwLock<HashMap<SeriesKey, Series>>);
 
@@ -42,7 +42,7 @@ impl Series {
 }
 
 impl Metrics {
-    /// Counts an answer.
+    /// Counts a response.
     pub(super) fn count(&self, key: &SeriesKey, count: impl FnOnce(&Series)) {
         if let Some(series) = self.series.0.read().unwrap_or_else(PoisonError::into_inner).get(key) {
             return count(series);

@@ -15,7 +15,7 @@ use prometheus::{
     proto::{MetricFamily, MetricType},
 };
 
-/// The steps that are timed, upstream's filters.
+/// The timed steps, which correspond to upstream's filters.
 #[derive(Clone, Copy)]
 pub(crate) enum PipelineStep {
     Authentication,
@@ -26,11 +26,11 @@ pub(crate) enum PipelineStep {
     Authorization,
 }
 
-/// As metrics call them, in the order of [`PipelineStep`].
+/// The metric labels, in [`PipelineStep`] order.
 const NAMES: [&str; 6] =
     ["authentication", "audit", "impersonation", "constrainedimpersonation", "priorityandfairness", "authorization"];
 
-/// Nanoseconds.
+/// Bucket bounds, in nanoseconds.
 const BOUNDS: [u64; 13] = [
     100_000,
     300_000,
@@ -50,7 +50,7 @@ const BOUNDS: [u64; 13] = [
 const NAME: &str = "apiserver_request_filter_duration_seconds";
 const HELP: &str = "Time that a step of the pipeline took, in seconds.";
 
-/// A clock that tells how long it was since it was last asked.
+/// A timer that reports the time since it was last read.
 pub(crate) struct Laps(Instant);
 
 impl Laps {
@@ -66,7 +66,7 @@ impl Laps {
     }
 }
 
-/// What one thread has counted; only that thread writes it.
+/// One thread's counts, written only by that thread.
 #[derive(Default)]
 struct Counted {
     steps: [OfStep; 6],
@@ -74,7 +74,7 @@ struct Counted {
 
 #[derive(Default)]
 struct OfStep {
-    /// By bucket, and above all of them.
+    /// The counts by bucket, including the overflow bucket.
     counts: [AtomicU64; BOUNDS.len() + 1],
     nanos: AtomicU64,
 }
@@ -96,12 +96,12 @@ impl Counted {
     }
 }
 
-/// Adds where nobody else writes.
+/// Adds to a counter that has a single writer.
 fn add(to: &AtomicU64, more: u64) {
     to.store(to.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
 }
 
-/// The threads that count, and what those have counted that are gone.
+/// The counts of live threads, and the totals of exited ones.
 struct All {
     threads: Vec<Arc<Counted>>,
     gone: Option<Counted>,
@@ -135,13 +135,13 @@ thread_local! {
     static OWN: Own = Own::begin();
 }
 
-/// A step took so long.
+/// Records a step's duration.
 pub(crate) fn note(step: PipelineStep, took: Duration) {
-    // A thread that ends has no request left.
+    // An exiting thread has no requests left.
     let _ = OWN.try_with(|own| own.0.note(step, took));
 }
 
-/// The family, which is one in a process.
+/// The process-wide metric family.
 pub(super) struct StepTimes(Desc);
 
 impl StepTimes {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn what_threads_have_counted_is_one_sum_whether_or_not_they_are_gone() {
-        // No other test of this crate impersonates in the old way alone.
+        // No other test in this crate uses only legacy impersonation.
         let before = of("impersonation");
         note(PipelineStep::Impersonation, Duration::from_micros(100));
         std::thread::spawn(|| note(PipelineStep::Impersonation, Duration::from_secs(60))).join().expect("no panic");

@@ -6,22 +6,22 @@ use histograms::{Histogram, HistogramVec, register};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry, exponential_buckets};
 use registry::resource::Resource;
 
-/// The events of watches, by resource.
+/// Watch event metrics, by resource.
 pub(crate) struct WatchMetrics {
     events: IntCounterVec,
     sizes: HistogramVec,
     listings: HistogramVec,
 }
 
-/// Seconds.
+/// Bucket bounds, in seconds.
 const LISTINGS: [f64; 17] =
     [0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 4.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0];
 
-/// The same of one watch: looked up when it begins.
+/// One watch's series, looked up when it starts.
 pub(crate) struct WatchCounter {
     events: IntCounter,
     sizes: Histogram,
-    /// When it began, if it begins with a list.
+    /// The start time, if the watch begins with a list.
     listing: Option<(Instant, Histogram)>,
 }
 
@@ -43,7 +43,8 @@ impl WatchMetrics {
         }
     }
 
-    /// What a watch of this resource counts on. `listing`: when it began, if it begins with a list, and its scope.
+    /// Returns the series for a watch of this resource. `listing` holds its start time and scope if it begins with a
+    /// list.
     pub(crate) fn of(&self, row: &Resource, listing: Option<(Instant, &'static str)>) -> WatchCounter {
         let labels @ [group, version, resource] = [row.group.as_str(), row.version.as_str(), row.plural.as_str()];
         WatchCounter {
@@ -56,13 +57,13 @@ impl WatchMetrics {
 }
 
 impl WatchCounter {
-    /// An event of so many bytes was sent.
+    /// Records a sent event and its size in bytes.
     pub(crate) fn sent(&self, bytes: usize) {
         self.events.inc();
         self.sizes.observe(bytes as f64);
     }
 
-    /// The list that the watch begins with was sent.
+    /// Records that the watch's initial list was sent.
     pub(crate) fn listed(&mut self) {
         if let Some((begun, listings)) = self.listing.take() {
             listings.observe(begun.elapsed().as_secs_f64());

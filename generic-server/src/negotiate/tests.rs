@@ -81,7 +81,7 @@ fn what_is_not_understood_is_left_out() {
         ("application/json;as=;v=;g=", json),
         ("application/json;v=v1", None),
         ("application/json;as=Foo;as=Table;v=v1;g=meta.k8s.io", table),
-        // What is named counts more than a wildcard.
+        // An explicit type takes precedence over a wildcard.
         ("*/*,application/yaml", yaml),
         ("application/*,application/yaml", yaml),
         ("*/*;as=Table;v=v1;g=meta.k8s.io", table),

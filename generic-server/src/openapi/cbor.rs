@@ -2,14 +2,14 @@
 
 use apimachinery::Value;
 
-/// The media types beside which those of CBOR stand, and these.
+/// Media types paired with the CBOR types listed alongside them.
 const BESIDE: [(&str, &str); 3] = [
     ("application/vnd.kubernetes.protobuf", "application/cbor"),
     ("application/vnd.kubernetes.protobuf;stream=watch", "application/cbor-seq"),
     ("application/apply-patch+yaml", "application/apply-patch+cbor"),
 ];
 
-/// Adds them to a path of built-in resources, in the form of v3.
+/// Adds the CBOR media types to a v3 path of built-in resources.
 pub(crate) fn add(item: &mut Value) {
     let operations = item.make_object().iter_mut().map(|(_, operation)| operation);
     for operation in operations.filter(|operation| operation.get("responses").is_some()) {
@@ -21,7 +21,7 @@ pub(crate) fn add(item: &mut Value) {
     }
 }
 
-/// Adds them to all paths.
+/// Adds the CBOR media types to all paths.
 pub(crate) fn add_all(paths: &mut Value) {
     paths.make_object().iter_mut().for_each(|(_, item)| add(item));
 }

@@ -23,14 +23,14 @@ use crate::Piece;
 pub struct Described {
     /// The version of Kubernetes.
     pub version: Minor,
-    /// Whether the server has CBOR.
+    /// Whether the server supports CBOR.
     pub cbor: bool,
-    /// Whether members of built-in types name the values that they may have.
+    /// Whether fields of built-in types list their enum values.
     pub enums: bool,
 }
 
 impl Described {
-    /// What hashes of documents begin with.
+    /// Returns the seed for document hashes.
     pub(crate) fn seed(self) -> [u8; 6] {
         let [a, b, c, d] = self.version.0.to_be_bytes();
         [a, b, c, d, u8::from(self.cbor), u8::from(self.enums)]
@@ -43,19 +43,19 @@ impl From<Minor> for Described {
     }
 }
 
-/// Which document.
+/// The type of document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
-    /// The one of v2, of a version of Kubernetes.
+    /// The v2 document for a Kubernetes version.
     Swagger(Minor),
-    /// One of v3 of what is built in, in a version of Kubernetes.
+    /// A v3 document of built-in APIs for a Kubernetes version.
     BuiltIn(Minor),
-    /// One of v3 of custom resources.
+    /// A v3 document of custom resources.
     Custom,
 }
 
 impl Frame {
-    /// The document of these parts.
+    /// Assembles the document from these parts.
     pub(crate) fn around(self, parts: Parts, encoding: Encoding) -> Vec<Arc<Piece>> {
         match (encoding, self) {
             (Encoding::Json, Frame::Swagger(_)) => self.swagger_json(parts),
@@ -65,7 +65,7 @@ impl Frame {
         }
     }
 
-    /// The members that say what the document is.
+    /// Returns the members that identify the document.
     fn head(self) -> Value {
         match self {
             Frame::Swagger(version) => object! {
@@ -139,7 +139,7 @@ impl Frame {
         chain([head, parts.paths, middle, parts.definitions, tail])
     }
 
-    /// The components of v3 beside the schemas.
+    /// Returns the v3 components other than schemas.
     fn other_components(self) -> Value {
         match self {
             Frame::BuiltIn(_) => object! { "securitySchemes" => object! { "BearerToken" => token() } },
@@ -148,7 +148,7 @@ impl Frame {
     }
 }
 
-/// How clients show who they are, in v2.
+/// Returns the v2 description of client authentication.
 fn security() -> Value {
     object! {
         "securityDefinitions" => object! { "BearerToken" => token() },
@@ -165,14 +165,14 @@ fn token() -> Value {
     }
 }
 
-/// An object's JSON without its last brace.
+/// Encodes an object as JSON without its closing brace.
 fn open(object: &Value) -> Vec<u8> {
     let mut text = json::encode(object);
     text.pop();
     text
 }
 
-/// Begins a field that holds so many bytes.
+/// Writes the header of a field with this length in bytes.
 fn begin(out: &mut Vec<u8>, number: u32, length: usize) {
     put_varint(out, key(number, BYTES).into());
     put_varint(out, length as u64);

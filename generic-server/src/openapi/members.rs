@@ -14,16 +14,16 @@ pub(crate) enum Encoding {
     Protobuf,
 }
 
-/// The objects of a document that grow with what is served.
+/// The sections of a document that grow with the served APIs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Paths,
     Definitions,
-    /// Only v2 has them.
+    /// Parameters, which only v2 has.
     Parameters,
 }
 
-/// All of them, or what one row adds to them.
+/// All sections, or one row's contribution to them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Parts {
     pub(crate) paths: Vec<Arc<Piece>>,
@@ -31,23 +31,23 @@ pub(crate) struct Parts {
     pub(crate) parameters: Vec<Arc<Piece>>,
 }
 
-/// Writes members of one of them.
+/// A writer for the members of one section.
 pub(crate) struct Members {
     flavor: Flavor,
     encoding: Encoding,
     part: Part,
-    /// Whether members come before: then JSON begins with a comma.
+    /// Whether other members precede, so the JSON starts with a comma.
     follows: bool,
     writer: PieceWriter,
 }
 
 impl Members {
-    /// The first members.
+    /// Creates a writer for the first members.
     pub(crate) fn first(flavor: Flavor, encoding: Encoding, part: Part) -> Self {
         Members { flavor, encoding, part, follows: false, writer: PieceWriter::default() }
     }
 
-    /// Members that stand behind others.
+    /// Creates a writer for members that follow others.
     pub(crate) fn following(flavor: Flavor, encoding: Encoding, part: Part) -> Self {
         Members { follows: true, ..Members::first(flavor, encoding, part) }
     }
@@ -75,7 +75,7 @@ impl Members {
         }
     }
 
-    /// All of them.
+    /// Returns all written members as pieces.
     pub(crate) fn finish(self) -> Vec<Arc<Piece>> {
         self.writer.finish()
     }

@@ -1,8 +1,8 @@
 //! Generates OpenAPI documents from the resource table's rows and their schemas.
 //!
-//! A document is never held as a whole: it is a chain of compressed pieces, those of the built-in rows and one or two of each
-//! custom resource, which are made when they are first asked for and kept with the row. The hash by which clients keep a
-//! document is one of the rows and their schemas, so that the index needs no document at all.
+//! A document is never held whole. It is a chain of compressed pieces: those of the built-in rows, and one or two per
+//! custom resource, built on first request and cached with the row. The hash that clients cache a document by is
+//! computed from the rows and their schemas, so the index needs no documents.
 
 pub(crate) mod cbor;
 pub(crate) mod envelope;

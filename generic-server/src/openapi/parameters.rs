@@ -3,10 +3,10 @@
 use apimachinery::{Value, object};
 use registry::docs;
 
-/// A parameter: its name, the type of its value, and what it is for where the documentation of types does not say so.
+/// A parameter's name, type, and description if the type documentation provides none.
 type Row = (&'static str, &'static str, &'static str);
 
-/// What lists and watches take.
+/// The list and watch parameters.
 pub(crate) const LIST: &[Row] = &[
     ("allowWatchBookmarks", "boolean", "Send BOOKMARK events in a watch, which tell how far it has come."),
     ("continue", "string", "The token with which the list before said how to go on."),
@@ -21,18 +21,18 @@ pub(crate) const LIST: &[Row] = &[
     ("watch", "boolean", "Watch for changes to the described resources: they are sent as they come."),
 ];
 
-/// What creations and updates take.
+/// The create and update parameters.
 pub(crate) const WRITE: &[Row] = &[
     ("dryRun", "string", ""),
     ("fieldManager", "string", "On whose behalf fields are set."),
     ("fieldValidation", "string", "What becomes of unknown and duplicate fields: Ignore, Warn or Strict."),
 ];
 
-/// What patches take.
+/// The patch parameters.
 pub(crate) const PATCH: &[Row] =
     &[WRITE[0], WRITE[1], WRITE[2], ("force", "boolean", "Take fields over from other managers that apply them.")];
 
-/// What deletions take.
+/// The delete parameters.
 pub(crate) const DELETE: &[Row] = &[
     WRITE[0],
     ("gracePeriodSeconds", "integer", ""),
@@ -41,10 +41,10 @@ pub(crate) const DELETE: &[Row] = &[
     ("propagationPolicy", "string", ""),
 ];
 
-/// What reads of custom resources take.
+/// The parameters for reading custom resources.
 pub(crate) const READ: &[Row] = &[LIST[5]];
 
-/// What reads of logs take.
+/// The log parameters.
 pub(crate) const LOG: &[Row] = &[
     ("container", "string", "Whose log; the only container's by default."),
     ("follow", "boolean", "Go on as the log grows."),
@@ -57,7 +57,7 @@ pub(crate) const LOG: &[Row] = &[
     ("timestamps", "boolean", "Begin each line with its time."),
 ];
 
-/// The streams of a container, for attach and exec.
+/// The container stream parameters, for attach and exec.
 pub(crate) const STREAMS: &[Row] = &[
     ("command", "string", "What to run."),
     ("container", "string", "Where; the only container by default."),
@@ -67,13 +67,13 @@ pub(crate) const STREAMS: &[Row] = &[
     ("tty", "boolean", "Give the command a terminal."),
 ];
 
-/// What port-forwards take.
+/// The port-forward parameters.
 pub(crate) const PORTS: &[Row] = &[("ports", "integer", "Which ports.")];
 
-/// What proxies take.
+/// The proxy parameters.
 pub(crate) const PROXY: &[Row] = &[("path", "string", "Which path of the target.")];
 
-/// A list of query parameters.
+/// Builds a list of query parameters.
 pub(crate) fn query(rows: &[Row]) -> Vec<Value> {
     rows.iter().map(one).collect()
 }
@@ -89,12 +89,12 @@ fn one((name, kind, text): &Row) -> Value {
     }
 }
 
-/// How answers are indented.
+/// Builds the parameter that controls response indentation.
 pub(crate) fn pretty() -> Value {
     one(&("pretty", "string", "If 'true', the answer is indented."))
 }
 
-/// A part of the path.
+/// Builds a path parameter.
 pub(crate) fn path(name: &str, text: &str) -> Value {
     object! {
         "name" => name,

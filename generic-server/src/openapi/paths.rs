@@ -14,13 +14,13 @@ const JSON: &str = "application/json";
 const YAML: &str = "application/yaml";
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
-/// The paths of one group version, in the making.
+/// Builder for the paths of one group version.
 pub(crate) struct Paths<'a> {
     schemas: &'a mut Schemas,
     paths: Map,
 }
 
-/// What all operations of one path have in common.
+/// Context shared by all operations of one path.
 struct Place<'a> {
     row: &'a Resource,
     sub: Option<&'a Subresource>,
@@ -29,7 +29,7 @@ struct Place<'a> {
     namespaced: bool,
 }
 
-/// An operation, as it differs from others of its path.
+/// The properties that distinguish an operation from others on its path.
 struct Operation {
     method: &'static str,
     verb: &'static str,
@@ -39,33 +39,33 @@ struct Operation {
     description: String,
     parameters: Vec<Value>,
     body: Option<Value>,
-    /// The statuses that have an answer of this schema.
+    /// The response status codes and the schema they share.
     answers: (&'static [&'static str], Value),
     streams: bool,
 }
 
 impl<'a> Paths<'a> {
-    /// No paths yet; what they refer to goes into `schemas`.
+    /// Creates an empty builder that adds referenced definitions to `schemas`.
     pub(crate) fn new(schemas: &'a mut Schemas) -> Self {
         Paths { schemas, paths: Map::new() }
     }
 
-    /// The paths.
+    /// Returns the finished paths.
     pub(crate) fn into_value(self) -> Value {
         self.paths.into()
     }
 
-    /// The definitions that the paths refer to.
+    /// Returns the definitions that the paths reference.
     pub(crate) fn schemas(&mut self) -> &mut Schemas {
         self.schemas
     }
 
-    /// A path of its own making.
+    /// Adds a path item built by the caller.
     pub(crate) fn add(&mut self, path: &str, item: Value) {
         self.paths.insert(path, item);
     }
 
-    /// All paths of a row.
+    /// Adds all paths of a row.
     pub(crate) fn row(&mut self, row: &Resource) {
         let root = match row.group.as_str() {
             "" => format!("/api/{}", row.version),
@@ -155,9 +155,9 @@ impl<'a> Paths<'a> {
         self.item(place, operations);
     }
 
-    /// What a deletion answers: the object for the kinds that say so.
+    /// Returns the delete response schema: the object for kinds that return it, otherwise Status.
     fn deleted(&mut self, row: &Resource) -> Value {
-        // A namespace is answered because it is still there.
+        // Deleting a namespace returns the object only because it still exists.
         if row.built_in && row.strategy.traits().returns_deleted_object && row.kind != "Namespace" {
             return self.kind(row.gvk());
         }
@@ -192,7 +192,7 @@ impl<'a> Paths<'a> {
         self.item(place, operations);
     }
 
-    /// Subresources that hand the connection on: every method that they take is an operation.
+    /// Adds a connect subresource, with one operation per supported method.
     fn connect(&mut self, place: &Place<'_>, sub: &Subresource) {
         let proxies = sub.name == "proxy";
         let taken = match sub.name.as_str() {
@@ -242,7 +242,7 @@ impl<'a> Paths<'a> {
         self.schemas.kind(kind)
     }
 
-    /// The schema of the documents of a place.
+    /// Returns the schema of the objects served at a path.
     fn document(&mut self, place: &Place<'_>) -> Value {
         match place.sub {
             Some(sub) => self.kind(sub.response_kind.as_ref()),
@@ -356,7 +356,7 @@ impl<'a> Paths<'a> {
         }
     }
 
-    /// Writes a path. Parameters that all its operations have stand beside them.
+    /// Adds a path item. Parameters common to all its operations go at the path level.
     fn item(&mut self, place: &Place<'_>, operations: Vec<Operation>) {
         if operations.is_empty() {
             return;
@@ -390,7 +390,7 @@ impl<'a> Paths<'a> {
     }
 }
 
-/// The kind with its article; those that end as plurals do have none.
+/// Prefixes the kind with its indefinite article, unless it looks like a plural.
 fn one(kind: &str) -> String {
     let article = if kind.starts_with(['A', 'E', 'I', 'O', 'U']) { "an" } else { "a" };
     if kind.ends_with('s') && !kind.ends_with("ss") { kind.to_owned() } else { format!("{article} {kind}") }
@@ -478,7 +478,8 @@ fn content(types: &[&str], schema: &Value) -> Value {
     types.iter().map(|t| (Str::from(*t), object! { "schema" => schema.clone() })).collect::<Map>().into()
 }
 
-/// `rbacAuthorization` for `rbac.authorization.k8s.io`, `core` for the core group, `crdExampleDev` for `crd.example.dev`.
+/// Returns `rbacAuthorization` for `rbac.authorization.k8s.io`, `core` for the core group, and `crdExampleDev` for
+/// `crd.example.dev`.
 pub(crate) fn group_id(group: &str) -> String {
     if group.is_empty() {
         return "core".to_owned();

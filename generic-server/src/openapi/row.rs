@@ -28,24 +28,24 @@ pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;
 #[derive(Default)]
 pub struct RowParts {
     source: OnceLock<Source>,
-    /// By flavor and encoding.
+    /// The cached parts, indexed by flavor and encoding.
     added: [OnceLock<Added>; 4],
 }
 
-/// What it is made of, for as long as the row is served.
+/// The input to the parts, kept for as long as the row is served.
 struct Source {
     schema: Option<Bytes>,
     hash: Digest,
 }
 
-/// Paths and definitions of its own, each behind others, and the definitions that it refers to.
+/// A row's own paths and definitions, encoded to follow other members, and the definitions it references.
 pub(crate) struct Added {
     pub(crate) parts: Parts,
     pub(crate) needs: Vec<TypeId>,
 }
 
 impl RowParts {
-    /// A hash of all that the parts are made of.
+    /// Returns a hash of all inputs to the parts.
     pub(crate) fn hash(&self, row: &Resource, published: &Published) -> &Digest {
         &self.source(row, published).hash
     }
@@ -62,12 +62,12 @@ impl RowParts {
         usize::from(flavor == Flavor::V3) * 2 + usize::from(encoding == Encoding::Protobuf)
     }
 
-    /// The parts, if they were asked for before.
+    /// Returns the parts if they have already been built.
     pub(crate) fn known(&self, flavor: Flavor, encoding: Encoding) -> Option<&Added> {
         self.added[Self::place(flavor, encoding)].get()
     }
 
-    /// The parts.
+    /// Returns the parts, building them on first use.
     pub(crate) fn added(&self, row: &Resource, published: &Published, flavor: Flavor, encoding: Encoding) -> &Added {
         self.added[Self::place(flavor, encoding)].get_or_init(|| {
             let source = self.source(row, published);
@@ -92,7 +92,7 @@ impl RowParts {
     }
 }
 
-/// A hash of what documents say of a row.
+/// Hashes the properties of a row that appear in documents.
 fn hash_of(row: &Resource, schema: Option<&[u8]>) -> Digest {
     let mut text = format!("{} {} {} {}", row.api_version(), row.plural, row.kind, row.list_kind);
     let shape = (row.namespaced, row.verbs, row.built_in, &row.subresources, &row.selectable_fields);
@@ -103,7 +103,7 @@ fn hash_of(row: &Resource, schema: Option<&[u8]>) -> Digest {
     context.finish()
 }
 
-/// A hash that begins with what is the same in all documents.
+/// Computes a hash seeded with the inputs common to all documents.
 pub(crate) fn hash_with(parts: impl FnOnce(&mut digest::Context)) -> Str {
     static FACTS: OnceLock<Digest> = OnceLock::new();
     let facts = FACTS.get_or_init(|| {

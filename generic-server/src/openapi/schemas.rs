@@ -18,7 +18,7 @@ use registry::{
 
 use super::{envelope::Described, members::Members};
 
-/// Group versions that the servers beside the main one have registered, and those of what only others are asked.
+/// Group versions registered by servers other than the main one, or used only in outgoing requests.
 const ELSEWHERE: &[(&str, &[&str])] = &[
     ("admission.k8s.io", &["v1", "v1beta1"]),
     ("apiextensions.k8s.io", &["v1", "v1beta1"]),
@@ -26,50 +26,50 @@ const ELSEWHERE: &[(&str, &[&str])] = &[
     ("imagepolicy.k8s.io", &["v1alpha1"]),
 ];
 
-/// Definitions by name; built-in ones bring all that they refer to.
+/// Definitions by name. Built-in definitions pull in everything they reference.
 #[derive(Debug)]
 pub(crate) struct Schemas {
     flavor: Flavor,
     built_in: BTreeSet<TypeId>,
     others: BTreeMap<Str, Value>,
-    /// The group and version that the document is about; none if it is about all.
+    /// The group version that the document covers, or `None` if it covers all.
     about: Option<GroupVersion>,
 }
 
 impl Schemas {
-    /// None yet.
+    /// Creates an empty set.
     pub(crate) fn new(flavor: Flavor) -> Self {
         Schemas { flavor, built_in: BTreeSet::new(), others: BTreeMap::new(), about: None }
     }
 
-    /// Which OpenAPI.
+    /// Returns the OpenAPI version.
     pub(crate) fn flavor(&self) -> Flavor {
         self.flavor
     }
 
-    /// For a document of one group version: of kinds that are in all of them its own are named.
+    /// Scopes the document to one group version, which is then listed for kinds that exist in all of them.
     pub(crate) fn only_of(&mut self, group: &Str, version: &Str) {
         self.about = Some(GroupVersion::new(group.clone(), version.clone()));
     }
 
-    /// Just these built-in ones.
+    /// Creates a set of exactly these built-in definitions.
     pub(crate) fn of(flavor: Flavor, built_in: impl IntoIterator<Item = TypeId>) -> Self {
         Schemas { built_in: built_in.into_iter().collect(), ..Schemas::new(flavor) }
     }
 
-    /// A reference to a built-in definition.
+    /// Returns a reference to a built-in definition.
     pub(crate) fn built_in(&mut self, id: TypeId) -> Value {
         self.need(id);
         self.reference(&builtin::name(id))
     }
 
-    /// A reference to a type that all groups share, by its name below `io.k8s.apimachinery.pkg.`.
+    /// Returns a reference to a type shared by all groups, named relative to `io.k8s.apimachinery.pkg.`.
     pub(crate) fn shared(&mut self, name: &str) -> Value {
         let id = builtin::by_name(&format!("io.k8s.apimachinery.pkg.{name}"));
         self.built_in(id.expect("shared types are in the facts table"))
     }
 
-    /// A reference to a kind: a built-in one, or a custom one that is in the document by then.
+    /// Returns a reference to a built-in kind, or to a custom kind that is added to the document separately.
     pub(crate) fn kind(&mut self, kind: GvkRef<'_>) -> Value {
         match builtin::by_gvk(kind) {
             Some(id) => self.built_in(id),
@@ -77,7 +77,7 @@ impl Schemas {
         }
     }
 
-    /// Puts a custom kind and the kind of its lists in. `props` is the `openAPIV3Schema` of its version.
+    /// Adds a custom kind and its list kind. `props` is the version's `openAPIV3Schema`.
     pub(crate) fn custom_kind(&mut self, row: &Resource, props: Option<&Value>) {
         let own = row.selectable_fields.iter().filter(|field| !field.hidden);
         let fields: Vec<Value> = own.map(|f| object! { "jsonPath" => &f.name }).collect();
@@ -89,19 +89,19 @@ impl Schemas {
         }
     }
 
-    /// Puts a definition of another making in.
+    /// Adds a definition that is not built in.
     pub(crate) fn add(&mut self, name: &str, schema: Value) -> Value {
         self.others.insert(name.into(), schema);
         self.reference(name)
     }
 
-    /// A built-in definition. Two kinds belong to every version of every group that Kubernetes ever registered.
+    /// Builds a built-in definition. Two kinds belong to every group version that Kubernetes ever registered.
     fn definition(&self, id: TypeId, described: Described) -> Value {
         let telling = Telling { flavor: self.flavor, enums: described.enums };
         let mut schema = openapi::definition(id, telling, &prose);
         let kind = builtin::type_name(id);
         if let "DeleteOptions" | "WatchEvent" = kind {
-            // The one document of v2 is that of all servers.
+            // The single v2 document covers all servers.
             let elsewhere = if self.flavor == Flavor::V2 { ELSEWHERE } else { &[] };
             let all = REGISTERED.iter().chain(elsewhere);
             let all = all.flat_map(|(group, versions)| versions.iter().map(move |v| (*group, *v)));
@@ -119,12 +119,12 @@ impl Schemas {
         schema
     }
 
-    /// The built-in definitions that are referred to.
+    /// Returns the referenced built-in definitions.
     pub(crate) fn built_ins(&self) -> impl Iterator<Item = TypeId> {
         self.built_in.iter().copied()
     }
 
-    /// The definitions of another making.
+    /// Returns the definitions that are not built in.
     pub(crate) fn others(&self) -> impl Iterator<Item = (&Str, &Value)> {
         self.others.iter()
     }
@@ -175,7 +175,7 @@ fn prose(id: TypeId, member: Option<&str>) -> Option<Str> {
     })
 }
 
-/// The plural of a word, as the names of resources are made.
+/// Pluralizes a word by the rules for resource names.
 fn plural(word: &str) -> String {
     match word {
         word if word.ends_with("endpoints") => word.to_owned(),

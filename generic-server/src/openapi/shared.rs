@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use apimachinery::{Value, codec::json, object};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE};
 
-/// The members of a parameter in the order in which upstream writes them, which the hash is of.
+/// A parameter's members in upstream's serialization order, which the hash depends on.
 const MEMBERS: [&str; 7] = ["uniqueItems", "type", "description", "name", "in", "required", "schema"];
 
-/// The shared parameters of a document, by what they are called.
+/// A document's shared parameters, by name.
 #[derive(Default)]
 pub(crate) struct SharedParameters(BTreeMap<String, Value>);
 
 impl SharedParameters {
-    /// Replaces the parameters of a path item, and of its operations, by references.
+    /// Replaces the parameters of a path item and its operations with references.
     pub(crate) fn take_from(&mut self, item: &mut Value) {
         for (key, member) in item.make_object().iter_mut() {
             let parameters = if key == "parameters" { Some(member) } else { member.get_mut("parameters") };
@@ -28,13 +28,14 @@ impl SharedParameters {
         }
     }
 
-    /// All of them, sorted.
+    /// Iterates over the parameters in sorted order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&String, &Value)> {
         self.0.iter()
     }
 }
 
-/// Whether others may take the same: not what tells of the kind, nor what kubectl looks for in operations.
+/// Returns whether a parameter can be shared. Kind-specific ones cannot, nor can those that kubectl looks for in
+/// operations.
 fn is_shared(parameter: &Value) -> bool {
     let text = |member: &str| parameter.str_at(&[member]).unwrap_or_default();
     match (text("in"), text("name")) {
@@ -59,7 +60,7 @@ fn name(parameter: &Value) -> String {
     format!("{}-{}", parameter.str_at(&["name"]).unwrap_or("param"), URL_SAFE.encode(&hash[..6]))
 }
 
-/// The hash FNV-1 of 64 bits.
+/// Computes the 64-bit FNV-1 hash.
 fn fnv1(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| hash.wrapping_mul(0x0100_0000_01b3) ^ u64::from(*byte))
 }

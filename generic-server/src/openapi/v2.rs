@@ -9,8 +9,8 @@ use super::{
     cbor, envelope::Described, members::Members, paths::Paths, schemas::Schemas, shared::SharedParameters, v3,
 };
 
-/// The paths of all built-in rows, and of what is nobody's, written group by group; and the definitions that they refer to.
-/// And the parameters that they share.
+/// Writes the paths of all built-in rows, group by group, and the non-resource paths. Returns the definitions they
+/// reference and the parameters they share.
 pub(crate) fn built_in(rows: &[&Resource], described: Described, members: &mut Members) -> (Schemas, SharedParameters) {
     let (mut schemas, mut shared) = (Schemas::new(Flavor::V2), SharedParameters::default());
     let mut share = |paths: &mut Value| {
@@ -32,7 +32,7 @@ pub(crate) fn built_in(rows: &[&Resource], described: Described, members: &mut M
     let mut paths = paths.into_value();
     lower_all(&mut paths);
     for path in told {
-        // What is told is asked for in the encodings that it comes in; what authenticates others is just told.
+        // Discovery paths consume the media types they produce; the OpenID paths consume none.
         let keys = path.starts_with("/openid/") || path.starts_with("/.well-known/");
         let types = paths.at(&[&path, "get", "produces"]).cloned();
         if keys {
@@ -46,7 +46,7 @@ pub(crate) fn built_in(rows: &[&Resource], described: Described, members: &mut M
     (schemas, shared)
 }
 
-/// The paths that tell what there is: of groups, of their versions, and those that are nobody's resources.
+/// Adds the discovery paths of groups and versions, and the other non-resource paths.
 fn discovery(rows: &[&Resource], described: Described, paths: &mut Paths<'_>) -> Vec<String> {
     let mut told = Vec::new();
     let mut add = |paths: &mut Paths<'_>, path: String, item: Value| {
@@ -74,13 +74,13 @@ fn discovery(rows: &[&Resource], described: Described, paths: &mut Paths<'_>) ->
     told
 }
 
-/// Rewrites paths of v3 as v2 says them.
+/// Converts v3 paths to v2.
 pub(crate) fn lower_all(paths: &mut Value) {
     paths.make_object().iter_mut().for_each(|(_, item)| lower(item));
 }
 
-/// What v2 says otherwise of paths of custom resources, which come behind those of built-in ones: they take the parameters
-/// that those have brought, and say in which encodings even what has no body is asked for.
+/// Adjusts v2 paths for custom resources, which follow the built-in paths: they reuse the built-in shared parameters,
+/// and list the media types they consume even for operations without a body.
 pub(crate) fn customize_all(paths: &mut Value) {
     let anything = array!["*/*"];
     for (_, item) in paths.make_object().iter_mut() {
@@ -93,7 +93,7 @@ pub(crate) fn customize_all(paths: &mut Value) {
     }
 }
 
-/// Rewrites a path of v3 as v2 says it: bodies are parameters, media types stand in lists.
+/// Converts a v3 path item to v2: bodies become parameters and media types move into lists.
 fn lower(item: &mut Value) {
     if let Some(parameters) = item.get_mut("parameters").and_then(Value::as_array_mut) {
         parameters.iter_mut().for_each(flatten);
@@ -139,7 +139,7 @@ fn lower_operation(operation: &mut Value) {
     }
 }
 
-/// The media types of v2, in the order in which upstream's routes name them.
+/// The v2 media types, in the order upstream's routes list them.
 const ORDER: [&str; 13] = [
     "text/plain",
     "application/json",
@@ -162,7 +162,7 @@ fn listed(content: &Map) -> Value {
     types.into_iter().map(Value::from).collect()
 }
 
-/// The schema's members stand in the parameter itself.
+/// Inlines the schema's members into the parameter.
 fn flatten(parameter: &mut Value) {
     if let Some(Value::Object(schema)) = parameter.make_object().remove("schema") {
         parameter.make_object().extend(schema.into_entries());

@@ -11,7 +11,7 @@ use super::{
 /// Paths, and the definitions that they refer to.
 pub(crate) type Content = (Value, Schemas);
 
-/// What the document of a built-in group version has.
+/// Builds the document content for a built-in group version.
 pub(crate) fn group_version(rows: &[&Resource]) -> Content {
     let mut schemas = Schemas::new(Flavor::V3);
     if let Some(row) = rows.first() {
@@ -30,7 +30,7 @@ pub(crate) fn group_version(rows: &[&Resource]) -> Content {
 
 const DISCOVERY: &[&str] = &["application/json", "application/vnd.kubernetes.protobuf", "application/yaml"];
 
-/// The path that lists the resources of a row's group version.
+/// Builds the path that lists the resources of a row's group version.
 pub(crate) fn resources_path(row: &Resource, schemas: &mut Schemas) -> (String, Value) {
     let root = if row.group.is_empty() { "/api/v1/".to_owned() } else { format!("/apis/{}/", row.api_version()) };
     let id = format!("get{}{}APIResources", capital(&group_id(&row.group)), capital(&row.version));
@@ -39,7 +39,7 @@ pub(crate) fn resources_path(row: &Resource, schemas: &mut Schemas) -> (String, 
     (root, get(&tag, "get available resources", &id, DISCOVERY, &answer))
 }
 
-/// The path that tells of a built-in group.
+/// Builds the discovery path of a built-in group.
 pub(crate) fn group_path(name: &str, schemas: &mut Schemas) -> (String, Value) {
     let id = group_id(name);
     let answer = schemas.shared("apis.meta.v1.APIGroup");
@@ -47,26 +47,26 @@ pub(crate) fn group_path(name: &str, schemas: &mut Schemas) -> (String, Value) {
     (format!("/apis/{name}/"), get(&id, "get information of a group", &operation, DISCOVERY, &answer))
 }
 
-/// What the document of a built-in group has.
+/// Builds the document content for a built-in group.
 pub(crate) fn group(name: &str) -> Content {
     let mut schemas = Schemas::new(Flavor::V3);
     let (path, item) = group_path(name, &mut schemas);
     (one(&path, item), schemas)
 }
 
-/// A path that is nobody's resource: its name in the index, and what it answers.
+/// A non-resource path: its name in the index and its path item.
 pub(crate) struct Page {
     pub(crate) name: &'static str,
     pub(crate) item: fn(&mut Schemas) -> Value,
 }
 
 impl Page {
-    /// The path itself.
+    /// Returns the URL path.
     pub(crate) fn path(&self) -> String {
         format!("/{}/", self.name)
     }
 
-    /// What its document has.
+    /// Builds the page's document content.
     pub(crate) fn content(&self) -> Content {
         let mut schemas = Schemas::new(Flavor::V3);
         let item = (self.item)(&mut schemas);
@@ -120,7 +120,7 @@ fn one(path: &str, item: Value) -> Value {
     Map::from_entries(vec![(path.into(), item)]).into()
 }
 
-/// A path that is only read.
+/// Builds a GET-only path item.
 fn get(tag: &str, description: &str, id: &str, types: &[&str], schema: &Value) -> Value {
     let content: Map = types.iter().map(|t| (Str::from(*t), object! { "schema" => schema.clone() })).collect();
     object! {
@@ -136,7 +136,7 @@ fn get(tag: &str, description: &str, id: &str, types: &[&str], schema: &Value) -
     }
 }
 
-/// What `/version` answers: a type that no group has.
+/// Builds the schema of the `/version` response, a type that belongs to no group.
 fn version_info(flavor: Flavor) -> Value {
     const NAME: &str = "io.k8s.apimachinery.pkg.version.Info";
     const ALWAYS: [&str; 9] =

@@ -18,13 +18,13 @@ pub type SetVerbosity = fn(&str) -> Result<(), VerbosityError>;
 /// An error changing the log verbosity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerbosityError {
-    /// The text is no number, as Go says it.
+    /// The input is not a number. Holds the message in Go's wording.
     #[error("strconv.ParseInt: parsing {0:?}: invalid syntax")]
     Syntax(String),
-    /// Nothing is logged at all.
+    /// Logging is disabled.
     #[error("nothing is logged")]
     NoLog,
-    /// The log cannot be changed any more; what it says of that.
+    /// The logger can no longer be reconfigured. Holds its error message.
     #[error("{0}")]
     Log(String),
 }

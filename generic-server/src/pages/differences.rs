@@ -1,9 +1,9 @@
 //! `/debug/storage/diff?from=WHEN&to=WHEN`: compares two states of the embedded store.
 //!
-//! WHEN is a resourceVersion or a time (RFC 3339); without `to` it is now. The answer has one line of JSON for each object that
-//! differs, in the order of their last writes: what happened to it, who did that, as far as managed fields tell, and when. It is
-//! made as it is sent, a few objects at a time. Names and managers are told and no contents, but of all objects: so it takes a
-//! verb of its own, `diff`, as a snapshot does (see [`super::Snapshots`]).
+//! WHEN is a resourceVersion or an RFC 3339 time; `to` defaults to now. The response has one JSON line per changed
+//! object, ordered by last write: what happened, who did it (according to managed fields), and when. It is streamed a
+//! few objects at a time. It reveals no contents, but does reveal the names and managers of all objects, so like a
+//! snapshot it requires a dedicated verb, `diff` (see [`super::Snapshots`]).
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -51,17 +51,17 @@ pub struct Differences {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
 }
 
-/// Which objects are told of.
+/// Filter for the objects to report.
 struct Wanted {
-    /// As errors name a resource: `deployments.apps`.
+    /// The resource as named in errors, such as `deployments.apps`.
     resource: Option<Str>,
     namespace: Option<Str>,
 }
 
-/// An answer on its way.
+/// The state of a streaming response.
 struct Walk {
     store: Arc<Embedded>,
-    /// By what the keys of their objects start with.
+    /// Listers by key prefix.
     listers: HashMap<String, Arc<Lister>>,
     wanted: Wanted,
     revisions: (Revision, Revision),
@@ -70,7 +70,7 @@ struct Walk {
 }
 
 impl Differences {
-    /// Of a store, whose objects are those of these tables.
+    /// Creates the endpoint for a store that holds the objects of these tables.
     pub fn new(store: Arc<Embedded>, tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         Differences { store, tables }
     }
@@ -85,7 +85,7 @@ impl Differences {
         listers
     }
 
-    /// The revision that a parameter names.
+    /// Resolves a query parameter to a revision.
     async fn revision(&self, name: &str, text: &str) -> Result<Revision, Status> {
         if let Ok(revision) = text.parse() {
             return Ok(revision);
@@ -122,7 +122,7 @@ impl Differences {
             found: VecDeque::new(),
             next: Some(from + 1),
         };
-        // What can be refused is refused before the answer begins.
+        // Reject the request, if necessary, before the response starts.
         walk.read().await.map_err(status_of)?;
         Ok(walk)
     }
@@ -138,7 +138,7 @@ impl Walk {
         Ok(())
     }
 
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end.
     async fn line(&mut self) -> Result<Option<Bytes>, BodyError> {
         loop {
             let Some(found) = self.found.pop_front() else {
@@ -154,7 +154,7 @@ impl Walk {
         }
     }
 
-    /// The lister of a key, and the namespace and the name in it.
+    /// Resolves a key to its lister, namespace and name.
     fn place<'k>(&self, key: &'k str) -> Option<(&Arc<Lister>, &'k str, &'k str)> {
         let mut ends = key.rmatch_indices('/').map(|(at, _)| at + 1);
         let (lister, rest) = ends.find_map(|at| Some((self.listers.get(&key[..at])?, &key[at..])))?;
@@ -180,7 +180,7 @@ impl Walk {
             },
         };
         let Some((lister, namespace, name)) = place else {
-            // What the server keeps for itself, or of a definition that is gone.
+            // The key is internal to the server or belongs to a deleted CRD.
             line.set(&["key"], &*found.key);
             return Ok(Some(finish(line, found)));
         };
@@ -215,15 +215,15 @@ fn finish(mut line: Value, found: &Difference) -> Bytes {
     [json::encode(&line), b"\n".to_vec()].concat().into()
 }
 
-/// An object as a revision wrote it; `None` if it cannot be read.
+/// Reads an object as written at a revision. Returns `None` if it is unreadable.
 async fn read(lister: &Lister, key: &str, revision: Option<Revision>) -> Result<Option<Bytes>, BodyError> {
     let Some(revision) = revision else { return Ok(None) };
     let found = lister.cache().get(key, ReadAt::Exact(revision)).await?;
     Ok(found.as_ref().and_then(CacheEntry::object).map(|object| object.bytes().clone()))
 }
 
-/// The managers that have set fields, and when: those whose entry is new, is of another time or has more fields than before.
-/// One that has lost fields to others has done nothing.
+/// Returns the managers that set fields, and when: those whose entry is new, has a different timestamp or gained
+/// fields. A manager that only lost fields to others is omitted.
 fn managers(before: Option<&Bytes>, after: &Bytes) -> Vec<Value> {
     const KEY: [&str; 4] = ["manager", "operation", "subresource", "apiVersion"];
     let entries = |text: &Bytes| -> Vec<Value> {

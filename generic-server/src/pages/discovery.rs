@@ -28,13 +28,13 @@ use crate::{
 
 /// A source of API groups served by the aggregator's remote servers.
 pub trait RemoteGroups: Send + Sync {
-    /// A number that changes whenever the groups do.
+    /// Returns a number that changes whenever the groups do.
     fn generation(&self) -> u64;
 
-    /// The groups as they are now.
+    /// Returns the current groups.
     fn groups(&self) -> Vec<Group>;
 
-    /// Groups of which only that counts which nobody else serves.
+    /// Returns fallback groups, which contribute only what no other source serves.
     fn others(&self) -> Vec<Group> {
         Vec::new()
     }
@@ -57,16 +57,16 @@ impl RemoteGroups for NoRemotes {
 pub struct Discovery {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     remotes: Arc<dyn RemoteGroups>,
-    /// Where clients find this server.
+    /// The address at which clients reach this server.
     address: Str,
     made: ArcSwapOption<Made>,
-    /// What `/api` and `/apis` are offered in.
+    /// The media types offered for `/api` and `/apis`.
     offer: Offer,
-    /// Discovery with what peers serve, which clients see who do not say that they want to know of this server alone.
+    /// Peer-aggregated discovery, served unless the client asks for this server alone.
     whole: Option<Arc<Discovery>>,
 }
 
-/// Documents, and the state of the rows they were made from.
+/// Cached documents and the state of the rows they were built from.
 struct Made {
     tables: Vec<Arc<ResourceTable>>,
     remotes: u64,
@@ -74,11 +74,11 @@ struct Made {
     documents: Documents,
 }
 
-/// What others serve, by the groups' names.
+/// Groups served by other servers, by name.
 #[derive(Default)]
 struct Remote {
     groups: BTreeMap<Str, Vec<Group>>,
-    /// Of these that which nobody else serves.
+    /// Fallback groups, which contribute only what no other source serves.
     others: BTreeMap<Str, Vec<Group>>,
 }
 
@@ -89,7 +89,7 @@ impl Remote {
 }
 
 impl Made {
-    /// The names of the groups that may be others now.
+    /// Returns the names of the groups that may have changed.
     fn differences(&self, tables: &[Arc<ResourceTable>], remote: &Arc<Remote>) -> BTreeSet<Str> {
         let own = self.tables.iter().zip(tables).flat_map(|(before, now)| now.changed_groups(before));
         let mut changed: BTreeSet<Str> = own.collect();
@@ -109,7 +109,7 @@ fn by_name(groups: Vec<Group>) -> BTreeMap<Str, Vec<Group>> {
 }
 
 impl Discovery {
-    /// Of these servers' tables, and of what others serve.
+    /// Creates discovery for these servers' tables and the remote groups.
     pub fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>, remotes: Arc<dyn RemoteGroups>, address: Str) -> Arc<Self> {
         Arc::new(Discovery {
             tables,
@@ -121,17 +121,17 @@ impl Discovery {
         })
     }
 
-    /// The same; clients that do not ask for this server alone (`profile=nopeer`) see all groups in another one.
+    /// Serves all groups from `whole` to clients that do not ask for this server alone (`profile=nopeer`).
     pub fn within(self: Arc<Self>, whole: Arc<Discovery>) -> Arc<Self> {
         Arc::new(Discovery { whole: Some(whole), ..self.anew() })
     }
 
-    /// The same, whose aggregated form may also be had in its old version (without the gate AggregatedDiscoveryRemoveBetaType).
+    /// Also offers the old version of aggregated discovery (when the AggregatedDiscoveryRemoveBetaType gate is off).
     pub fn in_old_version_too(self: Arc<Self>) -> Arc<Self> {
         Arc::new(Discovery { offer: Offer::OLD_DISCOVERY, ..self.anew() })
     }
 
-    /// The same, before anything was asked.
+    /// Returns a copy with an empty cache.
     fn anew(&self) -> Discovery {
         Discovery {
             tables: self.tables.clone(),
@@ -143,8 +143,8 @@ impl Discovery {
         }
     }
 
-    /// The documents for the rows as they are now, and whether they had to be made. Only groups that may have changed are
-    /// looked at.
+    /// Returns the documents for the current rows, and whether they had to be rebuilt. Examines only groups that may
+    /// have changed.
     fn documents(&self) -> (Arc<Made>, bool) {
         let tables: Vec<Arc<ResourceTable>> = self.tables.iter().map(|t| t.load_full()).collect();
         let remotes = self.remotes.generation();
@@ -234,7 +234,7 @@ impl Discovery {
         }
     }
 
-    /// Versions that are served, and all others of the built-in groups, which have no other owner.
+    /// Returns whether the version is served or is in a built-in group, which has no other owner.
     fn answers_for(&self, group: &str, version: &str) -> bool {
         self.documents().0.documents.resources(group, version).is_some() || self.is_built_in(group)
     }
@@ -248,12 +248,12 @@ impl Discovery {
     }
 }
 
-/// A document of discovery.
+/// The location of a discovery document.
 #[derive(Clone, Debug, PartialEq)]
 enum Place {
     /// `/api`
     Core,
-    /// `/apis`; with a slash behind it there is no aggregated form.
+    /// `/apis`, which has no aggregated form with a trailing slash.
     Groups { aggregates: bool },
     /// `/apis/GROUP`
     Group(Str),
@@ -289,7 +289,7 @@ fn listing(listing: &Listing, accepted: Accepted) -> Response {
     response::document(StatusCode::OK, &listing.value(), accepted)
 }
 
-/// The aggregated form, in its old version or not, which clients cache by its ETag.
+/// Responds with the old or current version of aggregated discovery, which clients cache by ETag.
 fn aggregated(request: &Request, document: &Listing, accepted: Accepted, beta: bool) -> Response {
     let known = request.header("if-none-match").is_some_and(|tag| tag == document.etag().as_str());
     let mut response = if known {
@@ -310,7 +310,7 @@ fn aggregated(request: &Request, document: &Listing, accepted: Accepted, beta: b
     response
 }
 
-/// One place, as an endpoint.
+/// The endpoint for one discovery document.
 struct At {
     discovery: Arc<Discovery>,
     place: Place,

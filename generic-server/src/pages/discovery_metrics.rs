@@ -4,20 +4,20 @@ use std::sync::LazyLock;
 
 use prometheus::{IntCounter, Registry};
 
-/// What is counted.
+/// A counted discovery event.
 #[derive(Clone, Copy)]
 pub(super) enum Event {
-    /// The documents were made anew.
+    /// The documents were rebuilt.
     Made,
-    /// A client asked for what this server alone serves.
+    /// A client requested discovery for this server only.
     Alone,
-    /// A client was given what is known of all servers.
+    /// Peer-aggregated discovery was served from the cache.
     Hit,
-    /// That was made anew for it.
+    /// Peer-aggregated discovery was rebuilt for a request.
     Miss,
 }
 
-/// The families, which are one in a process, in the order of [`Event`].
+/// The process-wide metric families, in [`Event`] order.
 static FAMILIES: LazyLock<[IntCounter; 4]> = LazyLock::new(|| {
     [
         ("aggregation_count", "Times that discovery was made anew."),

@@ -1,13 +1,13 @@
 //! `/debug/storage/fork`: saves the embedded store's current state to an adjacent file that other servers can start
 //! from.
 //!
-//! POST makes one and answers with its path, for `--from-snapshot`. Where the file system can share blocks it takes no room,
-//! and the time of one commit; elsewhere it is copied. The path is on the server's machine: whoever tests an operator
-//! starts its servers there. Clients do not choose the path, so nobody who may call this writes to other places.
-//! DELETE on `/debug/storage/fork/NAME` removes one. What nobody removes is there for a day, or until 256 newer ones were made: old
-//! ones go when another is made, and when the server starts.
+//! POST creates a fork and returns its path, for `--from-snapshot`. If the file system can share blocks, it takes no
+//! space and the time of one commit; otherwise it is copied. The path is on the server's machine, where operator tests
+//! start their servers. Clients cannot choose the path, so callers cannot write elsewhere. DELETE on
+//! `/debug/storage/fork/NAME` removes a fork. Otherwise it is kept for a day, or until 256 newer ones exist; old forks
+//! are removed when another is created and at startup.
 //!
-//! It is as much as a snapshot is, so it takes a verb of its own, `fork`, as that does (see [`super::Snapshots`]).
+//! A fork is as sensitive as a snapshot, so it also requires a dedicated verb, `fork` (see [`super::Snapshots`]).
 
 use std::{
     fs::DirBuilder,
@@ -39,13 +39,13 @@ use crate::{
 };
 
 const PATH: &str = "/debug/storage/fork";
-/// How the files are called, and their folder in the data folder.
+/// The name prefix of fork files, and their subdirectory in the data directory.
 const PREFIX: &str = "fork-";
 const FOLDER: &str = "forks";
 
-/// A fork that nobody removes is there for so long,
+/// The maximum age of a fork.
 const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
-/// or until so many newer ones were made.
+/// The number of newer forks after which a fork is removed.
 const NEWER: usize = 256;
 
 /// The `/debug/storage/fork` endpoint.
@@ -55,7 +55,7 @@ pub struct Forks {
 }
 
 impl Forks {
-    /// Of a store in this data folder. Forks that have had their time are removed.
+    /// Creates the endpoint for a store in this data directory, and removes expired forks.
     pub fn new(store: Arc<Embedded>, dir: &Path) -> Self {
         let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
         let dir = dir.join(FOLDER);
@@ -73,7 +73,7 @@ impl Forks {
             remove_old(&dir, SystemTime::now());
             Ok(tempfile::Builder::new().prefix(PREFIX).rand_bytes(12).tempfile_in(&dir)?.into_temp_path())
         };
-        // The name is this one's alone, and free again if it is not used.
+        // The name is unique, and is released if it goes unused.
         let name = spawn_blocking(name).await.map_err(Status::internal_error)?.map_err(Status::internal_error)?;
         let fork = self.store.fork(name.to_path_buf()).await.map_err(status_of)?;
         let path = name.keep().map_err(Status::internal_error)?;
@@ -101,7 +101,7 @@ impl Forks {
     }
 }
 
-/// Removes the forks that have had their time, and what a crash has left of others. What cannot be removed harms nobody.
+/// Removes expired forks and crash leftovers. Failing to remove one is harmless.
 fn remove_old(dir: &Path, now: SystemTime) {
     let made = |entry: std::fs::DirEntry| {
         let is_fork = entry.file_name().to_string_lossy().starts_with(PREFIX);

@@ -24,7 +24,7 @@ use crate::{
 pub struct Index(pub Weak<GenericServer>);
 
 impl Index {
-    /// All paths that are listed, sorted.
+    /// Returns all listed paths, sorted.
     pub fn paths(&self) -> Vec<Str> {
         self.0.upgrade().map(|front| front.all_paths().into_iter().collect()).unwrap_or_default()
     }
@@ -42,20 +42,20 @@ impl Endpoint for Index {
 /// Build information.
 #[derive(Clone, Debug)]
 pub struct Build {
-    /// The version that is reported: `v1.36.2`, `v1.36.2-custom`.
+    /// The reported version, such as `v1.36.2` or `v1.36.2-custom`.
     pub version: String,
-    /// The commit; empty if it is not known.
+    /// The commit, or empty if unknown.
     pub commit: &'static str,
-    /// Whether the sources were those of the commit: `clean` or `dirty`; empty if it is not known.
+    /// The state of the source tree: `clean`, `dirty`, or empty if unknown.
     pub tree_state: &'static str,
-    /// When it was built, as RFC 3339.
+    /// The build time in RFC 3339 format.
     pub date: String,
-    /// The versions that it behaves by.
+    /// The emulation and compatibility versions.
     pub versions: Versions,
 }
 
 impl Build {
-    /// What every answer about it says, in upstream's order.
+    /// Returns the build information fields, in upstream's order.
     fn facts(&self) -> [(&'static str, &'static str, String); 13] {
         let mut parts = self.version.trim_start_matches('v').split('.');
         let mut next = || parts.next().unwrap_or_default().to_owned();
@@ -78,7 +78,7 @@ impl Build {
         ]
     }
 
-    /// Has the metrics say what build this is.
+    /// Publishes the build information as a metric.
     pub fn describe(&self, metrics: &Metrics) {
         const LABELS: [(&str, &str); 9] = [
             ("major", "major"),
@@ -104,7 +104,7 @@ impl Build {
         info.with_label_values(&["kube", binary, &Minor(emulated).to_string(), &Minor(compatible).to_string()]).set(1);
     }
 
-    /// What `--version=raw` shows. What the server is compatible with is not said there.
+    /// Returns the output of `--version=raw`, which leaves the emulation and compatibility versions empty.
     pub fn raw(&self) -> String {
         let shown = self.facts().map(|(key, member, value)| {
             let held = if key.starts_with("emulation") || key.starts_with("minCompat") { String::new() } else { value };
@@ -118,14 +118,14 @@ impl Build {
 pub struct Version(Value);
 
 impl Version {
-    /// Of a build.
+    /// Creates the endpoint for a build.
     pub fn new(build: &Build) -> Self {
         let facts = build.facts().into_iter().map(|(key, _, value)| (Str::new_static(key), Value::from(value)));
         Version(facts.collect::<Map>().into())
     }
 }
 
-/// The architecture by Go's name, which clients compare.
+/// Returns Go's name for the architecture, which clients compare against.
 fn go_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -140,11 +140,11 @@ impl Endpoint for Version {
         if request.method != Method::GET {
             return Err(Status::method_not_allowed());
         }
-        // A router looks at the media type, and nobody at its parameters.
+        // Routing checks the media type; its parameters are ignored.
         if !Offer::JSON.has_media(request.header(http::header::ACCEPT).unwrap_or("")) {
             response::accepted(&request, &Offer::JSON)?;
         }
-        // Meant for people, whoever asks.
+        // The output is meant for humans, so it is always indented.
         let document = response::document(StatusCode::OK, &self.0, Accepted { pretty: true, ..Accepted::JSON });
         Ok(response::unrecorded(document))
     }

@@ -23,9 +23,9 @@ use crate::{
 };
 
 const FOLDER: &str = "/var/log";
-/// So much of a file says what it holds.
+/// The number of bytes read to detect a file's content type.
 const SNIFFED: usize = 512;
-/// So many names of a folder are listed.
+/// The maximum number of entries in a directory listing.
 const MAX_ENTRIES: usize = 10_000;
 
 /// `/logs` and everything below it.
@@ -53,7 +53,7 @@ impl Endpoint for Logs {
         let seen = request.header("if-modified-since").and_then(|text| httpdate::parse_http_date(text).ok());
         let answer = match (found.is_dir(), path.ends_with('/') || path == "/logs") {
             (true, true) => listed(wanted).await,
-            // Names in a folder's list are relative to it.
+            // Links in a listing are relative to the directory.
             (true, false) => Ok(moved(&format!("{}/", path.rsplit('/').next().unwrap_or_default()))),
             (false, true) => {
                 Ok(moved(&format!("../{}", below.trim_end_matches('/').rsplit('/').next().unwrap_or_default())))
@@ -64,7 +64,7 @@ impl Endpoint for Logs {
     }
 }
 
-/// What a path names below the folder: nothing above it.
+/// Returns the path relative to the log directory, or `None` if it could escape it.
 fn below(path: &str) -> Option<&str> {
     let below = path.strip_prefix("/logs").unwrap_or_default().trim_start_matches('/');
     let names = Path::new(below).components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
@@ -77,7 +77,7 @@ fn plain(code: StatusCode, text: &str) -> Response {
 
 fn failed(error: &io::Error) -> Response {
     match error.kind() {
-        // A name that is too long is none of a file.
+        // An overlong name cannot refer to a file.
         io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename | io::ErrorKind::NotADirectory => {
             plain(StatusCode::NOT_FOUND, "404 page not found")
         }
@@ -95,7 +95,7 @@ fn moved(to: &str) -> Response {
     response
 }
 
-/// The names in a folder, as a page.
+/// Renders a directory listing.
 async fn listed(folder: PathBuf) -> io::Result<Response> {
     let mut names = Vec::new();
     let mut entries = tokio::fs::read_dir(folder).await?;
@@ -115,10 +115,10 @@ async fn listed(folder: PathBuf) -> io::Result<Response> {
     Ok(response::bytes(StatusCode::OK, "text/html; charset=utf-8", Body::full(page)))
 }
 
-/// A name as a link to it.
+/// Escapes a name for use as a link.
 fn link(name: &str) -> String {
     let kept = |b: u8| b.is_ascii_alphanumeric() || b"-_.~/+$&,=@".contains(&b);
-    // A colon is not: nothing before it is a scheme.
+    // Escape colons so that the preceding part is not read as a scheme.
     name.bytes().map(|b| if kept(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()
 }
 
@@ -127,7 +127,7 @@ fn escaped(text: &str) -> String {
     pairs.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
 }
 
-/// A file, unless it is as the client has seen it.
+/// Serves a file, unless it is unmodified since the client last saw it.
 async fn file(path: &Path, modified: Option<SystemTime>, seen: Option<SystemTime>) -> io::Result<Response> {
     let mut file = File::open(path).await?;
     let found = file.metadata().await?;
@@ -144,7 +144,7 @@ async fn file(path: &Path, modified: Option<SystemTime>, seen: Option<SystemTime
         let mut first = vec![0; SNIFFED];
         let read = file.read(&mut first).await?;
         file.rewind().await?;
-        // It may grow while it is read; what was promised is sent.
+        // The file may grow while being read, so send only the announced length.
         let length = found.len();
         let body = Body::large(file_chunks(file, length), Some(length), length);
         response::bytes(StatusCode::OK, content_type(&first[..read]), body)
@@ -155,7 +155,7 @@ async fn file(path: &Path, modified: Option<SystemTime>, seen: Option<SystemTime
     Ok(response)
 }
 
-/// What a file holds, by how it begins.
+/// Detects a file's content type from its first bytes.
 fn content_type(first: &[u8]) -> &'static str {
     let is_control = |b: &u8| matches!(b, 0..=8 | 0x0b | 0x0e..=0x1a | 0x1c..=0x1f);
     match first {

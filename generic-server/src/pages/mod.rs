@@ -38,22 +38,22 @@ use crate::{
     response::Response,
 };
 
-/// What the component calls itself.
+/// The component name.
 const COMPONENT: &str = "apiserver";
 
 const GROUP: &str = "config.k8s.io";
-/// The versions of the documents, which are the same.
+/// The API versions of the documents, which have identical content.
 const VERSIONS: [&str; 2] = ["v1beta1", "v1alpha1"];
 
-/// How a client wants a page.
+/// The page format that a client requested.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Text,
-    /// As a document of this version.
+    /// A structured document in this version.
     Document(Media, &'static str),
 }
 
-/// Reads `Accept`. Documents must be asked for by their kind: what is accepted by its media type alone is the text.
+/// Parses `Accept`. Structured documents must be requested by kind; a match on media type alone selects plain text.
 fn wanted(accept: &str, kind: &str, serves_cbor: bool) -> Option<Wanted> {
     if accept.is_empty() {
         return Some(Wanted::Text);
@@ -93,7 +93,7 @@ fn clause_of(clause: &str, kind: &str) -> Option<(f32, Wanted)> {
     }
 }
 
-/// Answers with the text or the document of a page. `document` is without kind and apiVersion.
+/// Responds with a page as plain text or a structured document. `document` excludes kind and apiVersion.
 fn page(
     request: &Request,
     kind: &'static str,
@@ -128,7 +128,7 @@ fn page(
     }
 }
 
-/// The first lines of the text of a page.
+/// Returns the header lines of a plain text page.
 fn heading(page: &str) -> String {
     format!(
         "\n{COMPONENT} {page}\nWarning: This endpoint is not meant to be machine parseable, has no formatting compatibility \

@@ -10,18 +10,18 @@ use crate::{
     response::{self, Response},
 };
 
-/// How long a profile takes if the request does not say it, in seconds.
+/// The default profile duration, in seconds.
 const USUAL: u64 = 30;
-/// How long it takes at most.
+/// The maximum profile duration, in seconds.
 const MAX_SECONDS: u64 = 300;
 
-/// Where the time of the processor goes, for as long as the request says.
+/// Serves a CPU profile of the requested duration.
 pub(super) async fn cpu(seconds: Option<&str>) -> Response {
     let profile = profiles::cpu(Duration::from_secs(duration(seconds))).await;
     answer(profile, "attachment; filename=\"profile\"", "Could not enable CPU profiling")
 }
 
-/// Who holds memory now.
+/// Serves a profile of the current heap.
 pub(super) async fn heap() -> Response {
     answer(profiles::heap().await, "attachment; filename=\"heap\"", "Could not profile the heap")
 }
@@ -39,7 +39,7 @@ fn answer(profile: Result<Vec<u8>, ProfileError>, disposition: &'static str, fai
     }
 }
 
-/// What is no number above zero counts as nothing said.
+/// Parses the duration, using the default for anything but a positive number.
 fn duration(seconds: Option<&str>) -> u64 {
     seconds.and_then(|s| s.parse::<i64>().ok()).filter(|s| *s > 0).map_or(USUAL, |s| s.unsigned_abs().min(MAX_SECONDS))
 }

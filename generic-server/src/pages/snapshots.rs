@@ -1,9 +1,9 @@
 //! `/debug/storage/snapshot`: online backup and restore of the embedded store.
 //!
-//! GET answers with a snapshot, which is made as it is sent; PUT brings the store to the content of one. That is everything
-//! that the server knows, secrets included (encrypted as they are stored), and no reader of paths or of all resources is
-//! meant to have it: beside the permission on the path it takes a verb of its own, `snapshot` or `restore`, on the virtual
-//! resource `embeddedstores` of the group `internal.apiserver.k8s.io`.
+//! GET streams a snapshot; PUT restores the store from one. A snapshot holds all of the server's data, including
+//! secrets (encrypted as stored), and read access to paths or to all resources must not grant it. So in addition to
+//! permission on the path, it requires a dedicated verb, `snapshot` or `restore`, on the virtual resource
+//! `embeddedstores` in the group `internal.apiserver.k8s.io`.
 
 use std::{
     io,
@@ -44,28 +44,28 @@ use crate::{
     response::{self, Response},
 };
 
-/// How temporary folders in the data folder are called.
+/// The name prefix of temporary directories in the data directory.
 const PREFIX: &str = "snapshot-";
-/// So many snapshots may be on their way at once.
+/// The maximum number of concurrent snapshot downloads.
 const READERS: usize = 4;
-/// A client that takes nothing for so long has its snapshot cut: what is overwritten meanwhile is kept for it.
+/// How long a client may stall before its snapshot is aborted, since overwritten data is retained for it meanwhile.
 const STALLED: Duration = Duration::from_secs(60);
 
 /// The `/debug/storage/snapshot` endpoint. Only one restore runs at a time.
 pub struct Snapshots {
     store: Arc<Embedded>,
-    /// Where files are kept meanwhile: the disk that the store is on.
+    /// The directory for temporary files, on the same disk as the store.
     dir: PathBuf,
     turn: Semaphore,
     readers: Arc<Semaphore>,
 }
 
 impl Snapshots {
-    /// Of a store in this data folder. What a crash has left of earlier ones is removed.
+    /// Creates the endpoint for a store in this data directory, and removes crash leftovers.
     pub fn new(store: Arc<Embedded>, dir: &Path) -> Self {
         for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(PREFIX) {
-                // What cannot be removed harms nobody.
+                // A failed removal is harmless.
                 let _ = std::fs::remove_dir_all(entry.path());
             }
         }
@@ -122,7 +122,7 @@ impl Endpoint for Snapshots {
     }
 }
 
-/// Reads a snapshot, piece by piece as they are taken.
+/// Reads a snapshot piece by piece, as the client consumes it.
 async fn send(mut snapshot: Snapshot, pieces: mpsc::Sender<Result<Bytes, BodyError>>, _permit: OwnedSemaphorePermit) {
     loop {
         let read = spawn_blocking(move || {
@@ -141,7 +141,7 @@ async fn send(mut snapshot: Snapshot, pieces: mpsc::Sender<Result<Bytes, BodyErr
         };
         let Some(piece) = piece else { return };
         let failed = piece.as_ref().err().map(ToString::to_string);
-        // Whoever asked may be gone, and a body that lacks pieces ends with an error.
+        // The client may be gone. A truncated body ends with an error.
         let sent = timeout(STALLED, pieces.send(piece)).await.is_ok_and(|sent| sent.is_ok());
         if let Some(error) = failed {
             return tracing::warn!(error, "a snapshot was cut short");
@@ -171,7 +171,7 @@ async fn receive(request: &mut Request, path: &Path) -> Result<(), Status> {
     written.await.map_err(|error: io::Error| Status::internal_error(format!("cannot keep the snapshot: {error}")))
 }
 
-/// What a failure of the store means for who asks for a snapshot or a fork.
+/// Converts a store error to a Status for a snapshot or fork request.
 pub(super) fn status_of(error: Error) -> Status {
     match error {
         Error::NewerSnapshot { .. } | Error::NewerFormat { .. } => Status::bad_request(error.to_string()),

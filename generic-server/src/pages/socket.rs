@@ -28,11 +28,11 @@ use crate::{
     response::{self, Response, page_not_found},
 };
 
-/// So many connections are served at once: it is for people.
+/// The maximum number of concurrent connections. The socket is meant for manual use.
 const CONNECTIONS: usize = 16;
-/// How long a client may take for the headers of a request.
+/// The timeout for reading request headers.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(32);
-/// How long a request may take: as long as the longest profile, and a bit.
+/// The request timeout, slightly longer than the longest profile.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(360);
 
 /// The listening debug socket.
@@ -43,10 +43,10 @@ pub struct DebugSocket {
 }
 
 impl DebugSocket {
-    /// Opens the socket. What is at its path is replaced.
+    /// Binds the socket, replacing any file at its path.
     ///
     /// # Errors
-    /// The path cannot be had.
+    /// The path cannot be bound.
     pub fn bind(path: &Path, set_verbosity: SetVerbosity) -> io::Result<Self> {
         match std::fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -56,7 +56,7 @@ impl DebugSocket {
         Ok(DebugSocket { path: path.to_owned(), listener, verbosity: Arc::new(Verbosity(set_verbosity)) })
     }
 
-    /// Serves until it is to end; then the socket is gone.
+    /// Serves until canceled, then removes the socket.
     pub async fn serve(self, ended: CancellationToken) {
         let places = Arc::new(Semaphore::new(CONNECTIONS));
         loop {
@@ -72,7 +72,7 @@ impl DebugSocket {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the debug socket takes no connection");
-                    tokio::time::sleep(Duration::from_secs(1)).await; // no files are left, it may be
+                    tokio::time::sleep(Duration::from_secs(1)).await; // possibly out of file descriptors
                 }
             }
         }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
     use crate::pages::debug::VerbosityError;
 
-    /// The first line of the answer, and its body.
+    /// Sends a request and returns the response's status line and body.
     async fn ask(path: &Path, request: &str) -> (String, String) {
         let mut stream = UnixStream::connect(path).await.expect("somebody listens");
         stream

@@ -19,14 +19,14 @@ const API_PATHS: [&str; 5] = ["/.well-known", "/api", "/apis", "/openapi", "/ope
 /// The `/statusz` page.
 pub struct Statusz {
     started: SystemTime,
-    /// Without the `v` in front.
+    /// The version without the leading `v`.
     version: &'static str,
     emulated: Minor,
     index: Arc<Index>,
 }
 
 impl Statusz {
-    /// Of a server that starts now. `version` is like `v1.36.2`; `index` knows the paths.
+    /// Creates the page for a server starting now. `version` looks like `v1.36.2`; `index` provides the paths.
     pub fn new(version: &'static str, versions: Versions, index: Arc<Index>) -> Self {
         let emulated = Minor(versions.emulated);
         Statusz { started: SystemTime::now(), version: version.trim_start_matches('v'), emulated, index }
@@ -36,7 +36,7 @@ impl Statusz {
         self.started.elapsed().map_or(0, |time| time.as_secs())
     }
 
-    /// The first segments of the paths that help with debugging.
+    /// Returns the first segments of the paths that are useful for debugging.
     fn paths(&self) -> Vec<String> {
         let mut paths: Vec<String> =
             self.index.paths().iter().filter_map(|path| Some(format!("/{}", path.split('/').nth(1)?))).collect();

@@ -28,12 +28,12 @@ use crate::{
     response::Response,
 };
 
-/// How the recorder of a request begins: it gathers what comes before the policy is asked.
+/// Creates a request's recorder, which collects data until the policy is evaluated.
 pub(super) fn recorder(auditor: Option<&Arc<Auditor>>, id: &Str, received: Instant) -> Recorder {
     Recorder::new(auditor, id, received)
 }
 
-/// Asks the policy about a request whose user is known (`None`: nobody could be authenticated).
+/// Evaluates the policy for a request once its user is known (`None` if unauthenticated).
 fn begin(request: &Request, user: Option<&User>, received: Instant) {
     let info = &request.info;
     let attributes = Attributes {
@@ -58,14 +58,14 @@ fn begin(request: &Request, user: Option<&User>, received: Instant) {
     });
 }
 
-/// A request that is refused before it is known who asks: one event tells of it.
+/// Starts auditing a request that was rejected before its user was known. It produces a single event.
 pub(super) fn refused_early(request: &Request, received: Instant) {
     if request.audit.is_on() {
         begin(request, None, received);
     }
 }
 
-/// The first event of a request. An answer, if it may not go on without it.
+/// Emits a request's first event. Returns an error response if the event is required and was not stored.
 pub(super) async fn received(request: &Request, received: Instant, patience: Instant) -> Option<Response> {
     if !request.audit.is_on() {
         return None;
@@ -85,31 +85,31 @@ pub(super) async fn received(request: &Request, received: Instant, patience: Ins
     Some(response)
 }
 
-/// An answer's extension: no event tells of it.
+/// A response extension that suppresses audit events.
 #[derive(Clone, Copy)]
 struct Unrecorded;
 
-/// What is known of a request when it is answered.
+/// The audit state of a request at response time.
 pub(super) struct Answered {
-    /// Its events.
+    /// The request's event recorder.
     pub(super) audit: Recorder,
-    /// It lasts: the beginning of its answer is an event, too.
+    /// Whether the request is long-running, so the start of its response is also an event.
     pub(super) lasts: bool,
-    /// It was refused before anybody was authenticated.
+    /// Whether it was rejected before a user was authenticated.
     pub(super) is_early: bool,
-    /// Whether the client can be told errors in an encoding that it accepts. Upstream records only those.
+    /// Whether errors can be sent in an encoding that the client accepts. Upstream records only those.
     pub(super) is_negotiated: bool,
-    /// The request panicked.
+    /// The panic message, if the request panicked.
     pub(super) panicked: Option<String>,
-    /// When there was an answer, or a status to make one of.
+    /// When the response, or the status to build it from, became available.
     pub(super) made: Instant,
-    /// How long backends are waited for.
+    /// The deadline for waiting on backends.
     pub(super) patience: Instant,
 }
 
 impl Answered {
-    /// Emits the events of an answer that is about to be sent: at once, or (`ResponseComplete` of a body that is not in
-    /// memory) when its body is gone.
+    /// Emits the events for a response that is about to be sent. For a streamed body, `ResponseComplete` is deferred
+    /// until the body is dropped.
     pub(super) async fn record(self, mut response: Response) -> Response {
         if !self.audit.is_on() || response.extensions_mut().remove::<Unrecorded>().is_some() {
             return response;
@@ -142,7 +142,7 @@ impl Answered {
             Some(Shown::Body(accepted)) => capture(&self.audit, response, accepted),
             None => response,
         };
-        // What is in memory is on its way; of the rest the connection knows.
+        // An in-memory body counts as written; only the connection knows about the rest.
         self.audit.took(Layer::Write, self.made.elapsed());
         if self.lasts || self.is_early {
             self.audit.emit(Stage::ResponseStarted).wait_until(self.patience).await;
@@ -164,13 +164,13 @@ impl Answered {
     }
 }
 
-/// Notes the pieces of an object's JSON.
+/// Records the pieces of an object's JSON.
 fn note(audit: &Recorder, pieces: Vec<Bytes>, is_lean: bool) {
     let omits = audit.omits_managed_fields() && !is_lean;
     audit.response(Document::Json(if omits { managed_fields::without(pieces) } else { pieces }));
 }
 
-/// Notes a body of this encoding: now, if it is in memory, or as it is sent.
+/// Records a body in this encoding: immediately if it is in memory, otherwise as it is sent.
 fn capture(audit: &Recorder, response: Response, accepted: Accepted) -> Response {
     let (parts, body) = response.into_parts();
     let (pieces, body) = body.in_memory();
@@ -190,7 +190,7 @@ fn noted(audit: &Recorder, pieces: Vec<Bytes>, accepted: Accepted) {
     }
 }
 
-/// A body as compact JSON.
+/// Converts a body to compact JSON.
 fn json_of(pieces: Vec<Bytes>, accepted: Accepted) -> Result<Vec<Bytes>, String> {
     if accepted.media == Media::Json && !accepted.pretty {
         return Ok(pieces);
@@ -205,7 +205,7 @@ fn json_of(pieces: Vec<Bytes>, accepted: Accepted) -> Result<Vec<Bytes>, String>
     Ok(vec![json::encode_document(&value).into()])
 }
 
-/// A user as events show them.
+/// Converts a user to its audit event form.
 pub(super) fn shown(user: &User) -> audit::User {
     audit::User {
         name: user.name.clone(),
@@ -215,7 +215,7 @@ pub(super) fn shown(user: &User) -> audit::User {
     }
 }
 
-/// Path and query as Go's URL has them.
+/// Formats the path and query as Go's URL does.
 fn uri_of(request: &Request) -> Str {
     let path = GoUrl { path: request.uri.path(), ..GoUrl::default() }.escaped_path();
     match request.uri.query() {

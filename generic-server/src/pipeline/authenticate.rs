@@ -26,30 +26,30 @@ use crate::{
 
 /// The request authentication configuration.
 pub struct Authentication {
-    /// Headers of a front proxy.
+    /// Front proxy headers.
     pub request_header: Option<RequestHeader>,
     /// Client certificates.
     pub client_certificates: Option<Arc<ClientCertificates>>,
-    /// Whether they may name a UID (the gate AllowParsingUserUIDFromCertAuth).
+    /// Whether certificates may specify a UID (the AllowParsingUserUIDFromCertAuth gate).
     pub certificates_name_uids: bool,
     /// Bearer tokens.
     pub tokens: Arc<TokenAuthenticators>,
-    /// The server's own token, for its own clients.
+    /// The token for the server's loopback clients.
     pub loopback_token: Str,
-    /// Which strangers are let through as system:anonymous.
+    /// Which unauthenticated requests are admitted as system:anonymous.
     pub anonymous: Anonymous,
-    /// What is counted.
+    /// Authentication metrics.
     pub metrics: AuthenticationMetrics,
 }
 
 /// The paths on which unauthenticated requests proceed as `system:anonymous`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Anonymous {
-    /// Nowhere.
+    /// Never allowed.
     Refused,
-    /// Everywhere.
+    /// Allowed on all paths.
     Everywhere,
-    /// At exactly these paths.
+    /// Allowed on exactly these paths.
     At(HashSet<Str>),
 }
 
@@ -63,7 +63,7 @@ impl Anonymous {
     }
 }
 
-/// Why what a request shows makes it nobody's.
+/// The reason a request's credentials were rejected.
 #[derive(Debug, thiserror::Error)]
 enum Objection {
     #[error(transparent)]
@@ -77,7 +77,7 @@ enum Objection {
 }
 
 impl Authentication {
-    /// Finds the user, or refuses the request. Credentials do not go further than this step.
+    /// Identifies the user or rejects the request. Credentials are not passed beyond this step.
     pub(super) async fn authenticate(&self, request: &mut Request) -> Result<(), Status> {
         if let Some(Known(user)) = request.extensions.remove::<Known>() {
             request.user = user;
@@ -93,7 +93,7 @@ impl Authentication {
                 request.user = user;
                 (Attempt::Success, Ok(()))
             }
-            // A request begins as anonymous.
+            // Requests start out anonymous.
             Ok(None) if self.anonymous.allows(&request.info.path) => (Attempt::Success, Ok(())),
             Ok(None) => (Attempt::Failure, Err(Status::unauthorized("Unauthorized"))),
             Err(why) => {
@@ -122,7 +122,7 @@ impl Authentication {
                     note_expiration(request, peer);
                     return Ok(Some(user));
                 }
-                // Nor is it a front proxy's: to upstream's server that is an objection.
+                // The certificate is not a front proxy's either, which upstream treats as an error.
                 Ok(None) => objection = Some(Objection::NamesNobody),
                 Err(why) => objection = Some(why.into()),
             }
@@ -148,8 +148,7 @@ impl Authentication {
     }
 }
 
-/// The owner of the token that came with a request. What else is told of the token is noted, for the audit log and for the
-/// client.
+/// Returns the owner of the request's token, and records the token's notes for the audit log and the client.
 fn noted(request: &mut Request, owner: TokenOwner) -> Arc<User> {
     if let Some(notes) = owner.notes {
         for (key, value) in &notes.annotations {
@@ -160,7 +159,7 @@ fn noted(request: &mut Request, owner: TokenOwner) -> Arc<User> {
     owner.user
 }
 
-/// Notes what is told of a token that is nobody's, for the audit log.
+/// Records a rejected token's annotations in the audit log.
 fn refused(request: &Request, why: UnknownToken) -> UnknownToken {
     for (key, value) in why.notes().iter().flat_map(|notes| &notes.annotations) {
         request.audit.annotate(*key, value.clone());
@@ -168,7 +167,7 @@ fn refused(request: &Request, why: UnknownToken) -> UnknownToken {
     why
 }
 
-/// Counts how long a certificate still lasts by which a request was authenticated.
+/// Records the remaining lifetime of the certificate that authenticated a request.
 fn note_expiration(request: &Request, peer: &PeerInfo) {
     let parse = || Some(x509::Certificate::parse(peer.certificates.first()?).ok()?.not_after());
     let until = *peer.lasts_until.get_or_init(parse);
@@ -177,12 +176,11 @@ fn note_expiration(request: &Request, peer: &PeerInfo) {
     }
 }
 
-/// What clients are told whose token stands too far right.
+/// The message for clients that put an extra space before their token.
 pub(super) const EXTRA_SPACE: &str =
     "the provided Authorization header contains extra space before the bearer token, and is ignored";
 
-/// What stands between the first space of a header of the scheme Bearer and the next space. What is behind counts for
-/// nothing.
+/// Returns the part between the first two spaces of a Bearer header, ignoring the rest.
 fn bearer(header: &str) -> Option<&str> {
     let mut parts = header.trim().split(' ');
     let scheme = parts.next()?;
@@ -193,12 +191,12 @@ fn bearer_token(header: &str) -> Option<&str> {
     bearer(header).filter(|token| !token.is_empty())
 }
 
-/// Whether there is a second space before the token, which is not read then.
+/// Returns whether a second space precedes the token, causing it to be ignored.
 pub(super) fn has_extra_space(request: &Request) -> bool {
     request.header(AUTHORIZATION).and_then(bearer) == Some("")
 }
 
-/// Compares secrets without telling by its time how much of them agrees.
+/// Compares secrets without leaking through timing how much of them matches.
 fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |acc, (x, y)| acc | (x ^ y)) == 0
 }

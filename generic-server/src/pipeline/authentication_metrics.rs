@@ -5,18 +5,18 @@ use std::time::Duration;
 use auth::User;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
 
-/// How a request was authenticated.
+/// The outcome of an authentication attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
-    /// Somebody is known, or may be anonymous.
+    /// A user was identified, or anonymous access is allowed.
     Success,
-    /// Nobody is known.
+    /// No user was identified.
     Failure,
-    /// Credentials were objected to.
+    /// The credentials were rejected.
     Error,
 }
 
-/// The kinds of users that are told apart: names do not go into metrics.
+/// The user categories that metrics report instead of user names.
 const USERS: [&str; 7] =
     ["admin", "client", "kube_proxy", "kubelet", "system:serviceaccount:kube-system:default", "email_id", "other"];
 
@@ -27,7 +27,7 @@ pub struct AuthenticationMetrics {
 }
 
 impl AuthenticationMetrics {
-    /// Metrics that count nothing yet.
+    /// Creates and registers the metrics.
     pub fn new(registry: &Registry) -> Self {
         let counter = |name: &str, help: &str, label: &str| {
             let counter = IntCounterVec::new(Opts::new(name, help), &[label]).expect("valid names");
@@ -58,7 +58,7 @@ impl AuthenticationMetrics {
     }
 }
 
-/// The place of a user's kind.
+/// Returns the index of a user's category.
 fn kind_of(name: &str) -> usize {
     let known = USERS[..5].iter().position(|known| *known == name);
     known.unwrap_or(if name.contains('@') { 5 } else { 6 })

@@ -14,16 +14,16 @@ use crate::{
     response::{self, Response},
 };
 
-/// Asks the authorizer about the request, as long as the request may take.
+/// Authorizes the request within its deadline.
 ///
 /// # Errors
-/// The request's time is over.
+/// The request's deadline is exceeded.
 pub(super) async fn decide(authorizer: &dyn Authorizer, request: &Request) -> Result<Decision, Status> {
     let attributes = Attributes { user: &request.user, info: &request.info };
     deadline::within(request.deadline, authorizer.authorize(&attributes)).await
 }
 
-/// Notes the decision for those who read the audit log.
+/// Records the decision in the audit log.
 pub(super) fn record(decision: &Decision, audit: &Recorder) {
     const DECISION: &str = "authorization.k8s.io/decision";
     const REASON: &str = "authorization.k8s.io/reason";
@@ -36,8 +36,8 @@ pub(super) fn record(decision: &Decision, audit: &Recorder) {
     }
 }
 
-/// The answer to a request that is not allowed. An error on the way to the decision is not the client's: upstream answers it
-/// with text.
+/// Builds the response to a denied request. An authorizer error is not the client's fault, and upstream reports it as
+/// plain text.
 pub(super) fn refuse(decision: &Decision, request: &Request) -> Result<Response, Status> {
     let Some(error) = &decision.error else {
         return Err(refusal_of(&request.info, &request.user, &decision.reason));

@@ -6,10 +6,10 @@ use http_body::Body as _;
 
 use crate::{body::Body, request::Request, response::Response};
 
-/// Smaller answers are sent as they are: compressing them costs more than it saves (upstream: the same).
+/// Smaller responses are sent uncompressed, since compression costs more than it saves (same as upstream).
 const THRESHOLD: u64 = 128 * 1024;
 
-/// Whether the answer to a request may be compressed: what the chain's own handlers write, and metrics; never a watch.
+/// Returns whether the response may be compressed: output of the chain's own handlers and metrics, but never a watch.
 pub(super) fn allowed(request: &Request) -> bool {
     let info = &request.info;
     let ours = info.is_resource
@@ -17,13 +17,13 @@ pub(super) fn allowed(request: &Request) -> bool {
     ours && info.verb != Verb::Watch && takes_gzip(request.header(header::ACCEPT_ENCODING).unwrap_or(""))
 }
 
-/// As upstream reads the header: gzip stands in it, and without parameters.
+/// Returns whether the header lists gzip without parameters, matching upstream's parsing.
 fn takes_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|encoding| encoding.trim() == "gzip")
 }
 
-/// Compresses an answer that is known to be large: what may be of any size (a stream without an end, what another server
-/// sends) stays as it is.
+/// Compresses a response known to be large. Bodies of unknown size (endless streams, proxied responses) are left
+/// unchanged.
 pub(super) fn compress(response: Response) -> Response {
     let large = response.body().size_hint().lower() > THRESHOLD;
     if !large || response.headers().contains_key(header::CONTENT_ENCODING) {

@@ -21,41 +21,42 @@ use crate::{
     table::ResourceTable,
 };
 
-/// Nobody waits longer for a turn.
+/// The maximum time a request waits in a queue.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// The mechanism that limits concurrent requests.
 pub enum Concurrency {
-    /// By flow schemas and priority levels.
+    /// Flow control by flow schemas and priority levels.
     Fair {
-        /// These.
+        /// The flow controller.
         control: Arc<FlowControl>,
-        /// Where resources are looked up, to estimate what a request needs.
+        /// The resource tables used to estimate a request's cost.
         tables: Vec<Arc<ArcSwap<ResourceTable>>>,
-        /// How long a request may wait that has no deadline of its own.
+        /// The queue timeout for requests without a deadline.
         patience: Duration,
     },
-    /// So many at once, the others are refused (`--max-requests-inflight`, `--max-mutating-requests-inflight`).
+    /// Fixed in-flight limits, beyond which requests are rejected (`--max-requests-inflight`,
+    /// `--max-mutating-requests-inflight`).
     InFlight {
-        /// Requests that only read.
+        /// Permits for read-only requests.
         reads: Option<Arc<Semaphore>>,
-        /// The others.
+        /// Permits for mutating requests.
         writes: Option<Arc<Semaphore>>,
     },
 }
 
-/// A request that was sorted into a flow, or has a place.
+/// A request that was classified into a flow, or holds a seat or permit.
 pub(super) struct Admitted {
     flow: Option<Arc<Flow>>,
     place: Option<Place>,
     watch: bool,
 }
 
-/// What a request keeps while it runs: a seat or a permit, which is free again when this is dropped.
+/// A seat or permit held while a request runs, and released on drop.
 type Place = Box<dyn std::any::Any + Send + Sync>;
 
 impl Concurrency {
-    /// A limit of requests at once; 0: none.
+    /// Creates in-flight limits, where 0 means unlimited.
     pub fn in_flight(reads: u64, writes: u64) -> Self {
         let limit = |limit: u64| {
             let permits = usize::try_from(limit).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
@@ -64,7 +65,7 @@ impl Concurrency {
         Concurrency::InFlight { reads: limit(reads), writes: limit(writes) }
     }
 
-    /// Waits for the request's turn. What it belongs to; and the answer, if it may not run.
+    /// Waits until the request may run. Returns its classification, and a response if it is rejected.
     pub(super) async fn admit(
         &self,
         request: &Request,
@@ -81,7 +82,7 @@ impl Concurrency {
                 let Some(limit) = limit else { return (None, None) };
                 match limit.clone().try_acquire_owned() {
                     Ok(permit) => (Some(Admitted { flow: None, place: Some(Box::new(permit)), watch }), None),
-                    // Who is to mend an overload must not be kept out by it.
+                    // An overload must not lock out the administrators who have to fix it.
                     Err(_) if request.user.in_group(User::MASTERS) => (None, None),
                     Err(_) => (None, Some(too_many_requests(1))),
                 }
@@ -103,7 +104,7 @@ impl Concurrency {
     }
 }
 
-/// The turn, for which the request is counted as waiting if it does not come at once.
+/// Awaits `turn`, counting the request as waiting unless it is ready immediately.
 async fn counted<T>(turn: impl Future<Output = T>, request: &Request, metrics: &Metrics) -> T {
     let mut turn = pin!(turn);
     match turn.as_mut().now_or_never() {
@@ -116,14 +117,15 @@ async fn counted<T>(turn: impl Future<Output = T>, request: &Request, metrics: &
 }
 
 impl Admitted {
-    /// Says in the answer's headers which flow its request belonged to.
+    /// Adds the response headers that identify the request's flow.
     pub(super) fn mark(&self, headers: &mut HeaderMap) {
         if let Some(flow) = &self.flow {
             flow.mark(headers);
         }
     }
 
-    /// What is to be kept until the answer is sent. A watch has begun when it answers, and keeps nothing.
+    /// Returns the seat or permit to hold until the response is sent. A watch is initialized once it responds, so it
+    /// holds none.
     pub(super) fn lasting(self) -> Option<Place> {
         self.place.filter(|_| !self.watch)
     }

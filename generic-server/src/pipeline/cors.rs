@@ -14,15 +14,15 @@ pub struct OriginError(String);
 pub struct Cors(Regex);
 
 impl Cors {
-    /// From regular expressions.
+    /// Compiles the regular expressions for allowed origins.
     ///
     /// # Errors
-    /// One of them is none.
+    /// A pattern is invalid.
     pub fn new(patterns: &[String]) -> Result<Self, OriginError> {
         Regex::new_many(patterns).map(Cors).map_err(|e| OriginError(e.to_string()))
     }
 
-    /// The answer to a preflight request.
+    /// Returns the response to a preflight request.
     pub(super) fn preflight(&self, request: &Request) -> Option<Response> {
         let origin = request.header(header::ORIGIN)?;
         if request.method != Method::OPTIONS || !self.0.is_match(origin) {
@@ -33,7 +33,7 @@ impl Cors {
         Some(response)
     }
 
-    /// Marks a response for an allowed origin.
+    /// Adds the CORS response headers if the origin is allowed.
     pub(super) fn mark(&self, origin: &str, headers: &mut HeaderMap) {
         if !self.0.is_match(origin) {
             return;

@@ -14,13 +14,13 @@ use futures_util::FutureExt as _;
 
 use crate::{request::Request, response::Response};
 
-/// Subresources whose requests last as long as they last.
+/// Subresources with long-running requests.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
-/// Paths that are no resources whose requests do, too.
+/// Non-resource paths with long-running requests.
 const LASTING: [&str; 2] = ["/debug/pprof/", "/debug/storage/"];
 
-/// Sets the deadline: `--request-timeout`, or less if the client's `timeout` says so.
+/// Sets the deadline from `--request-timeout`, or the client's `timeout` if shorter.
 pub(super) fn set(request: &mut Request, limit: Duration) -> Result<(), Status> {
     let info = &request.info;
     let is_stream = info.verb == Verb::Watch || info.is_resource && STREAMS.contains(&info.subresource.as_str());
@@ -40,7 +40,7 @@ pub(super) fn set(request: &mut Request, limit: Duration) -> Result<(), Status> 
     Ok(())
 }
 
-/// Ends what is not done at the deadline: the answer, or a body that the client has not taken until then.
+/// Enforces the deadline on both producing the response and the client's reading of its body.
 pub(super) async fn enforce(
     deadline: Option<Instant>,
     run: impl Future<Output = Result<Response, Status>>,
@@ -52,11 +52,11 @@ pub(super) async fn enforce(
         .unwrap_or_else(|_| Err(exceeded()))
 }
 
-/// What is found out on the way to an answer, as long as the request may take. It is mostly there at once: no timer is set
-/// for it then.
+/// Awaits an intermediate result within the request's deadline. Sets no timer in the common case where it is ready
+/// immediately.
 ///
 /// # Errors
-/// The request's time is over.
+/// The request's deadline is exceeded.
 pub(super) async fn within<T>(deadline: Option<Instant>, run: impl Future<Output = T>) -> Result<T, Status> {
     let mut run = pin!(run);
     if let Some(done) = run.as_mut().now_or_never() {
@@ -68,7 +68,7 @@ pub(super) async fn within<T>(deadline: Option<Instant>, run: impl Future<Output
     }
 }
 
-/// What a client hears whose request was not done in time.
+/// Returns the Status for a request that timed out.
 fn exceeded() -> Status {
     Status::timeout("request did not complete within the allotted timeout", 0)
 }

@@ -10,12 +10,12 @@ use http::{Request, Response};
 use super::Pipeline;
 use crate::{body::Body, request::RequestBody};
 
-/// Who is known to ask. Only this module can make one, and a request's extensions are not a client's to set.
+/// A pre-authenticated user. Only this module can construct one, and clients cannot set request extensions.
 #[derive(Clone)]
 pub(super) struct Known(pub(super) Arc<User>);
 
 impl Pipeline {
-    /// Answers a request of a component that acts as `user`.
+    /// Handles a request from a component acting as `user`.
     pub async fn handle_as(self: Arc<Self>, user: Arc<User>, request: Request<Bytes>) -> Response<Body> {
         let (mut parts, body) = request.into_parts();
         parts.extensions.insert(Known(user));

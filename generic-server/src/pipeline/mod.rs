@@ -55,51 +55,52 @@ use crate::{
 
 /// The entry point to the server chain.
 pub struct Pipeline {
-    /// The front server.
+    /// The first server in the delegation chain.
     pub front: Arc<GenericServer>,
-    /// Who did what.
+    /// The auditor, if auditing is enabled.
     pub auditor: Option<Arc<Auditor>>,
-    /// Who asks?
+    /// The authentication step.
     pub authentication: Authentication,
-    /// Which requests are traced, and where that goes.
+    /// The tracer, which samples requests and exports spans.
     pub tracer: Option<Tracer>,
-    /// Who may act as somebody else?
+    /// The impersonation step.
     pub impersonation: Impersonation,
-    /// May they?
+    /// The authorizer.
     pub authorizer: Arc<dyn Authorizer>,
-    /// Whether authorizers are told what a collection is selected by (the gate AuthorizeWithSelectors).
+    /// Whether authorizers receive the selectors of collection requests (the AuthorizeWithSelectors gate).
     pub authorizes_selectors: bool,
-    /// How many run at once, and whose turn is next.
+    /// Concurrency limits and queuing.
     pub concurrency: Concurrency,
-    /// Cancelled when the server is ready for the first time, if requests are refused until then.
+    /// Canceled when the server first becomes ready. Set only if requests are rejected until then.
     pub ready: Option<CancellationToken>,
-    /// Which origins may call from browsers.
+    /// The origins allowed to make browser requests.
     pub cors: Option<Cors>,
-    /// How long a request may take that is no watch and no stream.
+    /// The timeout for requests other than watches and streams.
     pub request_timeout: Duration,
-    /// Whether large answers are compressed for clients that take gzip.
+    /// Whether large responses are compressed for clients that accept gzip.
     pub compress: bool,
-    /// Whether documents may be CBOR.
+    /// Whether CBOR bodies are supported.
     pub serves_cbor: bool,
-    /// Whether connections of strangers over HTTP/2 end with each answer (the gate UnauthenticatedHTTP2DOSMitigation).
+    /// Whether unauthenticated HTTP/2 connections are closed after each response (the UnauthenticatedHTTP2DOSMitigation
+    /// gate).
     pub parts_with_strangers: bool,
-    /// What is counted.
+    /// Request metrics.
     pub metrics: Arc<Metrics>,
-    /// When all of this ends.
+    /// The server's shutdown state.
     pub lifecycle: Lifecycle,
 }
 
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 impl Pipeline {
-    /// Answers one request.
+    /// Handles one request.
     pub async fn handle(self: Arc<Self>, request: http::Request<Incoming>) -> http::Response<Body> {
         let (parts, body) = request.into_parts();
         let (body, rest) = RequestBody::new(body);
         self.accept(parts, body, rest).await
     }
 
-    /// Answers a request whose body may be anywhere; `rest` is where a client's goes that nobody reads.
+    /// Handles a request with a body from any source. `rest` receives the unread part of a client's body.
     async fn accept(
         self: Arc<Self>,
         mut parts: http::request::Parts,
@@ -158,8 +159,8 @@ impl Pipeline {
         let origin = request.header(http::header::ORIGIN).map(str::to_owned);
         let compress = self.compress && compress::allowed(&request);
         let extra_space = authenticate::has_extra_space(&request);
-        // Pinned here and passed by reference, as below: a future that is passed by value is held twice by its caller, and
-        // these hold everything that a request may need.
+        // Pin here and pass by reference, as below: a future passed by value is stored twice in its caller, and these
+        // futures hold all of a request's state.
         let seen = Seen { trace: trace::Trace::begin(self.tracer.as_ref(), &mut request, received), ..Seen::default() };
         let caught = panic::catch(pin!(seen.trace.within(pin!(self.clone().steps(request, received, &seen))))).await;
         let (outcome, panicked) = match caught {
@@ -221,12 +222,12 @@ impl Pipeline {
         }
     }
 
-    /// How long a request that has no deadline waits for audit backends.
+    /// Returns the audit backend deadline for a request that has no deadline of its own.
     fn patience(&self) -> Instant {
         Instant::now() + self.request_timeout
     }
 
-    /// The steps, in order. Each either passes the request on or ends it.
+    /// Runs the steps in order. Each either passes the request on or ends it.
     async fn steps(self: Arc<Self>, mut request: Request, received: Instant, seen: &Seen) -> Result<Response, Status> {
         if let Err(status) = deadline::set(&mut request, self.request_timeout) {
             seen.is_early.get_or_init(|| true);
@@ -250,7 +251,8 @@ impl Pipeline {
         if let Some(notes) = request.extensions.remove::<Arc<TokenNotes>>() {
             seen.token_notes.get_or_init(|| notes);
         }
-        // Connections of strangers are dear over HTTP/2: theirs end with each answer, as upstream's do (CVE-2023-44487).
+        // Unauthenticated HTTP/2 connections are costly, so close them after each response, as upstream does
+        // (CVE-2023-44487).
         let is_stranger = authenticated.is_err() || request.user.is_anonymous();
         let peer = request.extensions.get::<Peer>().inspect(|peer| peer.note_known(!is_stranger));
         let parts = is_stranger && self.parts_with_strangers && peer.is_some_and(|peer| peer.http2);
@@ -304,26 +306,26 @@ impl Pipeline {
     }
 }
 
-/// What the steps have found out for the answer, whatever came of the request.
+/// State that the steps collect for the response, regardless of the outcome.
 #[derive(Default)]
 struct Seen {
     /// The spans of the request.
     trace: trace::Trace,
-    /// The flow of the request, and its place.
+    /// The request's flow and its seat or permit.
     admitted: OnceLock<concurrency::Admitted>,
-    /// Nobody is known to ask, over HTTP/2.
+    /// Whether the request is unauthenticated and uses HTTP/2.
     is_stranger: OnceLock<bool>,
-    /// The request has no deadline.
+    /// Whether the request has no deadline.
     lasts: OnceLock<bool>,
-    /// It got no turn, or its time was over before it was done.
+    /// Set if the request was not admitted or timed out.
     ended: OnceLock<()>,
-    /// What the authorizers have said of the request, and why.
+    /// The authorization decision and its reason.
     decision: OnceLock<Decision>,
-    /// When it must be answered.
+    /// The response deadline.
     deadline: OnceLock<Option<Instant>>,
-    /// The request was refused before anybody was authenticated.
+    /// Whether the request was rejected before a user was authenticated.
     is_early: OnceLock<bool>,
-    /// What is told of the token that came with the request.
+    /// Notes about the request's token.
     token_notes: OnceLock<Arc<TokenNotes>>,
 }
 
@@ -354,7 +356,7 @@ impl Seen {
     }
 }
 
-/// The client's audit id, or a new one.
+/// Returns the client's audit ID, or generates one.
 fn audit_id(headers: &http::HeaderMap) -> Str {
     let own = headers.get(AUDIT_ID).map(header_text).filter(|id| !id.is_empty());
     let new = || Str::from(&*uuid::Uuid::new_v4().as_hyphenated().encode_lower(&mut uuid::Uuid::encode_buffer()));

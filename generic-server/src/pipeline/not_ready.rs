@@ -6,13 +6,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{request::Request, response, response::Response, transport::Peer};
 
-/// Paths that begin so say how the server is, and are answered at any time.
+/// Prefixes of the server status paths, which are always served.
 const EXEMPT: [&str; 4] = ["/readyz", "/livez", "/healthz", "/metrics"];
 
-/// The answer to a request that comes too early; `ready` is cancelled when none does any more.
+/// Returns the response to a request that arrives too early. `ready` is canceled once the server is ready.
 pub(super) fn refused(ready: Option<&CancellationToken>, request: &Request) -> Option<Response> {
     ready.filter(|ready| !ready.is_cancelled())?;
-    // What has come by no connection is asked by this process itself, perhaps to become ready.
+    // A request without a connection comes from this process, which may need it to become ready.
     let is_own = request.extensions.get::<Peer>().is_none();
     let is_exempt = is_own || EXEMPT.iter().any(|path| request.info.path.starts_with(path));
     (!is_exempt).then(|| {

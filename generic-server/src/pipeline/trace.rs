@@ -22,27 +22,27 @@ use crate::{
     transport::Peer,
 };
 
-/// The part of upstream's server that makes the spans of steps, in its own spelling.
+/// Upstream's instrumentation scope for step spans, spelled as upstream spells it.
 static STEPS: Instrument = Instrument { name: "k8s.op/apiserver/pkg/endpoints/filterlatency", version: "" };
 
-/// Users of these groups may say whether their traces are kept.
+/// Groups whose members may control whether their traces are sampled.
 const TRUSTED: [&str; 2] = ["system:masters", "system:monitoring"];
 
-/// The spans of one request; nothing, where nothing is traced and the client has not asked for it.
+/// The spans of one request. Empty if tracing is off and the client did not request it.
 #[derive(Default)]
 pub(super) struct Trace(Option<Box<Open>>);
 
 struct Open {
     tracer: Option<Tracer>,
-    /// The span that the client has named.
+    /// The parent span supplied by the client.
     remote: Option<Remote>,
     started: SystemTime,
     spans: Nested,
-    /// The span of the request among them.
+    /// The context of the request's own span.
     request: OnceLock<Context>,
-    /// What was read of its body, in bytes.
+    /// The number of request body bytes read.
     read: Arc<AtomicU64>,
-    /// What is said when the answer is written.
+    /// The data reported when the response is serialized.
     serialization: OnceLock<Serialization>,
 }
 
@@ -70,7 +70,7 @@ impl Trace {
         Trace(Some(Box::new(open)))
     }
 
-    /// Polls the steps in the span of the last one that has begun.
+    /// Polls the steps in the span of the most recently started step.
     pub(super) async fn within<F: Future>(&self, steps: Pin<&mut F>) -> F::Output {
         match &self.0 {
             Some(open) => open.spans.within(steps).await,
@@ -78,7 +78,7 @@ impl Trace {
         }
     }
 
-    /// It is to be found out who asks.
+    /// Starts the authentication span.
     pub(super) fn authenticating(&self) {
         if let Some(open) = &self.0
             && let Some(tracer) = &open.tracer
@@ -87,11 +87,11 @@ impl Trace {
         }
     }
 
-    /// It is known who asks, and so who decides whether the trace is kept.
+    /// Marks the user as known, which determines who decides whether the trace is sampled.
     pub(super) fn authenticated(&self, request: &Request) {
         let Some(open) = self.0.as_deref() else { return };
         let Some(tracer) = &open.tracer else {
-            // Whom this server asks in turn hears of the client's trace all the same.
+            // Still propagate the client's trace context to outgoing requests.
             if let Some(Remote { context, carried }) = open.remote.clone() {
                 open.spans.push(Span::unkept(context, carried));
             }
@@ -116,7 +116,7 @@ impl Trace {
         }
     }
 
-    /// An error is written.
+    /// Traces the serialization of an error response.
     pub(super) fn serialized(&self, response: Response) -> Response {
         let open = self.0.as_deref();
         let Some((open, serialization)) = open.and_then(|open| Some((open, open.serialization.get()?))) else {
@@ -128,7 +128,7 @@ impl Trace {
         response
     }
 
-    /// A step begins.
+    /// Starts a step's span.
     pub(super) fn step(&self, name: &'static str) {
         if let Some(open) = &self.0
             && let Some(span) = open.spans.last(|span| span.child(&STEPS, name, |_| {}))
@@ -137,7 +137,7 @@ impl Trace {
         }
     }
 
-    /// There is an answer. The spans end when it has been sent.
+    /// Records the response. The spans end once it has been sent.
     pub(super) fn answered(self, response: Response) -> Response {
         let Some(open) = self.0.filter(|open| open.tracer.is_some()) else { return response };
         if let Some(context) = open.request.get() {
@@ -163,7 +163,7 @@ impl Trace {
     }
 }
 
-/// What the span of a request is called.
+/// Returns the name of a request's span.
 fn name(request: &Request) -> String {
     let RequestInfo { is_resource, prefix, group, version, namespace, resource, name, subresource, .. } = &request.info;
     let mut path = request.method.to_string();
@@ -173,7 +173,7 @@ fn name(request: &Request) -> String {
     path += " ";
     let namespace = if namespace.is_empty() { "" } else { "namespaces/{:namespace}" };
     let name = if name.is_empty() { "" } else { "{:name}" };
-    // The prefix and the version are there even where they are empty.
+    // The prefix and version are included even when empty.
     for (part, is_there) in [
         (prefix.as_str(), true),
         (group.as_str(), !group.is_empty()),
@@ -191,7 +191,7 @@ fn name(request: &Request) -> String {
     path
 }
 
-/// The attributes that OpenTelemetry has for a request that came in, and upstream's own.
+/// Sets the OpenTelemetry attributes for an incoming request, plus upstream's own.
 fn describe(request: &Request, a: &mut Attributes) {
     let own = request.uri.authority().map(|authority| authority.as_str());
     let host = request.header("host").or(own).unwrap_or_default();
@@ -223,7 +223,7 @@ fn describe(request: &Request, a: &mut Attributes) {
     a.text("audit-id", audit_id_cut(&request.audit_id));
 }
 
-/// The host and the port of an authority.
+/// Splits an authority into host and port.
 fn split(host: &str) -> (&str, Option<u16>) {
     let (address, port) = match host.rsplit_once(':') {
         Some((address, port)) if !address.contains(':') || address.ends_with(']') => (address, port.parse().ok()),

@@ -23,7 +23,7 @@ pub struct Answer {
     pub status: StatusCode,
     /// The headers.
     pub headers: HeaderMap,
-    /// The body; nothing where the protocol is switched.
+    /// The body, which is empty after a protocol switch.
     pub body: Body,
     upgrade: OnUpgrade,
 }
@@ -37,10 +37,10 @@ impl Answer {
         Answer { status: parts.status, headers: parts.headers, body, upgrade }
     }
 
-    /// The connection, if the protocol is switched.
+    /// Returns the upgraded connection, if the protocol was switched.
     ///
     /// # Errors
-    /// It is not, or the connection broke.
+    /// The protocol was not switched, or the connection failed.
     pub async fn connection(self) -> Result<Switched, ForwardError> {
         self.upgrade.await.map(TokioIo::new).map_err(|error| ForwardError::Broken(error.to_string()))
     }
@@ -49,7 +49,7 @@ impl Answer {
 /// Asks a backend to upgrade to the protocol named in the headers.
 ///
 /// # Errors
-/// It cannot be reached.
+/// The backend is unreachable.
 pub async fn ask(
     client: &HttpsClient,
     method: Method,
@@ -62,7 +62,7 @@ pub async fn ask(
 /// Upgrades a client connection, responding with the given headers, and runs `work` on it.
 ///
 /// # Errors
-/// The client's connection cannot be used for anything else.
+/// The client connection cannot be upgraded.
 pub fn switch<W, F>(request: &mut Request, headers: HeaderMap, work: W) -> Result<Response, Status>
 where
     W: FnOnce(Switched) -> F + Send + 'static,
@@ -74,7 +74,7 @@ where
     let held = tunnel.clone();
     tokio::spawn(async move {
         let _held = held;
-        // A client may be gone before it has got its answer.
+        // The client may disconnect before it receives the response.
         if let Ok(client) = client.await {
             work(TokioIo::new(client)).await;
         }

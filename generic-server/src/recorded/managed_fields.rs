@@ -9,7 +9,7 @@ use apimachinery::{
 };
 use bytes::Bytes;
 
-/// What stands before and behind the managed fields in the compact JSON of an object; `None` if it has none.
+/// Returns the bytes before and after the managed fields in an object's compact JSON, or `None` if it has none.
 pub(crate) fn cut(object: &Bytes) -> Option<(Bytes, Bytes)> {
     const KEY: &[u8] = b"\"managedFields\":";
     let value = scan::at(object, &[Step::Member("metadata"), Step::Member("managedFields")])?;
@@ -18,7 +18,7 @@ pub(crate) fn cut(object: &Bytes) -> Option<(Bytes, Bytes)> {
     if !object[..start].ends_with(KEY) {
         return None;
     }
-    // A comma goes with it: the one before, or that behind the first member.
+    // Also remove the preceding comma, or the following one if this is the first member.
     match (object[..from].last(), object.get(to)) {
         (Some(b','), _) => from -= 1,
         (_, Some(b',')) => to += 1,
@@ -27,7 +27,7 @@ pub(crate) fn cut(object: &Bytes) -> Option<(Bytes, Bytes)> {
     Some((object.slice(..from), object.slice(to..)))
 }
 
-/// An object, a list or a table without the managed fields of its objects.
+/// Strips managed fields from an object, list or table.
 pub(crate) fn without(pieces: Vec<Bytes>) -> Vec<Bytes> {
     if let [object] = pieces.as_slice()
         && let Some((before, behind)) = cut(object)

@@ -10,26 +10,26 @@ use bytes::Bytes;
 
 use crate::negotiate::Accepted;
 
-/// An answer's extension: the Status that it is.
+/// A response extension holding the Status that is sent.
 #[derive(Clone)]
 pub(crate) struct SentStatus(pub(crate) Arc<Status>);
 
-/// An answer's extension: its body is an object of the API.
+/// A response extension marking the body as an API object.
 #[derive(Clone)]
 pub(crate) enum Shown {
     /// The body itself, in this encoding.
     Body(Accepted),
-    /// The object's JSON in pieces, whatever the body is encoded as.
+    /// The object's JSON in pieces, regardless of the body's encoding.
     Json {
-        /// These.
+        /// The JSON pieces.
         pieces: Vec<Bytes>,
-        /// Managed fields are left out already, if they are to be.
+        /// Whether managed fields are already omitted, if required.
         is_lean: bool,
     },
 }
 
 impl Shown {
-    /// The JSON of an object.
+    /// Wraps an object's JSON.
     pub(crate) fn json(pieces: Vec<Bytes>) -> Self {
         Shown::Json { pieces, is_lean: false }
     }
@@ -40,21 +40,21 @@ pub(crate) struct Completion(pub(crate) Recorder);
 
 impl Drop for Completion {
     fn drop(&mut self) {
-        // Nobody waits for it any more.
+        // Nothing waits for this event.
         drop(self.0.emit(Stage::ResponseComplete));
     }
 }
 
-/// What a tunnel holds as long as it lasts: the last event of its request, once its answer is on its way.
+/// A guard that holds a request's final event from the time its response is sent until its tunnel closes.
 #[derive(Clone, Default)]
 pub(crate) struct Tunnel(Arc<Mutex<Option<Completion>>>);
 
-/// An answer's extension: the tunnel that it opens.
+/// A response extension holding the tunnel that the response opens.
 #[derive(Clone)]
 pub(crate) struct OfTunnel(pub(crate) Tunnel);
 
 impl Tunnel {
-    /// Has the event emitted when the tunnel is gone. Where it is gone already that is now.
+    /// Emits the event when the tunnel closes, or immediately if it already has.
     pub(crate) fn arm(self, completion: Completion) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(completion);
     }

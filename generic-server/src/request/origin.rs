@@ -8,10 +8,10 @@ use http::HeaderMap;
 use super::Request;
 use crate::transport::Peer;
 
-/// Audit ids are cut to so many bytes where they are shown.
+/// The maximum displayed length of an audit ID, in bytes.
 const MAX_AUDIT_ID: usize = 64;
 
-/// The protocol, as Go's server names it.
+/// Returns the protocol as Go's server names it.
 pub(crate) fn protocol(request: &Request) -> &'static str {
     match request.extensions.get::<Peer>() {
         Some(peer) if peer.http2 => "HTTP/2.0",
@@ -19,12 +19,12 @@ pub(crate) fn protocol(request: &Request) -> &'static str {
     }
 }
 
-/// The beginning of an audit id.
+/// Truncates an audit ID for display.
 pub(crate) fn audit_id_cut(id: &str) -> &str {
     id.get(..MAX_AUDIT_ID).unwrap_or(id)
 }
 
-/// Where a request comes from, by what proxies say of it and, last, by its connection.
+/// Returns a request's source addresses: those reported by proxies, then the connection's.
 pub(crate) fn source_ips(request: &Request) -> Vec<IpAddr> {
     let read = |text: &str| parse_sloppy(text).map(|ip| ip.to_canonical());
     let mut found: Vec<IpAddr> = first(&request.headers, "x-forwarded-for")
@@ -40,7 +40,7 @@ pub(crate) fn source_ips(request: &Request) -> Vec<IpAddr> {
     found
 }
 
-/// The first of these addresses.
+/// Returns the first source address.
 pub(crate) fn client_address(request: &Request) -> String {
     source_ips(request).first().map_or_else(|| "unknown".to_owned(), ToString::to_string)
 }

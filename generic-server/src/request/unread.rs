@@ -17,13 +17,13 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
-/// So much is read before the answer (Go's server: the same).
+/// The limits on draining before the response (same as Go's server).
 const BEFORE: Bounds = Bounds { bytes: 256 << 10, time: Duration::from_secs(1) };
-/// And so much after it, from clients that do not look for answers while they send. Of what is larger the rest is refused:
-/// by closing the connection, or by a reset of the stream that says that nothing is wrong.
+/// The limits on draining after the response, for clients that do not read while sending. Any excess is rejected by
+/// closing the connection or resetting the stream without an error.
 const AFTER: Bounds = Bounds { bytes: 24 << 20, time: Duration::from_secs(10) };
 
-/// How much is read and thrown away, and for how long.
+/// Size and time limits for discarding a body.
 struct Bounds {
     bytes: u64,
     time: Duration,
@@ -33,24 +33,24 @@ struct Bounds {
 pub struct RequestBody {
     incoming: Option<Incoming>,
     rest: Option<Arc<Rest>>,
-    /// What a component of this server sends: it is in memory.
+    /// The in-memory body of an in-process request.
     whole: Bytes,
-    /// Where what is read is counted, if anybody wants to know.
+    /// An optional counter of bytes read.
     read: Option<Arc<AtomicU64>>,
 }
 
-/// What was not read of a body.
+/// The unread remainder of a body.
 #[derive(Default)]
 pub(crate) struct Rest(Mutex<Option<Incoming>>);
 
 impl RequestBody {
-    /// The body, and where its rest will be if there is one.
+    /// Wraps a body. Also returns the slot for its unread remainder, if there can be one.
     pub(crate) fn new(incoming: Incoming) -> (Self, Option<Arc<Rest>>) {
         let rest = (!incoming.is_end_stream()).then(Arc::<Rest>::default);
         (RequestBody { incoming: Some(incoming), rest: rest.clone(), whole: Bytes::new(), read: None }, rest)
     }
 
-    /// A body that is in memory already.
+    /// Wraps an in-memory body.
     pub(crate) fn whole(bytes: Bytes) -> Self {
         RequestBody { incoming: None, rest: None, whole: bytes, read: None }
     }
@@ -106,7 +106,7 @@ impl Body for RequestBody {
 }
 
 impl Rest {
-    /// Reads what is left, if that is little. What is more is read on beside the answer.
+    /// Drains a small remainder inline, and a larger one concurrently with the response.
     pub(crate) async fn drain(&self) {
         let Some(mut body) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         if body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
@@ -116,7 +116,7 @@ impl Rest {
     }
 }
 
-/// Reads a body within bounds. Whether that was all of it.
+/// Reads a body within the limits. Returns whether it reached the end.
 async fn read(body: &mut Incoming, bounds: &Bounds) -> bool {
     let all = async {
         let mut left = bounds.bytes;
@@ -131,7 +131,7 @@ async fn read(body: &mut Incoming, bounds: &Bounds) -> bool {
     tokio::time::timeout(bounds.time, all).await.unwrap_or(false)
 }
 
-/// Whether a client sends its body only when it is asked to.
+/// Returns whether the client waits for permission before sending its body.
 pub(crate) fn waits_to_send(headers: &HeaderMap) -> bool {
     headers.contains_key(header::EXPECT)
 }

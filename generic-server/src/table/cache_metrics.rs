@@ -19,31 +19,31 @@ pub struct CacheMetrics {
     described: Vec<Desc>,
 }
 
-/// A family of metrics.
+/// A metric family.
 struct Family {
     name: &'static str,
     help: &'static str,
     kind: MetricType,
-    /// The labels beside [`LABELS`].
+    /// The labels in addition to [`LABELS`].
     labels: &'static [&'static str],
     read: Read,
     /// The feature gate that must be on for it to be exported.
     gate: Option<&'static str>,
 }
 
-/// How it is read of a cache.
+/// How a family's values are read from a cache.
 enum Read {
-    /// One number.
+    /// A single value.
     One(fn(&Metrics) -> u64),
-    /// One number, if it is not zero.
+    /// A single value, omitted if zero.
     Any(fn(&Metrics) -> u64),
-    /// Numbers by the values of the other labels.
+    /// Values keyed by the additional labels.
     Several(fn(&Metrics, &Lister) -> Labelled),
-    /// How long reads have waited.
+    /// Read wait times.
     Waits,
 }
 
-/// Numbers by the values of labels.
+/// Metric values keyed by label values.
 type Labelled = Vec<(Vec<String>, u64)>;
 
 const LABELS: [&str; 2] = ["group", "resource"];
@@ -128,14 +128,14 @@ const FAMILIES: [Family; 19] = [
     ),
 ];
 
-/// Of the searches that there were, by the index.
+/// Returns a search statistic for each index that has been used.
 fn searches(metrics: &Metrics, lister: &Lister, read: fn((u64, u64)) -> u64) -> Labelled {
     let kinds = [FoundBy::Walk, FoundBy::Field, FoundBy::Label];
     let there = kinds.iter().zip(metrics.searches).filter(|(_, (lists, _))| *lists > 0);
     there.map(|(by, search)| (vec![index(*by, lister)], read(search))).collect()
 }
 
-/// What an index is called. All labels are one, for keys of labels are anybody's.
+/// Returns an index's name. All labels share one name, since label keys are user-controlled.
 fn index(by: FoundBy, lister: &Lister) -> String {
     let name = |field: &usize| lister.row.selectable_fields[*field].name.to_string();
     match by {
@@ -156,7 +156,7 @@ fn latest_reads(metrics: &Metrics) -> Labelled {
 }
 
 impl CacheMetrics {
-    /// Of the resources in these tables.
+    /// Creates the collector for the resources in these tables.
     pub fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         let describe = |family: &Family| {
             let labels: Vec<&str> = LABELS.iter().chain(family.labels).copied().collect();
@@ -165,7 +165,7 @@ impl CacheMetrics {
         CacheMetrics { tables, described: FAMILIES.iter().map(describe).collect() }
     }
 
-    /// The listers of all resources whose caches run, each once, and what the caches say.
+    /// Returns the lister and cache metrics of each distinct resource whose cache is running.
     fn read(&self) -> Vec<(Arc<Lister>, Metrics)> {
         let mut seen: HashSet<(apimachinery::Str, apimachinery::Str)> = HashSet::new();
         let mut all = Vec::new();
@@ -198,7 +198,7 @@ impl Collector for CacheMetrics {
 }
 
 impl Family {
-    /// What it says of one cache.
+    /// Returns this family's series for one cache.
     fn series(&self, lister: &Lister, seen: &Metrics) -> Vec<Metric> {
         if self.gate.is_some_and(|gate| !lister.settings().features.is_on(gate)) {
             return Vec::new();
@@ -218,7 +218,7 @@ impl Family {
         }
     }
 
-    /// The labels of a series of a cache, by the values of those that not all families have.
+    /// Builds the labels of a cache's series from the family-specific label values.
     fn labels(&self, lister: &Lister, others: &[String]) -> Vec<LabelPair> {
         let own = LABELS.into_iter().zip([lister.row.group.as_str(), lister.row.plural.as_str()]);
         families::labels(own.chain(self.labels.iter().copied().zip(others.iter().map(String::as_str))))

@@ -11,7 +11,7 @@ use storage::Store;
 use super::ResourceTable;
 use crate::tasks::Task;
 
-/// The value of a resource whose objects could not be counted, as upstream has it.
+/// The value reported when a resource's objects cannot be counted, matching upstream.
 const FAILED: f64 = -1.0;
 
 /// Periodically sampled storage metrics.
@@ -24,7 +24,7 @@ pub struct StorageMetrics {
 }
 
 impl StorageMetrics {
-    /// Metrics of a store and of the resources in these tables.
+    /// Creates the metrics for a store and the resources in these tables.
     pub fn new(registry: &Prometheus, store: Arc<dyn Store>, tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         let objects =
             Opts::new("apiserver_storage_objects", "Stored objects by resource; -1 if they cannot be counted.");
@@ -38,7 +38,7 @@ impl StorageMetrics {
     }
 
     /// Counts objects every `count` (`--etcd-count-metric-poll-period`) and measures the database every `size`
-    /// (`--etcd-db-metric-poll-interval`); zero: never.
+    /// (`--etcd-db-metric-poll-interval`). Zero means never.
     pub fn task(self, count: Duration, size: Duration) -> Task {
         Task::new("storage-object-count-tracker-hook", move |context| {
             let (counted, measured) = (self.clone(), self.clone());
@@ -65,12 +65,12 @@ impl StorageMetrics {
                 self.objects.with_label_values(&[name.as_str()]).set(count);
             }
         }
-        // Resources that are gone leave no number behind.
+        // Remove the series of resources that no longer exist.
         for family in prometheus::core::Collector::collect(&self.objects) {
             for metric in family.get_metric() {
                 let name = metric.get_label().first().map_or("", |label| label.value());
                 if !seen.contains(name) {
-                    // Somebody else may have removed it; then it is gone all the same.
+                    // It may already have been removed, which is fine.
                     let _ = self.objects.remove_label_values(&[name]);
                 }
             }
@@ -85,7 +85,7 @@ impl StorageMetrics {
     }
 }
 
-/// Does something now and every `period`; not at all if that is zero.
+/// Runs an action now and every `period`, or never if that is zero.
 async fn every<F: Future<Output = ()>>(period: Duration, act: impl Fn() -> F) {
     if period.is_zero() {
         return std::future::pending().await;

@@ -30,13 +30,13 @@ use crate::{
 pub struct TableEntry {
     /// The row.
     pub row: Resource,
-    /// Where its objects are; none for a virtual resource.
+    /// The row's registry, or `None` for a virtual resource.
     pub registry: Option<Arc<Registry>>,
-    /// Who serves a virtual resource (the key is empty), and subresources with rules of their own.
+    /// The endpoints for a virtual resource (under the empty key) and for subresources with custom behavior.
     pub endpoints: HashMap<Str, Arc<dyn Endpoint>>,
-    /// What is done after a write, before its answer goes out.
+    /// A hook that runs after a write, before the response is sent.
     pub after_write: Option<Arc<dyn AfterWrite>>,
-    /// What OpenAPI says of the row.
+    /// The row's part of the OpenAPI documents.
     pub openapi: RowParts,
 }
 
@@ -48,14 +48,14 @@ pub struct ResourceTable {
 
 /// The rows of one group.
 pub struct GroupRows {
-    /// In the order given, which listings keep.
+    /// The rows in their original order, which listings preserve.
     entries: Vec<Arc<TableEntry>>,
-    /// By version and plural name.
+    /// The rows sorted by version and plural name.
     sorted: Vec<Arc<TableEntry>>,
     discovery: OnceLock<Vec<Group>>,
 }
 
-/// Whether they are the very same rows: a table with another group keeps all others as they are.
+/// Compares by identity, since replacing one group in a table reuses all the others.
 impl PartialEq for GroupRows {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
@@ -63,7 +63,7 @@ impl PartialEq for GroupRows {
 }
 
 impl GroupRows {
-    /// Rows that are all of one group.
+    /// Collects the rows of a single group.
     fn new(entries: Vec<Arc<TableEntry>>) -> Self {
         let mut sorted = entries.clone();
         sorted.sort_by(|a, b| key(a).cmp(&key(b)));
@@ -75,24 +75,24 @@ impl GroupRows {
         found.ok().map(|at| &self.sorted[at])
     }
 
-    /// The rows, in the order given.
+    /// Returns the rows in their original order.
     pub fn entries(&self) -> &[Arc<TableEntry>] {
         &self.entries
     }
 
-    /// The names of the versions that have rows, each once.
+    /// Returns the distinct versions that have rows.
     pub fn versions(&self) -> impl Iterator<Item = &Str> {
         let first =
             |i: usize| self.sorted[..i].last().is_none_or(|before| before.row.version != self.sorted[i].row.version);
         (0..self.sorted.len()).filter(move |i| first(*i)).map(|i| &self.sorted[i].row.version)
     }
 
-    /// Whether the group has rows of built-in types.
+    /// Returns whether the group has built-in rows.
     pub fn is_built_in(&self) -> bool {
         self.entries.iter().any(|e| e.row.built_in)
     }
 
-    /// What discovery says of the group.
+    /// Returns the group's discovery information.
     pub fn discovery(&self) -> &[Group] {
         self.discovery.get_or_init(|| discovery::groups_of(self.entries.iter().map(|e| &e.row)))
     }
@@ -103,7 +103,7 @@ fn key(entry: &TableEntry) -> (&str, &str) {
 }
 
 impl ResourceTable {
-    /// A table of these rows; their order within a group is kept for listings.
+    /// Builds a table from these rows, preserving their order within each group for listings.
     pub fn new(entries: impl IntoIterator<Item = Arc<TableEntry>>) -> Self {
         let mut groups: Vec<(Str, Vec<Arc<TableEntry>>)> = Vec::new();
         for entry in entries {
@@ -116,7 +116,7 @@ impl ResourceTable {
         ResourceTable { groups: groups.collect() }
     }
 
-    /// This table with just these rows in a group.
+    /// Returns a copy of the table with one group's rows replaced.
     #[must_use]
     pub fn with_group(&self, group: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
         let groups = if entries.is_empty() {
@@ -127,7 +127,8 @@ impl ResourceTable {
         ResourceTable { groups }
     }
 
-    /// The groups whose rows are others than in a table that this one was made from. Quick, however many groups there are.
+    /// Returns the groups whose rows differ from a table that this one was derived from. Fast regardless of the number
+    /// of groups.
     pub fn changed_groups(&self, before: &ResourceTable) -> Vec<Str> {
         let name = |item: DiffItem<'_, '_, Str, Arc<GroupRows>>| match item {
             DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {
@@ -137,37 +138,37 @@ impl ResourceTable {
         before.groups.diff(&self.groups).map(name).collect()
     }
 
-    /// The row of a resource.
+    /// Returns the row of a resource.
     pub fn get(&self, resource: GvrRef<'_>) -> Option<&Arc<TableEntry>> {
         self.group(resource.group)?.get(resource.version, resource.resource)
     }
 
-    /// The rows of a group; `None` if it has none.
+    /// Returns the rows of a group, or `None` if it has none.
     pub fn group(&self, group: &str) -> Option<&Arc<GroupRows>> {
         self.groups.get(group)
     }
 
-    /// The groups, by name.
+    /// Iterates over the groups in name order.
     pub fn groups(&self) -> impl Iterator<Item = &Arc<GroupRows>> {
         self.groups.values()
     }
 
-    /// The names of the groups.
+    /// Returns the group names.
     pub fn group_names(&self) -> impl Iterator<Item = &Str> {
         self.groups.keys()
     }
 
-    /// Whether any row is of this group version.
+    /// Returns whether any row belongs to this group version.
     pub fn has_version(&self, group: &str, version: &str) -> bool {
         self.group(group).is_some_and(|rows| rows.entries.iter().any(|e| e.row.version == version))
     }
 
-    /// Whether any row is of this group.
+    /// Returns whether any row belongs to this group.
     pub fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 
-    /// All rows: groups by name, rows of a group in the order given.
+    /// Iterates over all rows, by group name and then in their original order.
     pub fn entries(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
         self.groups.values().flat_map(|rows| rows.entries.iter())
     }

@@ -7,7 +7,7 @@ use prometheus::{
 };
 use storage::tally::{Count, DATA_KEY_FAILURES, DATA_KEY_MISSES, DATA_KEYS, LEASE_KEYS, Spread, Tally};
 
-/// The families of histograms: whether they are shown before anything was noted.
+/// The histogram families, and whether each is exposed before its first observation.
 const SPREADS: [(&str, &str, &Tally, bool); 2] = [
     ("etcd_lease_object_counts", "Keys that a lease had when another one took its place.", &LEASE_KEYS, false),
     (

@@ -17,9 +17,9 @@ type Run = Box<dyn Fn(TaskContext) -> Pin<Box<dyn Future<Output = TaskResult> + 
 /// The restart policy for a task that fails or panics. A task that returns `Ok` is never restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// It stays failed; readyz shows it if it never became ready.
+    /// The task stays failed. If it never became ready, readyz reports it.
     Never,
-    /// It is run again after a pause that grows from a second to a minute.
+    /// The task is restarted with a backoff that grows from a second to a minute.
     OnFailure,
 }
 
@@ -33,8 +33,8 @@ pub struct Task {
 }
 
 impl Task {
-    /// A task. `run` is called again for a restart. It calls [`TaskContext::ready`] when it does its work (returning `Ok`
-    /// counts too) and returns soon after [`TaskContext::cancelled`].
+    /// Creates a task. `run` is called again on each restart. It calls [`TaskContext::ready`] once operational
+    /// (returning `Ok` also counts) and returns soon after [`TaskContext::cancelled`].
     pub fn new<F, Fut>(name: impl Into<String>, run: F) -> Self
     where
         F: Fn(TaskContext) -> Fut + Send + Sync + 'static,
@@ -49,7 +49,7 @@ impl Task {
         }
     }
 
-    /// Starts only when the task of this name is ready.
+    /// Delays the start until the named task is ready.
     #[must_use]
     pub fn after(mut self, name: impl Into<String>) -> Self {
         self.after.push(name.into());
@@ -63,7 +63,7 @@ impl Task {
         self
     }
 
-    /// Another restart policy than `OnFailure`.
+    /// Overrides the default restart policy, `OnFailure`.
     #[must_use]
     pub fn restart(mut self, restart: Restart) -> Self {
         self.restart = restart;
@@ -74,11 +74,11 @@ impl Task {
 /// The state of a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Not ready yet: it waits for others, or works towards it.
+    /// Waiting for dependencies or initializing.
     Starting,
-    /// It has become ready (and stays so for readyz, even while it is being restarted).
+    /// Ready. The task stays ready for readyz, even during a restart.
     Ready,
-    /// It failed before it was ready; the text says why.
+    /// Failed before becoming ready, with the reason.
     Failed(String),
 }
 
@@ -87,7 +87,7 @@ pub enum State {
 pub struct TaskStatus {
     /// The task's name.
     pub name: String,
-    /// Where it stands.
+    /// The task's state.
     pub state: State,
 }
 
@@ -99,17 +99,17 @@ pub struct TaskContext {
 }
 
 impl TaskContext {
-    /// The task does its work from now on.
+    /// Marks the task as ready.
     pub fn ready(&self) {
         self.state.send_replace(State::Ready);
     }
 
-    /// Returns when the task should end.
+    /// Waits until the task should stop.
     pub async fn cancelled(&self) {
         self.cancel.cancelled().await;
     }
 
-    /// The token itself, for what the task starts.
+    /// Returns the cancellation token, for work that the task spawns.
     pub fn cancel_token(&self) -> &CancellationToken {
         &self.cancel
     }

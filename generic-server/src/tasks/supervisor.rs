@@ -11,28 +11,28 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{Restart, State, Task, TaskContext, TaskResult, TaskStatus};
 
-/// How long a task may take to end after it was cancelled.
+/// How long a task may take to stop after cancellation.
 const END_WITHIN: Duration = Duration::from_secs(5);
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// A task that ran for so long before it failed is treated as if it failed for the first time.
+/// The run time after which a task's failure is treated as its first.
 const LONG_RUN: Duration = Duration::from_secs(300);
 
 /// An error that prevents a task list from running.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TasksError {
-    /// Two tasks of one name.
+    /// Two tasks have the same name.
     #[error("two tasks are named {0:?}")]
     Twice(String),
-    /// A task waits for one that does not exist.
+    /// A task depends on one that does not exist.
     #[error("task {task:?} waits for {missing:?}, which does not exist")]
     Missing {
         /// The task.
         task: String,
-        /// What it waits for.
+        /// The missing dependency.
         missing: String,
     },
-    /// Tasks that wait for each other.
+    /// The tasks form a dependency cycle.
     #[error("these tasks wait for each other: {0:?}")]
     Cycle(Vec<String>),
 }
@@ -51,10 +51,10 @@ struct Inner {
 }
 
 impl Tasks {
-    /// Starts all of them; must be called inside the runtime.
+    /// Starts all tasks. Must be called inside the runtime.
     ///
     /// # Errors
-    /// When names repeat, are missing, or wait in a circle; then nothing was started.
+    /// Names are duplicated or missing, or dependencies form a cycle. No task is started in that case.
     pub fn start(tasks: Vec<Task>) -> Result<Self, TasksError> {
         check(&tasks)?;
         let cancel = CancellationToken::new();
@@ -67,7 +67,7 @@ impl Tasks {
             states.insert(task.name.clone(), receiver);
             senders.push(sender);
         }
-        // The order in which they were declared is the order that readyz shows.
+        // Tasks appear in readyz in declaration order.
         let shown = tasks.iter().map(|task| (task.name.clone(), states[&task.name].clone())).collect();
         for (task, state) in tasks.into_iter().zip(senders) {
             let after = task.after.iter().map(|name| states[name].clone()).collect();
@@ -79,7 +79,7 @@ impl Tasks {
         Ok(Self(Arc::new(Inner { states: shown, cancel, early, running })))
     }
 
-    /// Where every task stands, in the order of declaration.
+    /// Returns the status of every task, in declaration order.
     pub fn status(&self) -> Vec<TaskStatus> {
         let line = |(name, state): &(String, watch::Receiver<State>)| TaskStatus {
             name: name.clone(),
@@ -88,17 +88,17 @@ impl Tasks {
         self.0.states.iter().map(line).collect()
     }
 
-    /// Where one task stands; `None` when there is no such task.
+    /// Returns a task's state, or `None` if there is no such task.
     pub fn state(&self, name: &str) -> Option<State> {
         self.0.states.iter().find(|(known, _)| known == name).map(|(_, state)| state.borrow().clone())
     }
 
-    /// Whether all are ready.
+    /// Returns whether all tasks are ready.
     pub fn all_ready(&self) -> bool {
         self.0.states.iter().all(|(_, state)| *state.borrow() == State::Ready)
     }
 
-    /// Returns when all are ready.
+    /// Waits until all tasks are ready.
     pub async fn wait_ready(&self) {
         for (_, state) in &self.0.states {
             wait_ready(state.clone()).await;
@@ -110,7 +110,7 @@ impl Tasks {
         self.0.early.cancel();
     }
 
-    /// Cancels all and waits for them; those that do not end within five seconds are named in the log and left.
+    /// Cancels all tasks and waits for them. Any still running after five seconds are counted in the log and abandoned.
     pub async fn stop(&self) {
         self.0.cancel.cancel();
         if tokio::time::timeout(END_WITHIN, self.0.running.wait()).await.is_err() {
@@ -121,7 +121,7 @@ impl Tasks {
 
 async fn wait_ready(mut state: watch::Receiver<State>) {
     if state.wait_for(|state| *state == State::Ready).await.is_err() {
-        // Its supervisor is gone without having made it ready (cancelled): nobody may go on because of it.
+        // The supervisor was canceled before the task became ready, so dependents must not proceed.
         std::future::pending::<()>().await;
     }
 }
@@ -138,7 +138,7 @@ fn check(tasks: &[Task]) -> Result<(), TasksError> {
             return Err(TasksError::Missing { task: task.name.clone(), missing: missing.clone() });
         }
     }
-    // Takes away what waits for nothing that is left, until nothing is left or nothing can be taken.
+    // Repeatedly remove tasks with no remaining dependencies, until none are left or none can be removed.
     let mut left: Vec<&Task> = tasks.iter().collect();
     loop {
         let waiting: BTreeSet<&str> = left.iter().map(|task| task.name.as_str()).collect();
@@ -195,8 +195,8 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, context: Task
     }
 }
 
-/// Returns when all are cancelled while this one has not begun its work: what it waits for (a store that does not answer) may
-/// never come, and there is nothing that it would have to bring to an end.
+/// Completes if the tasks are canceled before this one is ready. It might otherwise wait forever (on an unresponsive
+/// store), and it has nothing to clean up.
 async fn given_up(context: &TaskContext) {
     context.cancel.cancelled().await;
     if *context.state.borrow() == State::Ready {

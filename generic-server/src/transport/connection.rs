@@ -42,21 +42,22 @@ use crate::{
     unauthenticated::{Counted, Guest, UnauthenticatedConnections},
 };
 
-/// A client that has not finished its handshake or a request's headers by then is let go (upstream: 32 s).
+/// The timeout for a client to finish its handshake or request headers (upstream: 32 s).
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(32);
-/// The kernel asks a silent client whether it is there, so often, until it has not answered so many times (Go: the same).
-/// HTTP/2's own pings would do it too, but at ten thousand connections they cost a few hundred wake-ups a second.
+/// The TCP keepalive interval and probe count (same as Go). HTTP/2 pings would also work, but at ten thousand
+/// connections they cost a few hundred wakeups per second.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEP_ALIVE_RETRIES: u32 = 9;
-/// What a client may send on one stream before we have read it: most request bodies in one go.
+/// The per-stream receive window, large enough for most request bodies.
 const STREAM_WINDOW: u32 = 256 * 1024;
-/// And on all streams of a connection: enough to keep them busy, little enough for ten thousand connections.
+/// The per-connection receive window: large enough to keep streams busy, small enough for ten thousand connections.
 const CONNECTION_WINDOW: u32 = 4 * 1024 * 1024;
-/// What a stream may hold that the client has not taken yet.
+/// The per-stream send buffer size, in bytes.
 const SEND_BUFFER: usize = 128 * 1024;
-/// All headers of a request together; more is a 431 (upstream: the same, and so much that Go's reader adds).
+/// The maximum total size of request headers; more gets a 431. Equals upstream's limit plus the slack that Go's reader
+/// adds.
 const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
-/// HTTP/2 counts 32 bytes a header; upstream has room for ten.
+/// The HTTP/2 header limit. HTTP/2 adds 32 bytes per header, and upstream allows for ten.
 const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
 
 /// Connection settings from the serving flags.
@@ -64,11 +65,11 @@ const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
 pub struct ConnectionOptions {
     /// `--http2-max-streams-per-connection`, with upstream's default for 0 already applied.
     pub max_streams: u32,
-    /// `--goaway-chance`: of an HTTP/2 request to have the client told to reconnect.
+    /// `--goaway-chance`: the probability that an HTTP/2 request makes the client reconnect.
     pub goaway_chance: f64,
-    /// Set on every response (`--strict-transport-security-directives`).
+    /// Headers set on every response (`--strict-transport-security-directives`).
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
-    /// `--request-timeout`: what a connection's answers, but for those that last, are taken in.
+    /// `--request-timeout`: the time a client has to read a response, unless it is long-running.
     pub request_timeout: Duration,
 }
 
@@ -77,7 +78,7 @@ pub struct ConnectionOptions {
 pub struct Lasting;
 
 impl ConnectionOptions {
-    /// Streams that a client may have open on one connection, unless a flag says otherwise (upstream: the same).
+    /// The default limit on concurrent streams per connection (same as upstream).
     pub const DEFAULT_MAX_STREAMS: u32 = 100;
 }
 
@@ -99,7 +100,7 @@ pub struct Peer(Arc<PeerInfo>);
 /// A slot for a value computed once per connection.
 pub type Memo = ArcSwapOption<Box<dyn Any + Send + Sync>>;
 
-/// Handshakes that failed, of all listeners.
+/// Failed handshakes across all listeners.
 pub(crate) static HANDSHAKE_ERRORS: LazyLock<IntCounter> = LazyLock::new(|| {
     let counter = IntCounter::new("apiserver_tls_handshake_errors_total", "TLS handshakes that failed.");
     counter.expect("a constant name is valid")
@@ -110,34 +111,34 @@ pub(crate) static HANDSHAKE_ERRORS: LazyLock<IntCounter> = LazyLock::new(|| {
 pub struct PeerInfo {
     /// The client's address.
     pub remote: SocketAddr,
-    /// Our address that it connected to.
+    /// The local address that the client connected to.
     pub local: SocketAddr,
-    /// Its certificate, then what it sent along; empty without one. Only proven: that the client holds the first one's key.
+    /// The client's certificate chain, leaf first, or empty. Only possession of the leaf's key has been verified.
     pub certificates: Vec<CertificateDer<'static>>,
-    /// HTTP/2 was agreed.
+    /// Whether HTTP/2 was negotiated.
     pub http2: bool,
-    /// Until when its certificate lasts, in seconds since 1970; found out when it is first asked for.
+    /// The certificate's expiry in seconds since 1970, computed on first use.
     pub lasts_until: OnceLock<Option<i64>>,
-    /// What authentication keeps of the certificate, which is its own affair.
+    /// Opaque certificate data cached by authentication.
     pub memo: Memo,
-    /// The connection among those of strangers.
+    /// The connection's handle in the set of unauthenticated connections.
     pub(crate) guest: Option<Guest>,
 }
 
 impl Peer {
-    /// For tests and in-process clients; the serving side makes its own.
+    /// Creates a peer for tests and in-process clients. The transport creates its own.
     pub fn new(info: PeerInfo) -> Self {
         Self(Arc::new(info))
     }
 
-    /// Says whether it is known who has made a request. A connection of strangers has less to expect than others.
+    /// Records whether a request was authenticated. Unauthenticated connections have stricter limits.
     pub(crate) fn note_known(&self, is_known: bool) {
         if let Some(guest) = &self.0.guest {
             if is_known { guest.is_known() } else { guest.waits() }
         }
     }
 
-    /// The same for all requests of a connection: what authentication found out may be kept by it.
+    /// Returns the data shared by all requests on a connection, with which authentication results may be cached.
     pub fn shared(&self) -> &Arc<PeerInfo> {
         &self.0
     }
@@ -184,7 +185,7 @@ pub async fn serve<S, F>(
             let Some(visit) = admitted else { return };
             let guest = visit.guest();
             let close = server.lifecycle.close_connections().clone();
-            // Boxed: many may wait for their turn, and it is large.
+            // Boxed because the future is large and many connections may be queued.
             let connection = Box::pin(handle(server, tls, stream, (remote, guest.clone())));
             tokio::select! {
                 ended = close.run_until_cancelled(connection) => {
@@ -224,7 +225,7 @@ where
     SockRef::from(&stream).set_tcp_keepalive(&keep_alive)?;
     let local = stream.local_addr()?;
     let local = SocketAddr::new(local.ip().to_canonical(), local.port());
-    // Boxed: its state is large and of no use to the connection afterwards.
+    // Boxed because the handshake state is large and not needed afterward.
     let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone()))).await;
     let failed = |why: BodyError| {
         HANDSHAKE_ERRORS.inc();
@@ -251,7 +252,7 @@ where
     if peer.http2 { speak_http2(server, stream, peer).await } else { speak_http1(server, stream, peer).await }
 }
 
-/// The handshake; `None` when the client spoke plain HTTP and was told so.
+/// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
 async fn shake_hands(
     tls: TlsAcceptor,
     mut stream: TcpStream,
@@ -261,11 +262,11 @@ async fn shake_hands(
     let mut start = [0; 5];
     let got = stream.peek(&mut start).await?;
     if got > 0 && METHODS.iter().any(|method| method.starts_with(&start[..got])) {
-        // What Go's server says, and its clients know.
+        // This matches the response of Go's server, which its clients recognize.
         let answer = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n";
         stream.write_all(answer).await?;
         stream.shutdown().await?;
-        // Bytes left unread would reset the connection and might take the answer with it.
+        // Unread bytes would reset the connection, which could discard the response.
         let mut sink = [0; 4096];
         for _ in 0..16 {
             if stream.read(&mut sink).await? == 0 {
@@ -341,7 +342,7 @@ where
     let stop = server.lifecycle.stopped_listening().clone();
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new())
-        // As Go's servers write names: some clients of HTTP/1.1 mind the case.
+        // Match the header casing of Go's servers, since some HTTP/1.1 clients are case-sensitive.
         .title_case_headers(true)
         .header_read_timeout(None)
         .max_headers(MAX_HEADERS)
@@ -414,7 +415,7 @@ where
     response.map(|body| body.used_by(in_use))
 }
 
-/// The answer to a HEAD: what the body's length would be, and no body. HTTP/2 knows no other way to leave it out.
+/// Builds a HEAD response, keeping the content length but dropping the body. HTTP/2 has no other way to omit it.
 fn without_body(mut response: Response<Body>) -> Response<Body> {
     if let Some(length) = response.body().size_hint().exact().filter(|length| *length > 0) {
         response.headers_mut().entry(header::CONTENT_LENGTH).or_insert(length.into());
@@ -422,12 +423,13 @@ fn without_body(mut response: Response<Body>) -> Response<Body> {
     response.map(|_| Body::empty())
 }
 
-/// Probes are answered to the end, or the kubelet would take a slow shutdown for a crash.
+/// Returns whether the path is a health probe. Probes are served until exit, or the kubelet would mistake a slow
+/// shutdown for a crash.
 fn is_probe(path: &str) -> bool {
     ["/healthz", "/livez", "/readyz", "/metrics"].iter().any(|probe| path.starts_with(probe))
 }
 
-/// The answer to new requests while those before them drain (`--shutdown-send-retry-after`).
+/// Builds the response to new requests while earlier ones drain (`--shutdown-send-retry-after`).
 fn try_elsewhere() -> Response<Body> {
     let mut response = Response::new(Body::full("The apiserver is shutting down, please try again later.\n"));
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
@@ -439,8 +441,8 @@ fn try_elsewhere() -> Response<Body> {
     response
 }
 
-/// True with this chance.
+/// Returns true with the given probability.
 fn happens(chance: f64) -> bool {
-    // A fresh UUID is the random number at hand; its first bytes are random.
+    // The first bytes of a new UUID are a convenient source of randomness.
     chance > 0.0 && (uuid::Uuid::new_v4().as_u64_pair().0 >> 32) as f64 / f64::from(u32::MAX) < chance
 }

@@ -14,18 +14,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The size of the buffer, in bytes: four full TLS records, as much as rustls takes in one write.
 const ROOM: usize = 64 * 1024;
-/// What is taken for it at first; most turns need no more.
+/// The initial buffer capacity, which is enough for most turns.
 const FIRST: usize = 4 * 1024;
 
-/// A stream that is flushed at the end of a turn. Clones are the same stream.
+/// A stream that is flushed at the end of each turn. Clones share the stream.
 pub(super) struct Gather<S>(Arc<Mutex<Gathered<S>>>);
 
 struct Gathered<S> {
     stream: S,
     waiting: Vec<u8>,
-    /// So much of it has been written.
+    /// The number of buffered bytes already written.
     written: usize,
-    /// Why the last turn could not be flushed.
+    /// The error from flushing the last turn.
     failed: Option<io::Error>,
 }
 
@@ -44,7 +44,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends a turn: sends what was gathered. An error is told to whoever writes or flushes next, in a turn that begins at once.
+    /// Ends a turn by sending the buffered data. On error, schedules another turn immediately, in which the next write
+    /// or flush fails.
     pub(super) fn send(&self, cx: &mut Context<'_>) {
         let mut inner = self.inner();
         if let Poll::Ready(Err(error)) = inner.send(cx) {
@@ -121,7 +122,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
         true
     }
 
-    /// The turn's end flushes.
+    /// Defers flushing to the end of the turn.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(self.inner().take_error())
     }
@@ -142,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// A stream that notes the sizes of what is written, and how often it is flushed.
+    /// A stream that records write sizes and flushes.
     struct Noted {
         stream: DuplexStream,
         writes: Arc<Mutex<Vec<usize>>>,

@@ -14,19 +14,19 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::target::FirstLine;
 use crate::activity::Activity;
 
-/// So much of a head is kept to tell what is wrong with it.
+/// The number of request head bytes retained to diagnose errors.
 const KEPT: usize = 16 * 1024;
 
-/// A connection whose heads are watched.
+/// A connection wrapper that inspects request heads.
 pub(super) struct Heads<S> {
     stream: S,
     usage: Arc<Activity>,
-    /// What was read of the head that is being read.
+    /// The bytes of the current head read so far.
     head: Vec<u8>,
     line: FirstLine,
-    /// What was read and has no room yet where it is to go: a first line may have grown.
+    /// Bytes that did not fit in the caller's buffer because the request line grew.
     rest: Vec<u8>,
-    /// The answer that stands for hyper's, and how much of it was sent.
+    /// The response that replaces hyper's, and the number of bytes sent.
     refusal: Option<(Vec<u8>, usize)>,
 }
 
@@ -56,7 +56,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heads<S> {
             if this.usage.in_head() {
                 let room = KEPT.saturating_sub(this.head.len());
                 this.head.extend_from_slice(&read[..read.len().min(room)]);
-                // The rest of a body must stay as long as it was announced.
+                // The remainder of a body must keep its announced length.
                 if this.usage.is_certainly_head()
                     && let Some(escaped) = this.line.escaped(read)
                 {
@@ -74,7 +74,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heads<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Heads<S> {
-    /// Takes hyper's own answer and sends ours.
+    /// Discards hyper's own response and sends the replacement.
     fn poll_refusal(&mut self, cx: &mut Context<'_>, bare: &[u8]) -> Poll<io::Result<usize>> {
         let head = &self.head;
         let (text, sent) = self.refusal.get_or_insert_with(|| (refusal(bare, head), 0));
@@ -123,7 +123,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Heads<S> {
     }
 }
 
-/// Go's answer in place of a bare one.
+/// Builds Go's response to replace hyper's bare one.
 fn refusal(bare: &[u8], head: &[u8]) -> Vec<u8> {
     let (status, body) = match bare.get(9..12) {
         Some(b"431") => ("431 Request Header Fields Too Large", "431 Request Header Fields Too Large"),
@@ -139,7 +139,7 @@ fn refusal(bare: &[u8], head: &[u8]) -> Vec<u8> {
         .into_bytes()
 }
 
-/// Whether a header says that the body is coded otherwise than in chunks.
+/// Returns whether a header specifies a transfer encoding other than chunked.
 fn has_strange_coding(head: &[u8]) -> bool {
     let codings = head.split(|b| *b == b'\n').filter_map(|line| {
         let (name, value) = line.split_at(line.iter().position(|b| *b == b':')?);
@@ -148,7 +148,7 @@ fn has_strange_coding(head: &[u8]) -> bool {
     codings.enumerate().any(|(i, coding)| i > 0 || !coding.eq_ignore_ascii_case(b"chunked"))
 }
 
-/// Whether the first line is one of a version of HTTP that is not spoken here.
+/// Returns whether the request line has an unsupported HTTP version.
 fn is_another_version(head: &[u8]) -> bool {
     let line = head.split(|b| *b == b'\n').next().unwrap_or_default().trim_ascii_end();
     let version = line.rsplit(|b| *b == b' ').next().unwrap_or_default();
@@ -171,7 +171,7 @@ mod tests {
         let mut heads = Heads::new(server, usage.clone());
         let mut read = [0; 32];
         client.write_all(b"GET /<<\n").await.expect("room");
-        // Into less room than it takes.
+        // Read into a buffer that is too small.
         let first = heads.read(&mut read[..8]).await.expect("bytes");
         let rest = heads.read(&mut read[first..]).await.expect("bytes");
         assert_eq!(&read[..first + rest], b"GET /%3C%3C\n");

@@ -20,7 +20,7 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-/// How long a connection that is still busy after its streams were told to end may take to say its last words.
+/// The grace period for a connection that is still busy after its streams were signaled to end.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// The slowest pace at which streams end (upstream: 200 per second), so that a few do not use the whole grace period.
@@ -29,13 +29,13 @@ const STREAM_INTERVAL: Duration = Duration::from_millis(5);
 /// Settings from the `--shutdown-*` flags.
 #[derive(Clone, Debug)]
 pub struct ShutdownOptions {
-    /// `--shutdown-delay-duration`: readyz fails for so long before anything else changes.
+    /// `--shutdown-delay-duration`: how long readyz fails before anything else changes.
     pub delay: Duration,
-    /// Requests in flight may take so long to finish (upstream: `--request-timeout`).
+    /// The time allowed for in-flight requests to finish (upstream: `--request-timeout`).
     pub drain: Duration,
     /// `--shutdown-watch-termination-grace-period`: watches are ended evenly over this time.
     pub stream_grace: Duration,
-    /// `--shutdown-send-retry-after`: while requests drain, new ones are answered 429 instead of refused by a closed port.
+    /// `--shutdown-send-retry-after`: while draining, new requests get a 429 instead of a closed port.
     pub retry_after: bool,
 }
 
@@ -60,12 +60,12 @@ struct Inner {
     close_connections: CancellationToken,
     requests: TaskTracker,
     connections: TaskTracker,
-    /// Streams that have asked for their turn to end.
+    /// The number of streams that have been assigned a termination time.
     ended: AtomicU64,
 }
 
 impl Lifecycle {
-    /// A server that is up.
+    /// Creates the lifecycle of a running server.
     pub fn new(options: ShutdownOptions) -> Self {
         Self(Arc::new(Inner {
             options,
@@ -81,27 +81,28 @@ impl Lifecycle {
         }))
     }
 
-    /// The shutdown was asked for (a signal, or [`Self::request_shutdown`]).
+    /// Returns the token canceled when shutdown is requested (by a signal or [`Self::request_shutdown`]).
     pub fn requested(&self) -> &CancellationToken {
         &self.0.requested
     }
 
-    /// readyz fails from here on: load balancers stop sending.
+    /// Returns the token canceled when readyz starts failing, so that load balancers stop sending traffic.
     pub fn not_ready(&self) -> &CancellationToken {
         &self.0.not_ready
     }
 
-    /// New requests are answered 429 (only with `--shutdown-send-retry-after`).
+    /// Returns the token canceled when new requests start getting a 429 (only with `--shutdown-send-retry-after`).
     pub(crate) fn refuse_requests(&self) -> &CancellationToken {
         &self.0.refuse_requests
     }
 
-    /// No new connections; those that are open finish what they have.
+    /// Returns the token canceled when new connections are no longer accepted. Open ones finish their requests.
     pub fn stopped_listening(&self) -> &CancellationToken {
         &self.0.stopped_listening
     }
 
-    /// Watches and other streams end. A stream that ends by itself should rather await [`Self::stream_end`].
+    /// Returns the token canceled when watches and other streams must end. A stream that ends itself should await
+    /// [`Self::stream_end`] instead.
     pub fn end_streams(&self) -> &CancellationToken {
         &self.0.end_streams
     }
@@ -110,8 +111,8 @@ impl Lifecycle {
         &self.0.close_connections
     }
 
-    /// Returns when this stream's turn to end has come: at once when streams are told to end, or spread evenly over
-    /// `--shutdown-watch-termination-grace-period` so that the clients do not all reconnect in one moment.
+    /// Waits until this stream should end: as soon as streams are signaled, or spread evenly over
+    /// `--shutdown-watch-termination-grace-period` so that clients do not all reconnect at once.
     pub fn stream_end(&self) -> impl Future<Output = ()> + Send + use<> {
         let inner = Arc::clone(&self.0);
         async move {
@@ -122,15 +123,15 @@ impl Lifecycle {
                 if paced < inner.options.stream_grace {
                     return tokio::time::sleep(paced).await;
                 }
-                // Multiples of the golden ratio fill the interval evenly, however many they come to be.
+                // Multiples of the golden ratio fill the interval evenly for any number of streams.
                 let turn = place * 0.618_033_988_749_895;
                 tokio::time::sleep(inner.options.stream_grace.mul_f64(turn.fract())).await;
             }
         }
     }
 
-    /// A request in flight, until the guard is dropped. The connection layer does this for every request until its
-    /// response begins; work that outlives that (an upgraded connection) takes a guard of its own if it must be awaited.
+    /// Tracks a request as in flight until the guard is dropped. The connection layer tracks every request until its
+    /// response starts; longer work (an upgraded connection) needs its own guard if it must be awaited.
     pub fn track_request(&self) -> TaskTrackerToken {
         self.0.requests.token()
     }
@@ -139,20 +140,20 @@ impl Lifecycle {
         self.0.connections.token()
     }
 
-    /// Connections that are open now.
+    /// Returns the number of open connections.
     pub fn open_connections(&self) -> usize {
         self.0.connections.len()
     }
 
-    /// Asks for the shutdown, as a first signal does.
+    /// Requests shutdown, as the first signal does.
     pub fn request_shutdown(&self) {
         self.0.requested.cancel();
     }
 
-    /// SIGTERM and SIGINT ask for the shutdown; a second one ends the process at once with exit code 1.
+    /// Requests shutdown on SIGTERM or SIGINT. A second signal exits immediately with code 1.
     ///
     /// # Errors
-    /// When the process cannot listen for signals.
+    /// The signal handlers cannot be installed.
     pub fn listen_for_signals(&self) -> io::Result<()> {
         let mut term = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -168,7 +169,7 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Goes through the shutdown. When it returns, no request is running and every connection is closed.
+    /// Runs the shutdown sequence. On return, no request is running and every connection is closed.
     pub async fn shutdown(&self) {
         let Inner { options, requests, connections, .. } = &*self.0;
         self.0.requested.cancel();

@@ -8,9 +8,9 @@ use std::{
 
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// Connections that the kernel may hold for us (it caps this at its own limit).
+/// The listen backlog, which the kernel caps at its own limit.
 const BACKLOG: u32 = 4096;
-/// After an accept that failed for want of descriptors or memory, so that the loop does not spin.
+/// The delay after an accept fails for lack of descriptors or memory, so that the loop does not spin.
 const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Options for binding the listener.
@@ -35,10 +35,10 @@ impl Listener {
     /// Binds the port.
     ///
     /// # Errors
-    /// What the system says: the address is in use, not ours, or not permitted.
+    /// Returns the OS error: the address is in use, not local, or not permitted.
     pub fn bind(options: &BindOptions) -> io::Result<Self> {
         if options.address.is_unspecified() {
-            // One IPv6 socket takes both families; where the system has no IPv6, IPv4 alone.
+            // One IPv6 socket serves both families. Fall back to IPv4 if the system has no IPv6.
             let all = BindOptions { address: IpAddr::V6(Ipv6Addr::UNSPECIFIED), ..options.clone() };
             match Self::bind_one(&all) {
                 Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
@@ -64,12 +64,12 @@ impl Listener {
         Ok(Self { inner, local })
     }
 
-    /// The address that was bound (with the port that was picked).
+    /// Returns the bound address, including the assigned port.
     pub fn local_addr(&self) -> SocketAddr {
         self.local
     }
 
-    /// The next connection. An error of one connection is not an error of the listener: it goes on.
+    /// Accepts the next connection. Per-connection errors do not stop the listener.
     pub(crate) async fn accept(&self) -> (TcpStream, SocketAddr) {
         loop {
             match self.inner.accept().await {

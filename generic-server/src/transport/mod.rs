@@ -1,10 +1,10 @@
 //! The transport layer: turns TCP connections into requests with peer information and sends the responses. Handles TLS
 //! and HTTP, independent of the Kubernetes API.
 //!
-//! `listener` accepts, `tls` decides how a connection is encrypted, `connection` speaks HTTP/1.1 or HTTP/2 on it and calls
-//! the service, `refuse` and `head` say what is no request
-//! (`target` what is one all the same), `turn` runs the requests of HTTP/2 and `gather` what they write, `usage` says when a
-//! connection is closed, `lifecycle` when all of this ends.
+//! `listener` accepts connections, `tls` configures their encryption, and `connection` serves HTTP/1.1 or HTTP/2 and
+//! calls the service. `refuse` and `head` reject malformed requests, while `target` lets unusual ones through. `turn`
+//! runs HTTP/2 requests and `gather` batches their writes. `usage` decides when to close a connection, and `lifecycle`
+//! coordinates shutdown.
 
 mod connection;
 mod gather;

@@ -20,7 +20,7 @@ pub(super) fn too_many_headers(headers: &HeaderMap) -> Option<Response<Body>> {
     })
 }
 
-/// The refusal, if there is anything to refuse.
+/// Returns an error response if the request must be rejected.
 pub(super) fn refuse<B>(request: &Request<B>) -> Option<Response<Body>> {
     if request.version() > Version::HTTP_11 {
         return None;
@@ -32,7 +32,7 @@ pub(super) fn refuse<B>(request: &Request<B>) -> Option<Response<Body>> {
     let needs_host = request.version() == Version::HTTP_11 && request.method() != Method::CONNECT;
     let mut hosts = headers.get_all(header::HOST).iter();
     let problem = match (hosts.next(), hosts.next()) {
-        (Some(_), Some(_)) => Some(None), // Go has words for it, but not for clients
+        (Some(_), Some(_)) => Some(None), // Go has a message, but does not send it to clients
         (None, _) if needs_host => Some(Some(("missing required Host header", &MISSING))),
         (Some(host), None) if !host.as_bytes().iter().all(|b| is_of_host(*b)) => {
             Some(Some(("malformed Host header", &MALFORMED)))
@@ -55,7 +55,7 @@ pub(super) fn refuse<B>(request: &Request<B>) -> Option<Response<Body>> {
     })
 }
 
-/// Behind the status code, where clients are told more than its name.
+/// A custom reason phrase to follow the status code.
 type Reason = &'static [u8];
 static MISSING: Reason = b"Bad Request: missing required Host header";
 static MALFORMED: Reason = b"Bad Request: malformed Host header";
@@ -77,7 +77,7 @@ fn has_strange_coding(headers: &HeaderMap) -> bool {
     codings.enumerate().any(|(i, coding)| i > 0 || !coding.as_bytes().eq_ignore_ascii_case(b"chunked"))
 }
 
-/// Whether Go takes a byte in a Host header.
+/// Returns whether Go accepts this byte in a Host header.
 fn is_of_host(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!$%&'()*+,-.:;=[]_~".contains(&byte)
 }
@@ -86,7 +86,7 @@ fn is_of_host(byte: u8) -> bool {
 mod tests {
     use super::*;
 
-    /// The status of the refusal of a request with these headers.
+    /// Returns the status code with which a request with these headers is rejected.
     fn check(version: Version, headers: &[(&str, &str)]) -> Option<u16> {
         let mut request = Request::builder().version(version).uri("/healthz");
         for (name, value) in headers {

@@ -1,25 +1,25 @@
 //! Percent-encodes request target bytes that Go's server accepts but hyper rejects, yielding an equivalent path and
 //! query. (HTTP/2 has no such hook, so such a path ends its stream.)
 
-/// Where in a request's first line the next byte stands.
+/// The part of the request line that the next byte belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Part {
-    /// Nothing came of it but empty lines.
+    /// Only empty lines have been read.
     #[default]
     Before,
     Method,
     Path,
     Query,
-    /// Behind the target: nothing is changed any more.
+    /// Past the target, where nothing is rewritten.
     Behind,
 }
 
-/// The first line of a request that is being read.
+/// The parser state for a request line.
 #[derive(Debug, Default)]
 pub(super) struct FirstLine(Part);
 
 impl FirstLine {
-    /// The next bytes as hyper takes them; `None` if that is as they are.
+    /// Escapes the next bytes so that hyper accepts them. Returns `None` if they are unchanged.
     pub(super) fn escaped(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
         let mut escaped: Option<Vec<u8>> = None;
         for (i, byte) in bytes.iter().copied().enumerate() {
@@ -50,7 +50,7 @@ impl FirstLine {
         escaped
     }
 
-    /// Whether hyper would not take a byte here, or would take it for the begin of a fragment.
+    /// Returns whether hyper would reject this byte here or treat it as the start of a fragment.
     fn is_strange(&self, byte: u8) -> bool {
         match self.0 {
             Part::Path => matches!(byte, b'#' | b'<' | b'>' | b'`' | 0x80..),
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     fn check(request: &[u8], expect: &[u8]) {
-        // However it is cut into pieces.
+        // The result must not depend on how the input is split.
         for size in [1, 2, 3, 5, request.len()] {
             let mut line = FirstLine::default();
             let pieces = request.chunks(size).map(|piece| line.escaped(piece).unwrap_or_else(|| piece.to_vec()));

@@ -1,7 +1,7 @@
 //! TLS: versions, cipher suites, SNI certificate selection, and reloading of certificate files.
 //!
-//! A client certificate is asked for and never judged here, beyond proof that the client holds its key: whether it is
-//! good is for authentication to say, with a 401 instead of a broken connection.
+//! A client certificate is requested, but only possession of its key is verified here. Authentication validates it, so
+//! that a bad certificate gets a 401 instead of a broken connection.
 
 use std::{
     fmt,
@@ -22,7 +22,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use tokio_util::sync::CancellationToken;
 use x509::{Certificate, CertifiedKeyError};
 
-/// How often the files are looked at. A replaced certificate is shown to new connections within this time.
+/// The file polling interval. New connections get a replaced certificate within this time.
 const POLL_INTERVAL: Duration = Duration::from_secs(20);
 
 /// An error setting up TLS.
@@ -33,18 +33,18 @@ pub enum TlsError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// A file does not hold what it should.
+    /// A file has invalid content.
     #[error("{path}: {message}")]
     Invalid {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         message: String,
     },
-    /// The options do not go together.
+    /// The options are incompatible.
     #[error("{0}")]
     Options(String),
 }
@@ -68,26 +68,27 @@ pub struct CertificateFiles {
 pub struct SniCertificate {
     /// The files.
     pub files: CertificateFiles,
-    /// The names (`*.example.com` covers one label); none: those of the certificate itself.
+    /// The server names (`*.example.com` matches one label). If empty, the certificate's own names are used.
     pub names: Vec<String>,
 }
 
 /// Settings from the TLS flags.
 #[derive(Clone, Debug)]
 pub struct TlsOptions {
-    /// Shown when no SNI certificate fits.
+    /// The certificate served when no SNI certificate matches.
     pub default: CertificateFiles,
-    /// Shown for their names; the first that fits.
+    /// Certificates selected by server name. The first match wins.
     pub sni: Vec<SniCertificate>,
-    /// Their subjects are sent to clients as a hint which certificate to choose.
+    /// CA files whose subjects are sent to help clients choose a certificate.
     pub client_ca_files: Vec<PathBuf>,
-    /// TLS 1.3 and nothing older.
+    /// Whether to require TLS 1.3.
     pub only_tls13: bool,
-    /// Names of the TLS 1.2 cipher suites to allow; empty: all. TLS 1.3's are always allowed, as upstream does.
+    /// The names of the allowed TLS 1.2 cipher suites, or empty for all. TLS 1.3 suites are always allowed, as they are
+    /// upstream.
     pub cipher_suites: Vec<String>,
-    /// IANA numbers of the key exchange groups to allow; empty: all.
+    /// The IANA numbers of the allowed key exchange groups, or empty for all.
     pub curves: Vec<u16>,
-    /// Offer HTTP/2.
+    /// Whether to offer HTTP/2.
     pub http2: bool,
 }
 
@@ -116,10 +117,10 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files and checks that everything goes together.
+    /// Reads the files and validates the configuration.
     ///
     /// # Errors
-    /// A file that is missing or wrong, a key that is not its certificate's, names that do not exist.
+    /// A file is missing or invalid, a key does not match its certificate, or a name is unknown.
     pub fn load(options: TlsOptions) -> Result<Arc<Self>, TlsError> {
         let tickets = aws_lc_rs::Ticketer::new().map_err(|error| TlsError::Options(error.to_string()))?;
         let files = read_files(&options)?;
@@ -127,18 +128,18 @@ impl Tls {
         Ok(Arc::new(Self { options, tickets, current: ArcSwap::from_pointee(Loaded { files, config }) }))
     }
 
-    /// The configuration for a new connection.
+    /// Returns the configuration for a new connection.
     pub fn config(&self, local: Option<IpAddr>) -> Arc<ServerConfig> {
         let loaded = self.current.load();
         let named = loaded.config.by_address.iter().find(|(address, _)| Some(*address) == local);
         Arc::clone(named.map_or(&loaded.config.default, |(_, config)| config))
     }
 
-    /// Looks at the files; true when they changed and the new ones are in use. What is wrong with new files is said, and
-    /// the old ones stay in use.
+    /// Rereads the files and returns whether changed ones were loaded. If they are invalid, returns an error and keeps
+    /// the old ones.
     ///
     /// # Errors
-    /// As [`Self::load`].
+    /// See [`Self::load`].
     pub fn reload(&self) -> Result<bool, TlsError> {
         let files = read_files(&self.options)?;
         if files == self.current.load().files {
@@ -149,7 +150,7 @@ impl Tls {
         Ok(true)
     }
 
-    /// Reloads changed files until cancelled.
+    /// Reloads changed files until canceled.
     pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
         let mut said = String::new();
         while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
@@ -214,7 +215,7 @@ fn configure(
     config.alpn_protocols =
         if options.http2 { vec![b"h2".to_vec(), b"http/1.1".to_vec()] } else { vec![b"http/1.1".to_vec()] };
     config.ticketer = tickets;
-    // One ticket serves a client that reconnects; every further one costs each new connection a record.
+    // One ticket is enough to reconnect, and each extra one costs every new connection a record.
     config.send_tls13_tickets = 1;
     let mut by_address = Vec::new();
     for (name, unnamed) in explicit {
@@ -274,9 +275,9 @@ fn provider(options: &TlsOptions) -> Result<CryptoProvider, TlsError> {
     Ok(provider)
 }
 
-/// The name that Go and IANA give a cipher suite.
+/// Returns the Go and IANA name of a cipher suite.
 fn iana_name(suite: CipherSuite) -> String {
-    // rustls writes TLS 1.3's with a prefix of its own.
+    // rustls uses its own prefix for TLS 1.3 suites.
     suite.as_str().unwrap_or_default().replacen("TLS13_", "TLS_", 1)
 }
 
@@ -300,7 +301,7 @@ fn certified_key(
     })
 }
 
-/// The subjects of the certificates in a file.
+/// Returns the subjects of the certificates in a file.
 fn subjects(path: &Path, pem: &[u8]) -> Result<Vec<DistinguishedName>, TlsError> {
     let invalid = |message: String| TlsError::Invalid { path: path.to_path_buf(), message };
     let mut subjects = Vec::new();
@@ -312,13 +313,13 @@ fn subjects(path: &Path, pem: &[u8]) -> Result<Vec<DistinguishedName>, TlsError>
     if subjects.is_empty() { Err(invalid("no certificate in it".to_owned())) } else { Ok(subjects) }
 }
 
-/// The names in a certificate: its DNS names, else its common name.
+/// Returns a certificate's DNS names, or its common name if it has none.
 fn own_names(key: &CertifiedKey) -> Vec<String> {
     let own = key.cert.first().and_then(|der| Certificate::parse(der).ok());
     own.map(|certificate| certificate.server_names()).unwrap_or_default()
 }
 
-/// Chooses the certificate by the name that the client asks for.
+/// A resolver that selects the certificate by the requested server name.
 #[derive(Clone, Debug)]
 struct ByName {
     default: Arc<CertifiedKey>,

@@ -22,7 +22,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::gather::Gather;
 
-/// So much time of a turn goes to requests at most, but for the last one that is begun.
+/// The time budget for requests in one turn. The last request started may exceed it.
 const TURN: Duration = Duration::from_millis(1);
 
 /// The executor of one connection. Clones share the turn.
@@ -31,7 +31,7 @@ pub(super) struct Turns(Arc<Turn>);
 
 #[derive(Default)]
 struct Turn {
-    /// What requests have taken of this turn, in nanoseconds.
+    /// The time spent on requests in this turn, in nanoseconds.
     spent: AtomicU64,
     woken: Arc<Woken>,
     /// The requests that yielded in this turn.
@@ -51,7 +51,7 @@ impl Wake for Woken {
 }
 
 impl Turns {
-    /// Polls the connection; each poll is a turn, and what was written in it is sent at its end.
+    /// Drives the connection. Each poll is a turn, whose writes are sent when it ends.
     pub(super) async fn within<C, S>(&self, mut connection: Pin<&mut C>, stream: &Gather<S>) -> C::Output
     where
         C: Future,

@@ -1,4 +1,4 @@
-//! The watch cache: fan-out to many watchers, lists, gets, start.
+//! Watch cache benchmarks: fan-out to many watchers, lists, gets and startup.
 
 use std::{
     sync::{
@@ -22,7 +22,7 @@ use tokio::{runtime::Runtime, sync::Notify};
 const PREFIX: &str = "/registry/pods/";
 const POD_BYTES: usize = 3000;
 
-/// Splices the version into the stored bytes, which start with the node's name in eight letters.
+/// A decoder that splices the version into the stored bytes, which start with an eight-character node name.
 struct Pods;
 
 impl Decode for Pods {
@@ -73,7 +73,7 @@ async fn start(store: &Arc<Memory>) -> Arc<Cache> {
     cache
 }
 
-/// What `watchers` tasks have received.
+/// The event count of `watchers` tasks.
 struct Audience {
     received: Arc<AtomicU64>,
     bell: Arc<Notify>,
@@ -112,7 +112,7 @@ impl Audience {
     }
 }
 
-/// Writes new pods, `in_flight` before the audience has to have all of them; the time for `changes`.
+/// Times the creation of `changes` pods, waiting for the watchers to catch up after every `in_flight`.
 async fn fan_out(
     store: &Memory,
     audience: &Audience,
@@ -149,7 +149,7 @@ fn watches(c: &mut Criterion) {
     for (name, watchers, in_flight, hears) in cases {
         let (store, cache) = runtime.block_on(filled(2000));
         let scope = |i: usize| match hears {
-            // Each of another node that no pod is on, save the first.
+            // All but the first select a distinct node that has no pods.
             0 if i > 0 => Scope::Field { field: 0, value: format!("none{i:04}").into() },
             _ => Scope::All,
         };
@@ -194,7 +194,7 @@ fn reads(c: &mut Criterion) {
     });
 }
 
-/// 300 of 150,000 objects by a label, with the index and without.
+/// Selects 300 of 150,000 objects by label, with and without the index.
 fn by_label(c: &mut Criterion) {
     const PODS: usize = 150_000;
     let runtime = Runtime::new().expect("a runtime");
@@ -212,7 +212,7 @@ fn by_label(c: &mut Criterion) {
     cache.stop();
 }
 
-/// Updates spread over many pods: the store's own work (in memory) is measured beside it.
+/// Measures updates spread over many pods, with the in-memory store alone as a baseline.
 fn writes(c: &mut Criterion) {
     const PODS: usize = 100_000;
     let runtime = Runtime::new().expect("a runtime");

@@ -1,6 +1,7 @@
-//! The embedded store's speed: durable creates by one and by 32 callers, beside what the disk needs for a sync; and reads.
+//! Embedded store benchmarks: durable creates by one and by 32 callers, compared with a raw disk sync, and reads.
 //!
-//! `cargo bench -p storage --bench embedded`; the folder is made under `TMPDIR`, which should be on the disk in question.
+//! Run with `cargo bench -p storage --bench embedded`. The directory is created under `TMPDIR`, which should be on the
+//! disk under test.
 #![allow(missing_docs, reason = "criterion's macros make public items")]
 #![allow(clippy::unwrap_used, reason = "a benchmark that cannot go on ends")]
 
@@ -40,7 +41,7 @@ impl Load {
         Load { store, runtime, next: Arc::default(), _folder: folder }
     }
 
-    /// Creates `count` keys with so many callers, and returns how long that took.
+    /// Creates `count` keys from concurrent callers and returns the elapsed time.
     fn create(&self, callers: u64, count: u64) -> Duration {
         let start = Instant::now();
         self.runtime.block_on(async {
@@ -88,7 +89,7 @@ fn creates(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// What a durable write costs at least: four KiB in a file that has them already, and a sync.
+/// Measures the minimum cost of a durable write: overwriting 4 KiB of a file and syncing it.
 fn syncs(criterion: &mut Criterion) {
     let folder = tempfile::tempdir().unwrap();
     let file =
@@ -136,7 +137,7 @@ fn reads(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// This process's CPU time so far.
+/// Returns the CPU time used by this process.
 fn cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)

@@ -1,4 +1,4 @@
-//! Follows the changes of a prefix while keys are written: the way in which watch caches are fed.
+//! Watches a prefix while keys are written, which is how watch caches are fed.
 
 use std::{error::Error, sync::Arc};
 

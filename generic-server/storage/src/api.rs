@@ -30,22 +30,22 @@ pub struct KeyValue {
 /// The precondition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// No such key.
+    /// The key does not exist.
     Absent,
-    /// The key, last written at this revision.
+    /// The key was last written at this revision.
     Revision(Revision),
 }
 
 /// A range of keys: all that start with `prefix`, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Range {
-    /// What the keys start with.
+    /// The key prefix.
     pub prefix: String,
-    /// Only keys greater than or equal to this one.
+    /// The inclusive lower bound on keys.
     pub start: Option<String>,
-    /// At most so many; 0 means all.
+    /// The maximum number of keys, or 0 for no limit.
     pub limit: usize,
-    /// As the store was at this revision; `None` means now.
+    /// The revision to read at, or `None` for the latest.
     pub at: Option<Revision>,
 }
 
@@ -54,9 +54,9 @@ pub struct Range {
 pub struct RangeResult {
     /// The keys, in order.
     pub items: Vec<KeyValue>,
-    /// Keys in the range beyond the limit.
+    /// The number of keys in the range beyond the limit.
     pub remaining: usize,
-    /// The store's revision when it was read (also for reads of the past).
+    /// The store's revision at the time of the read, even for historical reads.
     pub revision: Revision,
 }
 
@@ -67,9 +67,9 @@ pub struct Event {
     pub revision: Revision,
     /// The key.
     pub key: Arc<str>,
-    /// What is there now; `None` after a delete.
+    /// The new value, or `None` for a delete.
     pub value: Option<Bytes>,
-    /// What was there before; `None` for a new key (or when compaction has removed it).
+    /// The previous value, or `None` if the key is new or the value was compacted.
     pub previous: Option<KeyValue>,
     /// The revision that created the key.
     pub create_revision: Revision,
@@ -77,16 +77,16 @@ pub struct Event {
 
 /// The receiver of a watch's events.
 ///
-/// Called in revision order, from one place at a time. The embedded store calls it after the commit and before the write
-/// is acknowledged: whoever sees a write's answer finds it in every sink. So it must be quick and must not block.
+/// Called in revision order, never concurrently. The embedded store calls it after the commit and before acknowledging
+/// the write, so every sink has every acknowledged write. It must be fast and must not block.
 pub trait Sink: Send + Sync + 'static {
-    /// Changes, oldest first; all changes of one revision come in one call.
+    /// Receives changes, oldest first. All changes of one revision arrive in one call.
     fn apply(&self, events: &[Event]);
 
-    /// No change of this watch's prefix is outstanding up to `revision`.
+    /// Signals that all changes under the watch's prefix up to `revision` have been delivered.
     fn progress(&self, revision: Revision);
 
-    /// The watch ended and will send nothing more, for this reason ([`Error::Compacted`], [`Error::Unavailable`], …).
+    /// Signals that the watch has ended for good, with the reason ([`Error::Compacted`], [`Error::Unavailable`], …).
     fn closed(&self, error: Error);
 }
 
@@ -94,7 +94,7 @@ pub trait Sink: Send + Sync + 'static {
 pub struct Watch(Option<Box<dyn FnOnce() + Send + Sync>>);
 
 impl Watch {
-    /// A watch that is ended by `cancel`.
+    /// Creates a handle that calls `cancel` to end the watch.
     pub fn new(cancel: impl FnOnce() + Send + Sync + 'static) -> Self {
         Watch(Some(Box::new(cancel)))
     }
@@ -111,13 +111,13 @@ impl Drop for Watch {
 /// A revisioned key-value store.
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// Writes a key if `expect` holds, and returns the new revision. With `ttl` the key disappears that long after
-    /// this write (a later write sets it anew). Fails with [`Error::Conflict`], which carries what is there.
+    /// Writes a key if `expect` holds, and returns the new revision. With `ttl`, the key expires that long after this
+    /// write (a later write resets it). Fails with [`Error::Conflict`], which carries the current value.
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error>;
 
-    /// Writes a key as [`Store::put`] does, and then once more for each of `then`: every value is a revision of its own, and
-    /// watches see them all. Returns the revisions, in order. A backend that can makes one commit of them. Where it cannot,
-    /// the writes after the first may fail on their own, and fewer revisions come back.
+    /// Writes a key like [`Store::put`], then once more for each value in `then`. Each value gets its own revision, and
+    /// watches see them all. Returns the revisions in order. Backends use a single commit if they can; otherwise writes
+    /// after the first may fail independently, and fewer revisions are returned.
     async fn put_series(
         &self,
         key: &str,
@@ -144,54 +144,55 @@ pub trait Store: Send + Sync + 'static {
     /// Reads a range. Fails with [`Error::Compacted`] or [`Error::FutureRevision`].
     async fn range(&self, range: Range) -> Result<RangeResult, Error>;
 
-    /// The revision of the state at a time, which must not be in the future. Fails with [`Error::Compacted`] if that is not kept
-    /// any more, and with [`Error::NoTimes`] if the store does not know when things were written.
+    /// Returns the revision that was current at a time, which must not be in the future. Fails with
+    /// [`Error::Compacted`] if it is no longer retained, or [`Error::NoTimes`] if the store does not record write
+    /// times.
     async fn revision_at(&self, _time: SystemTime) -> Result<Revision, Error> {
         Err(Error::NoTimes)
     }
 
-    /// The number of keys that start with `prefix`.
+    /// Returns the number of keys that start with `prefix`.
     async fn count(&self, prefix: &str) -> Result<usize, Error>;
 
-    /// Feeds `sink` with every change after revision `after` of keys that start with `prefix`: nothing missed, nothing
-    /// twice, in order. Fails with [`Error::Compacted`] if the history since then is gone.
+    /// Feeds `sink` every change after revision `after` to keys that start with `prefix`, in order and exactly once.
+    /// Fails with [`Error::Compacted`] if that history is gone.
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error>;
 
-    /// The store's revision, as a quorum has it.
+    /// Returns the store's revision from a quorum read.
     async fn revision(&self) -> Result<Revision, Error>;
 
-    /// Up to which revision every sink has been fed, when the store can tell without asking anyone (the embedded one):
-    /// then a consistent read needs no wait.
+    /// Returns the revision delivered to every sink, if the store knows it locally (as the embedded one does).
+    /// Consistent reads then need not wait.
     fn delivered_revision(&self) -> Option<Revision> {
         None
     }
 
-    /// Asks for a [`Sink::progress`] soon on the watches of this prefix (etcd's RequestProgress).
+    /// Requests a prompt [`Sink::progress`] on the watches of this prefix (etcd's RequestProgress).
     async fn request_progress(&self, prefix: &str) -> Result<(), Error>;
 
-    /// Whether a key is stored in a form that its next write would change though its value stays (an old encryption key):
-    /// then an update that changes nothing must be written all the same.
+    /// Returns whether rewriting a key with the same value would change its stored form (an old encryption key). If so,
+    /// even a no-op update must be written.
     async fn is_stale(&self, _key: &str) -> Result<bool, Error> {
         Ok(false)
     }
 
-    /// Forgets history before `revision`: keys keep their last value at or before it.
+    /// Discards history before `revision`. Keys keep their last value at or before it.
     async fn compact(&self, revision: Revision) -> Result<(), Error>;
 
-    /// The oldest revision that can still be read.
+    /// Returns the oldest readable revision.
     async fn compacted_revision(&self) -> Result<Revision, Error>;
 
-    /// Whether the store answers; a message for the operator if not.
+    /// Checks that the store is responsive. The error is meant for the operator.
     async fn health(&self) -> Result<(), Error>;
 
-    /// Returns when the store has ended by itself and cannot go on, with the reason: only a new process can help then.
+    /// Waits until the store fails permanently, and returns the reason. Recovery requires a process restart.
     async fn failed(&self) -> Error {
         std::future::pending().await
     }
 
-    /// Bytes on disk.
+    /// Returns the size on disk, in bytes.
     async fn size(&self) -> Result<u64, Error>;
 
-    /// Takes no more writes, finishes those begun, closes watches.
+    /// Stops accepting writes, finishes those in progress, and closes watches.
     async fn close(&self);
 }

@@ -1,6 +1,6 @@
 //! The conformance suite for every [`Store`] backend. A backend's tests call [`run`] with a factory for empty stores.
 //!
-//! Checks fail by panicking, with what was expected.
+//! Failed checks panic with the expected result.
 
 use std::{
     sync::{Arc, Mutex},
@@ -12,7 +12,7 @@ use tokio::{sync::Notify, time::timeout};
 
 use crate::{Error, Event, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, limits};
 
-/// How long anything may take.
+/// The timeout for any operation.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A sink that records everything it receives.
@@ -27,24 +27,24 @@ pub struct Recorder {
 pub struct Seen {
     /// All events so far.
     pub events: Vec<Event>,
-    /// The newest progress.
+    /// The latest progress revision.
     pub progress: Revision,
     /// Why the watch ended.
     pub closed: Option<Error>,
 }
 
 impl Recorder {
-    /// A new recorder.
+    /// Creates a recorder.
     pub fn new() -> Arc<Recorder> {
         Arc::default()
     }
 
-    /// What it has been fed so far.
+    /// Returns everything recorded so far.
     pub fn seen(&self) -> Seen {
         self.seen.lock().expect("recording does not panic").clone()
     }
 
-    /// Waits until what it was fed is as wanted, and returns that.
+    /// Waits until the recorded state satisfies `wanted`, and returns it.
     pub async fn wait(&self, wanted: impl Fn(&Seen) -> bool) -> Seen {
         let waited = timeout(TIMEOUT, async {
             loop {
@@ -59,7 +59,7 @@ impl Recorder {
         waited.await.unwrap_or_else(|_| panic!("not within {TIMEOUT:?}; seen: {:?}", self.seen()))
     }
 
-    /// Waits for so many events, and returns them briefly: revision, key, value (or nothing), previous revision.
+    /// Waits for `count` events and summarizes each as revision, key, value (if any) and previous revision.
     pub async fn events(&self, count: usize) -> Vec<(Revision, String, Option<String>, Option<Revision>)> {
         let seen = self.wait(|seen| seen.events.len() >= count).await;
         seen.events.iter().map(brief).collect()
@@ -403,7 +403,7 @@ async fn keys_expire(store: &dyn Store) {
     let ttl = Some(Duration::from_secs(2));
     let put =
         async |key: &str, expect, ttl| store.put(key, Bytes::from_static(b"v"), expect, ttl).await.expect("written");
-    // Where a write takes longer than the key lives, it is made again.
+    // Recreate the key if it expires before the write completes.
     let kept = loop {
         let brief = put("/a/kept", Expect::Absent, ttl).await;
         match store.put("/a/kept", Bytes::from_static(b"v"), Expect::Revision(brief), None).await {

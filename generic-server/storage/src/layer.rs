@@ -15,7 +15,7 @@ use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, 
 #[async_trait]
 #[allow(missing_docs, reason = "the methods are those of Store")]
 pub trait Layer: Send + Sync + 'static {
-    /// The store within.
+    /// Returns the wrapped store.
     fn inner(&self) -> &dyn Store;
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
     use crate::{conformance, memory::Memory};
 
-    /// Counts what is read by key.
+    /// A layer that counts reads by key.
     struct Counting {
         memory: Arc<Memory>,
         gets: AtomicUsize,

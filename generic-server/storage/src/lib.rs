@@ -1,6 +1,6 @@
 //! Revisioned storage with etcd's semantics, and the watch cache above it.
 //!
-//! The trait is [`Store`]; everything above reads through a [`cache`] and writes through the trait.
+//! The central trait is [`Store`]. Higher layers read through a [`cache`] and write through the trait.
 //!
 //! ```
 //! use storage::{Error, Expect, Memory, Store};

@@ -1,6 +1,6 @@
 //! A simple in-memory store: the reference model for testing other backends, and a fast store for tests.
 //!
-//! It keeps the whole history until it is compacted, and nothing survives the process.
+//! The full history is kept until compaction, and nothing is persisted.
 
 use std::{
     collections::BTreeMap,
@@ -20,20 +20,20 @@ use crate::{
 /// The in-memory store.
 pub struct Memory {
     state: Mutex<State>,
-    /// For the timers of keys with a TTL, which must not keep the store.
+    /// A weak reference for TTL timers, which must not keep the store alive.
     this: Weak<Memory>,
 }
 
 struct State {
     /// Every key's versions, oldest first.
     keys: BTreeMap<Arc<str>, Vec<Version>>,
-    /// Which key each revision wrote.
+    /// The key written at each revision.
     log: BTreeMap<Revision, Arc<str>>,
     revision: Revision,
     /// The oldest revision that can still be read.
     oldest: Revision,
     watchers: Watchers,
-    /// When the next key may be due.
+    /// The earliest time a key may expire.
     soonest: Option<Instant>,
     closed: bool,
 }
@@ -42,13 +42,13 @@ struct State {
 struct Version {
     revision: Revision,
     create_revision: Revision,
-    /// `None`: deleted.
+    /// The value, or `None` for a deletion.
     value: Option<Bytes>,
     deadline: Option<Instant>,
 }
 
 impl Memory {
-    /// An empty store, at revision 1 as a new etcd is.
+    /// Creates an empty store at revision 1, like a new etcd.
     pub fn new() -> Arc<Memory> {
         Arc::new_cyclic(|this| Memory {
             state: Mutex::new(State {
@@ -64,7 +64,7 @@ impl Memory {
         })
     }
 
-    /// Locks the state, with what is due expired.
+    /// Locks the state and removes expired keys.
     fn state(&self) -> Result<MutexGuard<'_, State>, Error> {
         let mut state = self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if state.closed {
@@ -79,7 +79,7 @@ impl Memory {
         tokio::spawn(async move {
             tokio::time::sleep(ttl).await;
             if let Some(store) = this.upgrade() {
-                // Locking expires what is due; a closed store has nothing to expire.
+                // Locking removes expired keys. A closed store has nothing to expire.
                 drop(store.state());
             }
         });
@@ -129,7 +129,7 @@ impl State {
         self.soonest = deadlines.min();
     }
 
-    /// The event of a revision that is still in the log.
+    /// Returns the event for a revision that is still in the log.
     fn event(&self, revision: Revision, key: &Arc<str>) -> Event {
         let versions = &self.keys[key];
         let at = versions.partition_point(|version| version.revision < revision);
@@ -267,7 +267,7 @@ impl Store for Memory {
         state.oldest = revision;
         state.log = state.log.split_off(&revision);
         state.keys.retain(|_, versions| {
-            // Keep the last version at or before the revision, unless it is a delete from before.
+            // Keep the last version at or before the revision, unless it is an earlier deletion.
             let after = versions.partition_point(|version| version.revision <= revision);
             versions.drain(..after.saturating_sub(1));
             if versions.first().is_some_and(|first| first.value.is_none() && first.revision < revision) {

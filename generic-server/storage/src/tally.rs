@@ -31,7 +31,7 @@ impl Count {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// The number.
+    /// Returns the count.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -51,11 +51,11 @@ struct Noted {
 /// A snapshot of a [`Tally`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spread {
-    /// The bounds of the buckets.
+    /// The bucket bounds.
     pub bounds: &'static [f64],
-    /// How many values there are up to each of them (and above the one before), and above all. Empty if there are none.
+    /// Non-cumulative counts per bucket, followed by the count above all bounds. Empty if nothing was observed.
     pub counts: Vec<u64>,
-    /// All of them together.
+    /// The sum of all values.
     pub sum: f64,
 }
 
@@ -71,7 +71,7 @@ impl Tally {
         noted.sum += value;
     }
 
-    /// What was noted.
+    /// Returns the recorded distribution.
     pub fn read(&self) -> Spread {
         let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
         Spread { bounds: self.bounds, counts: noted.counts.clone(), sum: noted.sum }

@@ -11,12 +11,12 @@ use std::{
 
 use crate::{Error, Event, Revision, Sink, Watch};
 
-/// Whether a watch is still wanted; shared by the [`Watch`] that its owner holds and the entry here.
+/// A liveness flag shared between the owner's [`Watch`] and the entry here.
 #[derive(Clone, Debug)]
 pub(crate) struct Alive(Arc<AtomicBool>);
 
 impl Alive {
-    /// A new token, and the [`Watch`] whose drop ends it.
+    /// Creates a flag and the [`Watch`] that clears it on drop.
     pub(crate) fn new() -> (Alive, Watch) {
         let alive = Alive(Arc::new(AtomicBool::new(true)));
         let cancel = alive.clone();
@@ -36,12 +36,12 @@ impl Alive {
 pub(crate) struct Watcher {
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) alive: Alive,
-    /// Changes up to this revision are not for it: it asked for later ones, or has had them.
+    /// The revision up to which changes are skipped, because they precede the watch or were already delivered.
     pub(crate) after: Revision,
 }
 
 impl Watcher {
-    /// Feeds events to the sink. A sink that panics is ended, and harms nobody else.
+    /// Delivers events to the sink. A sink that panics is closed without affecting others.
     pub(crate) fn feed(&self, events: &[Event]) {
         let events = &events[events.partition_point(|event| event.revision <= self.after)..];
         if !events.is_empty() {
@@ -49,17 +49,17 @@ impl Watcher {
         }
     }
 
-    /// Feeds the events up to a revision.
+    /// Delivers the events up to a revision.
     pub(crate) fn feed_until(&self, events: &[Event], revision: Revision) {
         self.feed(&events[..events.partition_point(|event| event.revision <= revision)]);
     }
 
-    /// Tells the sink that it has had all up to `revision`.
+    /// Notifies the sink that it has received all changes up to `revision`.
     pub(crate) fn progress(&self, revision: Revision) {
         self.call(|sink| sink.progress(revision.max(self.after)));
     }
 
-    /// Tells the sink that there is nothing more.
+    /// Notifies the sink that the watch has ended.
     pub(crate) fn close(&self, error: Error) {
         self.call(|sink| sink.closed(error));
     }
@@ -69,23 +69,23 @@ impl Watcher {
             tracing::error!("a watch's sink panicked; the watch is ended");
             self.alive.end();
             let ended = Error::Unavailable("the watch's sink panicked".into());
-            // The sink is told, so that its owner can start anew; if that panics too, there is nobody left to tell.
+            // Notify the sink so that its owner can restart. If that panics too, nothing more can be done.
             let _ = catch_unwind(AssertUnwindSafe(|| self.sink.closed(ended)));
         }
     }
 }
 
-/// All open watches by prefix. Owned by the one place that feeds sinks, so it needs no lock of its own.
+/// All open watches by prefix. Owned by the only code that feeds sinks, so it needs no lock of its own.
 #[derive(Default)]
 pub(crate) struct Watchers {
     by_prefix: BTreeMap<String, Vec<Watcher>>,
-    /// How many were added since dead ones were looked for.
+    /// Number of watchers added since the last sweep.
     added: usize,
 }
 
 impl Watchers {
     pub(crate) fn add(&mut self, prefix: String, watcher: Watcher) {
-        // There may be thousands of them, one a resource: each new one pays for a few.
+        // There may be thousands of watchers, one per resource, so sweeps are amortized over insertions.
         self.added += 1;
         if self.added > self.by_prefix.len() / 4 {
             self.sweep();
@@ -94,7 +94,7 @@ impl Watchers {
         self.by_prefix.entry(prefix).or_default().push(watcher);
     }
 
-    /// Feeds events (of rising revisions) to every watch that wants some of them.
+    /// Delivers events, given in ascending revision order, to every matching watch.
     pub(crate) fn feed(&mut self, events: &[Event]) {
         let mut wanted: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (at, event) in events.iter().enumerate() {
@@ -119,14 +119,14 @@ impl Watchers {
         }
     }
 
-    /// Tells every watch that it has had all changes up to `revision`.
+    /// Notifies every watch that it has received all changes up to `revision`.
     pub(crate) fn progress(&mut self, revision: Revision) {
         for watcher in self.by_prefix.values().flatten() {
             watcher.progress(revision);
         }
     }
 
-    /// Ends every watch.
+    /// Closes every watch.
     pub(crate) fn close(&mut self, error: &Error) {
         for watcher in std::mem::take(&mut self.by_prefix).into_values().flatten() {
             watcher.close(error.clone());
@@ -135,8 +135,8 @@ impl Watchers {
 
     /// Calls `found` with each watched prefix of `key`.
     fn prefixes_of<'a>(&'a self, key: &str, mut found: impl FnMut(&'a str)) {
-        // The greatest watched prefix that is not above the key either is a prefix of it, or shows how much of the key
-        // the next candidate can have at most: the part that both share.
+        // The greatest watched prefix not above the key is either a prefix of the key, or limits the next candidate to
+        // the prefix the two share.
         let mut bound = key;
         let mut inclusive = true;
         loop {

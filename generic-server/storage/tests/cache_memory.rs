@@ -1,4 +1,4 @@
-//! What the watch cache weighs, counted at the allocator.
+//! Memory usage of the watch cache, measured at the allocator.
 
 use std::{
     alloc::System,
@@ -17,26 +17,26 @@ use storage::{
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// One test at a time counts.
+/// Ensures that only one test measures at a time.
 static COUNTING: Mutex<()> = Mutex::new(());
 
 const POD_BYTES: usize = 3000;
 const PREFIX: &str = "/registry/pods/";
 
-/// Runs to the end, runtime and all, before another test may count.
+/// Runs a test to completion, including runtime shutdown, before another test may measure.
 fn alone(test: impl Future<Output = ()>) {
     let _counting = COUNTING.lock().unwrap_or_else(|e| e.into_inner());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(test);
 }
 
-/// Bytes allocated now.
+/// Returns the number of bytes currently allocated.
 fn in_use() -> usize {
     let stats = ALLOCATOR.stats();
     stats.bytes_allocated - stats.bytes_deallocated
 }
 
-/// Makes a pod of a few stored bytes, so that the store weighs nothing.
+/// Builds a pod from a few stored bytes, so that the store's own memory is negligible.
 struct Pods;
 
 impl Decode for Pods {
@@ -56,7 +56,7 @@ impl Decode for Pods {
             ("pod-template-hash", "6d4cf56db6"),
             ("statefulset.kubernetes.io/pod-name", name),
         ];
-        // metadata.name, metadata.namespace, spec.*, status.* as upstream's pods have them.
+        // metadata.name, metadata.namespace, spec.* and status.*, as for upstream's pods.
         let fields =
             [name, "namespace-1", node, "Always", "default-scheduler", "default", "false", "Running", "10.0.0.1", ""];
         Ok(Decoded {
@@ -104,16 +104,16 @@ async fn weigh_the_cache() {
     let serialised = pods * POD_BYTES;
     let store = store_of(pods).await;
     let before = in_use();
-    // The window may keep as small a part here as 32 MiB are of 100,000 pods.
+    // Scale the window to the same ratio as 32 MiB for 100,000 pods.
     let cache = cache_of(store.clone(), WindowLimits { max_bytes: serialised / 10, ..WindowLimits::default() }).await;
-    // The store made the keys, which the cache shares.
+    // The store allocated the keys, which the cache shares.
     let keys: usize = (0..pods).map(|i| key(i).len() + 16).sum();
     let factor = |used: usize| (used + keys) as f64 / serialised as f64;
     let at_rest = factor(in_use() - before);
     println!("at rest {at_rest:.3}");
     assert!(at_rest <= 1.35, "at rest {at_rest:.3} times the serialised size");
 
-    // Under writes; the store forgets its history, the window keeps some.
+    // Under write load, the store discards its history while the window retains some.
     let snapshot = cache.read(ReadAt::Latest).await.expect("the cache is live");
     for i in 0..pods {
         let revision = snapshot.get(&key(i)).expect("it was written").revision();

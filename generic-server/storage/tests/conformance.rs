@@ -1,4 +1,4 @@
-//! The suite on the backends that need nothing else.
+//! Runs the suite against the backends without external dependencies.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod scratch;

@@ -1,6 +1,6 @@
-//! Real processes on one data folder: killed under load again and again, and a second one beside the first.
+//! Real processes on one data directory: repeated kills under load, and a second process alongside the first.
 //!
-//! With `SOAK` in the environment (`make soak`) the writer is killed 200 times, not 20.
+//! With `SOAK` set (`make soak`), the writer is killed 200 times instead of 20.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::{
@@ -19,19 +19,19 @@ use storage::{
     embedded::{Embedded, EmbeddedOptions},
 };
 
-/// Tells the child which folder to write to.
+/// The environment variable that holds the child's data directory.
 const FOLDER: &str = "STORAGE_CRASH_FOLDER";
 const CALLERS: usize = 16;
-/// How many answers must have been given before the kill, however slow the disk is.
+/// Minimum number of acknowledged writes before the kill, however slow the disk is.
 const FIRST: usize = 5;
 
-/// The process that is killed: writes without end, and says on standard output what has been answered.
+/// Runs as the process to be killed: writes forever and prints acknowledged writes to stdout.
 #[test]
 fn child() {
     let Ok(folder) = std::env::var(FOLDER) else { return };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        // Kills find the database being written as often as the journal.
+        // Make kills hit database writes as often as journal writes.
         let options = EmbeddedOptions { checkpoint_after: Duration::from_millis(20), ..EmbeddedOptions::default() };
         let store = Embedded::open(Path::new(&folder), options).unwrap();
         say("open");
@@ -83,7 +83,7 @@ fn start(folder: &Path) -> Child {
         .unwrap()
 }
 
-/// Lets it write for a while after its first answers, kills it, and returns the lines it said.
+/// Lets the child write for a while after its first acknowledgments, kills it, and returns its output lines.
 fn run_and_kill(folder: &Path, after: Duration) -> Vec<String> {
     let mut child = start(folder);
     let mut lines = BufReader::new(child.stdout.take().unwrap());
@@ -91,13 +91,13 @@ fn run_and_kill(folder: &Path, after: Duration) -> Vec<String> {
     let reader = std::thread::spawn(move || {
         let (mut said, mut line) = (Vec::new(), String::new());
         while lines.read_line(&mut line).unwrap_or(0) > 0 {
-            // A last line may be cut.
+            // The last line may be truncated.
             if let Some((_, text)) = line.strip_suffix('\n').and_then(|line| line.split_once('#')) {
                 if text != "open" {
                     said.push(text.to_owned());
                 }
                 if said.len() == FIRST {
-                    // Nobody listens any more if it took too long, which fails by itself.
+                    // The receiver is gone after a timeout, which fails the test anyway.
                     let _ = tell.send(());
                 }
             }
@@ -121,7 +121,7 @@ fn text(event: &Event) -> String {
 async fn a_killed_writer_loses_no_answered_write_and_reuses_no_revision() {
     let kills = if std::env::var_os("SOAK").is_some() { 200 } else { 20 };
     let folder = tempfile::tempdir().unwrap();
-    // What the store held after the round before, and at which revision: all that must stay.
+    // The store's contents and revision after the previous round, all of which must survive.
     let (mut held, mut base, mut total) = (BTreeMap::<String, Bytes>::new(), 1, 0);
     for round in 0..kills {
         let path = folder.path().to_owned();

@@ -1,4 +1,4 @@
-//! The embedded store on disks that fail: torn and failed writes, lost power, damage, and no room.
+//! The embedded store on faulty disks: torn and failed writes, power loss, corruption, and full disks.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod faulty;
@@ -32,7 +32,7 @@ async fn all(store: &Embedded) -> Result<BTreeMap<String, Bytes>, Error> {
     Ok(found.items.into_iter().map(|item| (item.key.to_string(), item.value)).collect())
 }
 
-/// Writes a key as it should be by the model, then notes what the store says about it.
+/// Writes a key with the precondition the model expects, then records the store's response.
 async fn write(store: &Embedded, model: &mut BTreeMap<String, (Revision, Bytes)>, key: u8, size: usize) -> bool {
     let key = format!("/k/{key}");
     let value = Bytes::from(vec![size as u8; size]);
@@ -52,7 +52,7 @@ async fn write(store: &Embedded, model: &mut BTreeMap<String, (Revision, Bytes)>
     true
 }
 
-/// After a write of unknown outcome: waits until the store answers and takes writes, and notes which it was.
+/// Resolves a write of unknown outcome: waits until the store serves reads and writes, then records the outcome.
 async fn learn(store: &Embedded, model: &mut BTreeMap<String, (Revision, Bytes)>, key: u8, size: usize) {
     let key = format!("/k/{key}");
     for _ in 0..3000 {
@@ -83,14 +83,14 @@ fn values(model: &BTreeMap<String, (Revision, Bytes)>) -> BTreeMap<String, Bytes
     model.iter().map(|(key, (_, value))| (key.clone(), value.clone())).collect()
 }
 
-/// Which keys have values of which length and first byte.
+/// Returns each key with the length and first byte of its value.
 fn brief(values: &BTreeMap<String, Bytes>) -> Vec<(&str, usize, Option<u8>)> {
     values.iter().map(|(key, value)| (key.as_str(), value.len(), value.first().copied())).collect()
 }
 
 async fn check(store: &Embedded, model: &BTreeMap<String, (Revision, Bytes)>) {
     let mut found = all(store).await;
-    // A read can be what fails next. It is told, and the store recovers by itself.
+    // The next fault may hit a read. It returns an error, and the store recovers automatically.
     for _ in 0..3000 {
         if !matches!(found, Err(Error::Unavailable(_))) {
             break;
@@ -102,12 +102,12 @@ async fn check(store: &Embedded, model: &BTreeMap<String, (Revision, Bytes)>) {
     assert!(found == expect, "found {:?}, not {:?}", brief(&found), brief(&expect));
 }
 
-/// How many random cases: more with `SOAK` in the environment (`make soak`).
+/// Returns the number of random cases, which is higher with `SOAK` set (`make soak`).
 fn cases() -> u32 {
     if std::env::var_os("SOAK").is_some() { 480 } else { 24 }
 }
 
-/// The database gets what was written at once, in the midst of other writes, or when it must.
+/// Generates checkpoint delays: immediate, amid other writes, or only when forced.
 fn checkpoints() -> impl Strategy<Value = Duration> {
     prop::sample::select(vec![0, 2, 5000]).prop_map(Duration::from_millis)
 }
@@ -119,7 +119,7 @@ proptest! {
     fn failed_and_torn_writes_lose_nothing_that_was_answered(
         faults in prop::collection::vec((1u32..60, 0u32..8, prop::sample::select(vec![5, 28])), 1..4),
         writes in prop::collection::vec((0u8..12, 1usize..9000), 5..25),
-        // With large values the journal's segments change often.
+        // Large values make the journal switch segments often.
         larger in prop::sample::select(vec![1, 1, 1, 80]),
         checkpoint_after in checkpoints(),
     ) {
@@ -134,7 +134,7 @@ proptest! {
                 for (key, size) in &writes {
                     let size = size * larger;
                     if !write(&store, &mut model, *key, size).await {
-                        // It says so, and recovers by itself.
+                        // The store reports the error and recovers automatically.
                         learn(&store, &mut model, *key, size).await;
                         check(&store, &model).await;
                     }
@@ -178,7 +178,7 @@ proptest! {
             let store = Embedded::open(folder.path(), options).unwrap();
             let (mut found, mut expect) = (all(&store).await.unwrap(), values(&model));
             if let Some(key) = unanswered {
-                // Either of its states is right.
+                // Either state is valid.
                 found.remove(&key);
                 expect.remove(&key);
             }
@@ -188,7 +188,7 @@ proptest! {
     }
 }
 
-/// A folder with so many keys, closed well.
+/// Creates a cleanly closed store with `keys` keys.
 async fn filled(dir: &Path, keys: usize) -> BTreeMap<String, Bytes> {
     let store = Embedded::open(dir, EmbeddedOptions::default()).unwrap();
     for n in 0..keys {
@@ -242,7 +242,7 @@ async fn a_torn_database_of_a_killed_process_is_refused_in_words() {
     for n in 0..100 {
         create(&*store, &format!("/k/{n:04}"), &"v".repeat(n * 37 % 1500)).await;
     }
-    // Checkpoints, and then more in the journal.
+    // Checkpoint, then write more to the journal.
     store.snapshot(folder.path().join("snapshot")).await.unwrap();
     while fs::metadata(running.join("store.redb")).unwrap().len() < 200_000 {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -295,10 +295,10 @@ async fn a_torn_database_of_a_killed_process_is_refused_in_words() {
     assert!(refused > pages, "{refused} refused, {harmless} harmless, of {pages} pages");
 }
 
-/// A folder as a crash leaves it: the files of a store that is open, with so many keys in its journal alone.
+/// Simulates a crash by copying the files of an open store whose keys exist only in its journal.
 async fn crashed(dir: &Path, keys: usize) {
     let running = dir.join("running");
-    // All stays in the journal, however long it takes.
+    // Keep everything in the journal, however long the test takes.
     let options = EmbeddedOptions { checkpoint_after: Duration::from_secs(3600), ..EmbeddedOptions::default() };
     let store = Embedded::open(&running, options).unwrap();
     for n in 0..keys {
@@ -321,7 +321,7 @@ async fn damage_of_the_journal_is_refused_and_named_unless_it_is_the_last_write(
     crashed(folder.path(), 40).await;
     let (left, bad) = (folder.path().join("left"), folder.path().join("bad"));
     let journal = fs::read(left.join("store.journal.0")).unwrap();
-    // Its first frames end where nothing but zeros follows.
+    // The first frames end where only zeros follow.
     let end = journal.chunks(4096).position(|block| block.iter().all(|byte| *byte == 0)).unwrap();
     assert!(end > 40, "frames of one block and of several: {end}");
     let (mut harmless, mut refused) = (0, 0);
@@ -337,7 +337,7 @@ async fn damage_of_the_journal_is_refused_and_named_unless_it_is_the_last_write(
             file.write_all_at(&[journal[place] ^ 0x55], place as u64).unwrap();
             match Embedded::open(&bad, EmbeddedOptions::default()) {
                 Ok(store) => {
-                    // What fills a block up, or the last frame, which may have been written when the power went.
+                    // The damage hit block padding or the last frame, which a power loss could have torn.
                     let found = all(&store).await.unwrap().len();
                     assert!(found == 40 || (found == 39 && block + 4 > end), "block {block}, byte {at}: {found}");
                     harmless += 1;
@@ -376,7 +376,7 @@ async fn a_lost_or_cut_journal_is_refused() {
         refused(Some(&good[..good.len() / 2]));
         fs::write(left.join(name), good).unwrap();
     }
-    // A database from before, beside a journal that goes on elsewhere.
+    // A stale database with a journal that continues from a different point.
     let store = Embedded::open(&left, EmbeddedOptions::default()).unwrap();
     assert_eq!(all(&store).await.unwrap().len(), 5);
     store.close().await;
@@ -409,7 +409,7 @@ async fn a_folder_of_the_first_format_gets_a_journal() {
         store.close().await;
         revision
     };
-    // As the first version left it.
+    // The state left by the first version.
     let format = folder.path().join("FORMAT");
     let text = fs::read_to_string(&format).unwrap();
     fs::write(&format, text.replace('2', "1")).unwrap();
@@ -482,7 +482,7 @@ async fn newer_formats_are_refused() {
     assert!(matches!(open(), Err(Error::NewerFormat { found: 7, supported: 3 })));
 }
 
-/// A small file system of its own, gone at the end.
+/// A small dedicated file system, removed on drop.
 struct Mount(tempfile::TempDir);
 
 impl Mount {
@@ -523,7 +523,7 @@ async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     assert!(written.len() > 20, "{}", written.len());
     assert!(matches!(store.health().await, Err(Error::NoSpace(_))));
     assert_eq!(all(&store).await.unwrap().len(), written.len(), "reads go on");
-    // Deletes need hardly any room, and what they free can be used once history is compacted.
+    // Deletes need almost no space, and the space they free is reusable after compaction.
     for (n, revision) in written.iter().enumerate().take(written.len() / 2) {
         store.delete(&format!("/k/{n}"), *revision).await.unwrap();
     }
@@ -538,7 +538,7 @@ async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fills_up_unforeseen_costs_no_answered_write() {
-    // The file system has room by its own account, but the disk under the file has not.
+    // The file system reports free space, but the underlying disk is full.
     let folder = scratch::folder();
     let plan = Arc::<Mutex<Plan>>::default();
     let options = EmbeddedOptions { files: faulty_beside(&plan, folder.path()), ..EmbeddedOptions::default() };
@@ -548,7 +548,7 @@ async fn a_disk_that_fills_up_unforeseen_costs_no_answered_write() {
     let refused = store.put("/b", Bytes::from_static(b"1"), Expect::Absent, None).await;
     assert!(matches!(refused, Err(Error::NoSpace(_))), "{refused:?}");
     assert_eq!(store.get("/a").await.unwrap().0.unwrap().mod_revision, one);
-    // It goes on by itself after a short while.
+    // The store resumes automatically after a short delay.
     let mut tries = 0;
     let revision = loop {
         match store.put("/b", Bytes::from_static(b"1"), Expect::Absent, None).await {

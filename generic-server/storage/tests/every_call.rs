@@ -1,7 +1,7 @@
-//! The embedded store while each of its system calls fails, one at a time and in pairs: what was answered stays, whether the
-//! process is killed afterwards or the power goes, and the store recovers by itself.
+//! Fails each system call of the embedded store, singly and in pairs. Acknowledged writes must survive a subsequent
+//! kill or power loss, and the store must recover by itself.
 //!
-//! With `SOAK` in the environment (`make soak`) every call of the workload fails once, not a sample.
+//! With `SOAK` set (`make soak`), every call in the workload fails once, rather than a sample.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod faulty;
@@ -28,15 +28,15 @@ use storage::{
     embedded::{Embedded, EmbeddedOptions, restore_into},
 };
 
-/// Tells the child where it works, and which calls fail.
+/// Environment variables for the child's directory and the calls that fail.
 const FOLDER: &str = "STORAGE_CALLS_FOLDER";
 const FAULTS: &str = "STORAGE_CALLS_FAULTS";
 /// The files of a store.
 const FILES: [&str; 4] = ["FORMAT", "store.redb", "store.journal.0", "store.journal.1"];
-/// How often a call fails that does not recover.
+/// The failure count of a permanent fault.
 const ALWAYS: u32 = 1_000_000;
 
-/// Where a workload is, and what it says of it.
+/// A workload's directory and progress output.
 struct Work<'a> {
     folder: &'a Path,
     plan: Arc<Mutex<Plan>>,
@@ -52,12 +52,12 @@ impl Work<'_> {
         self.plan.lock().unwrap().count(kind, name)
     }
 
-    /// How often a database was synced, by whatever name it was opened.
+    /// Returns the number of database syncs, under either file name.
     fn checkpoints(&self) -> u32 {
         self.calls("sync_data", "store.redb") + self.calls("sync_data", "store.redb.new")
     }
 
-    /// Opens the store as an operator would who tries again.
+    /// Opens the store, retrying as an operator would.
     async fn open(&self) -> Option<Arc<Embedded>> {
         let options = EmbeddedOptions {
             files: faulty_beside(&self.plan, self.folder),
@@ -75,14 +75,14 @@ impl Work<'_> {
         None
     }
 
-    /// Creates a key, and tells if that was answered.
+    /// Creates a key and returns whether the write was acknowledged.
     async fn put(&self, store: &Embedded, key: &str) -> bool {
         for _ in 0..60 {
             if self.dead() {
                 return false;
             }
             match store.put(key, Bytes::from(value(key)), Expect::Absent, None).await {
-                // What failed before may have been done.
+                // An earlier failed attempt may have taken effect.
                 Ok(_) | Err(Error::Conflict { current: Some(_) }) => {
                     (self.say)(format!("put {key}"));
                     return true;
@@ -93,7 +93,7 @@ impl Work<'_> {
         false
     }
 
-    /// Uses everything that the store can do to its files.
+    /// Exercises all of the store's file operations.
     async fn run(&self) -> Option<Arc<Embedded>> {
         let store = self.open().await?;
         for n in 0..4 {
@@ -102,7 +102,7 @@ impl Work<'_> {
         let _ = store.compact(store.delivered_revision()?).await;
         self.plan.lock().unwrap().used = Some(1 << 40);
         let before = self.calls("rename", "store.redb");
-        // Where calls fail the copy may never be made; where none does it is waited for, however slow the machine.
+        // With faults, the copy may never complete; without them, wait for it however slow the machine is.
         let tries = if self.plan.lock().unwrap().faults.is_empty() { 10_000 } else { 60 };
         for n in 0..tries {
             if n < 30 {
@@ -141,7 +141,7 @@ impl Work<'_> {
         }
     }
 
-    /// Once no call fails any more: it is well again, and its database takes what the journal holds.
+    /// Checks that once the faults stop, the store becomes healthy and checkpoints its journal.
     async fn recovers(&self, store: &Embedded) {
         let mut tries = 0;
         while let Err(error) = store.health().await {
@@ -164,7 +164,7 @@ fn value(key: &str) -> String {
     format!("value of {key}, {}", "x".repeat(700))
 }
 
-/// A folder with a store of a few keys, to be copied.
+/// Creates a template directory holding a store with a few keys.
 fn template() -> tempfile::TempDir {
     let folder = scratch::folder();
     runtime().block_on(async {
@@ -191,10 +191,10 @@ fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
-/// Compares what is in a folder with what was said.
+/// Checks a directory's contents against the workload's output.
 async fn check(folder: &Path, said: &[String], what: &str) {
     let mut store = Embedded::open(&folder.join("data"), EmbeddedOptions::default());
-    // Other tests of this process start others, which hold all locks of this one until they are what they shall be.
+    // Other tests spawn child processes, which hold all of this process's locks until they exec.
     while matches!(store, Err(Error::Locked(_))) {
         tokio::time::sleep(Duration::from_millis(10)).await;
         store = Embedded::open(&folder.join("data"), EmbeddedOptions::default());
@@ -215,7 +215,7 @@ async fn check(folder: &Path, said: &[String], what: &str) {
     store.close().await;
 }
 
-/// Which calls the workload makes, and how many of each.
+/// Returns the calls the workload makes, with their counts.
 fn calls(template: &Path) -> BTreeMap<Call, u32> {
     let folder = copied(template);
     let plan = Arc::<Mutex<Plan>>::default();
@@ -247,13 +247,13 @@ fn calls(template: &Path) -> BTreeMap<Call, u32> {
     calls
 }
 
-/// Every call, failing in each way; of a call that is made often a few, from its first to its last.
+/// Returns a fault for every call and failure mode. Frequent calls are sampled from first to last occurrence.
 fn singles(calls: &BTreeMap<Call, u32>, each: u32) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (call, count) in calls {
         let most = if std::env::var_os("SOAK").is_some() { *count } else { each.min(*count) };
         for step in 0..most {
-            // The last ones, too: what the workload does in the end.
+            // Include the last calls, to cover the end of the workload.
             let nth = (u64::from(step) * u64::from(*count - 1) / u64::from((most - 1).max(1))) as u32;
             for how in [How::Undone, How::Done] {
                 faults.push(Fault { call: call.clone(), nth, how, times: 1 });
@@ -263,7 +263,7 @@ fn singles(calls: &BTreeMap<Call, u32>, each: u32) -> Vec<Fault> {
     faults
 }
 
-/// Numbers that look random and are the same every time.
+/// A deterministic pseudorandom number generator.
 struct Dice(u64);
 
 impl Dice {
@@ -273,7 +273,7 @@ impl Dice {
     }
 }
 
-/// Pairs of calls that fail: `count` of all that there are.
+/// Samples `count` pairs of faults.
 fn pairs(singles: &[Fault], count: usize, dice: &mut Dice) -> Vec<Vec<Fault>> {
     let count = if std::env::var_os("SOAK").is_some() { count * 20 } else { count };
     let mut pick = || singles[dice.roll(singles.len())].clone();
@@ -284,7 +284,7 @@ fn told(faults: &[Fault]) -> String {
     faults.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Does something for each case on a few threads.
+/// Runs `act` for each case on a few threads.
 fn each<T: Sync>(cases: &[T], act: impl Fn(&T) + Sync) {
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
@@ -298,7 +298,7 @@ fn each<T: Sync>(cases: &[T], act: impl Fn(&T) + Sync) {
     });
 }
 
-/// The process that is killed.
+/// Runs as the process to be killed.
 #[test]
 fn child() {
     let Ok(folder) = std::env::var(FOLDER) else { return };
@@ -318,7 +318,7 @@ fn child() {
     });
 }
 
-/// Runs the workload in a process that is killed in the end; returns what it said.
+/// Runs the workload in a child process, kills it, and returns its output.
 fn run_and_kill(folder: &Path, faults: &[Fault]) -> Vec<String> {
     let log: PathBuf = folder.join("stderr");
     let mut child = Command::new(std::env::current_exe().unwrap())
@@ -352,7 +352,7 @@ fn a_killed_process_whose_calls_failed_has_lost_nothing_that_was_answered() {
     let faults = singles(&calls, 3);
     let mut cases: Vec<Vec<Fault>> = faults.iter().map(|fault| vec![fault.clone()]).collect();
     cases.extend(pairs(&faults, 60, &mut Dice(7)));
-    // Calls that never succeed again.
+    // Calls that fail permanently.
     for call in calls.keys().filter(|(kind, _)| matches!(&**kind, "rename" | "sync_dir" | "create" | "sync_data")) {
         for how in [How::Undone, How::Done] {
             cases.push(vec![Fault { call: call.clone(), nth: calls[call] / 2, how, times: ALWAYS }]);
@@ -376,7 +376,7 @@ fn lost_power_after_calls_that_failed_loses_nothing_that_was_answered() {
     each(&cases, |(n, faults)| {
         let folder = copied(template.path());
         let mut dice = Dice(*n as u64);
-        // At the end, or in the midst.
+        // At the end, or midway.
         let fail_in = dice.roll(2).eq(&1).then(|| dice.roll(400) as u32);
         let plan = Plan { faults: faults.clone(), fail_in, die: true, ..Plan::default() };
         let (plan, said) = (Arc::new(Mutex::new(plan)), Mutex::new(Vec::new()));
@@ -395,7 +395,7 @@ fn lost_power_after_calls_that_failed_loses_nothing_that_was_answered() {
     });
 }
 
-/// Runs the workload while calls panic, then checks as after a kill.
+/// Runs the workload with panicking calls, then checks the store as after a kill.
 fn panicking(fault: Fault) -> (Result<(), Error>, Option<Error>) {
     let template = template();
     let folder = copied(template.path());
@@ -427,7 +427,7 @@ fn panics(kind: &str, name: &str, nth: u32, times: u32) -> Fault {
 
 #[test]
 fn a_panic_of_a_thread_of_the_store_is_healed() {
-    // In the checkpoint's thread (the last sync of the folder is the copy's), the copy's, and the engine's own.
+    // Panics in the checkpoint thread (the last directory sync is the copy's), the copy thread and the engine's.
     for fault in [
         panics("sync_dir", "data", 1, 2),
         panics("rename", "store.redb", 0, 1),

@@ -1,4 +1,4 @@
-//! The embedded store against the plain one in memory: the same operations, the same answers.
+//! Checks that the embedded store and the in-memory store return the same results for the same operations.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod scratch;
@@ -13,7 +13,7 @@ use storage::{
     embedded::{Embedded, EmbeddedOptions},
 };
 
-/// One operation; revisions are told as so many before the current one.
+/// An operation. Revisions are offsets back from the current one.
 #[derive(Clone, Debug)]
 enum Op {
     Put { key: u8, size: usize, expect: Guess },
@@ -58,12 +58,12 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// An answer in a form that can be compared.
+/// Formats a result for comparison.
 fn told<T: std::fmt::Debug>(answer: &Result<T, Error>) -> String {
     format!("{answer:?}")
 }
 
-/// Everything about an event but what compaction may have dropped.
+/// Returns an event's contents, except what compaction may have dropped.
 fn brief(event: &Event, oldest: Revision) -> (Revision, String, Option<Bytes>, Option<Revision>, Revision) {
     let previous = event.previous.as_ref().map(|previous| previous.mod_revision).filter(|_| event.revision > oldest);
     (event.revision, event.key.to_string(), event.value.clone(), previous, event.create_revision)
@@ -155,7 +155,7 @@ impl Pair {
     }
 }
 
-/// How many random cases: more with `SOAK` in the environment (`make soak`).
+/// Returns the number of random cases, which is higher with `SOAK` set (`make soak`).
 fn cases() -> u32 {
     if std::env::var_os("SOAK").is_some() { 1280 } else { 64 }
 }
@@ -182,8 +182,8 @@ proptest! {
         });
     }
 
-    /// Callers at the same time: what they were answered must be what some order of their writes gives, and the watch
-    /// tells that order.
+    /// Checks that the results of concurrent callers match a serial order of their writes, and that a watch reports
+    /// that order.
     #[test]
     fn concurrent_writes_are_as_if_done_in_the_order_that_a_watch_tells(
         callers in prop::collection::vec(prop::collection::vec((0u8..4, 0usize..3), 1..20), 2..8),
@@ -200,7 +200,7 @@ proptest! {
                 answered.extend(caller.await.unwrap());
             }
             answered.sort_by_key(|(revision, ..)| *revision);
-            // All answered writes have been delivered; each by its own revision, with what it wrote.
+            // Every acknowledged write was delivered, with its own revision and value.
             let events = recorder.seen().events;
             let told: Vec<_> = events.iter().map(|event| (event.revision, event.key.to_string(), event.value.clone())).collect();
             let expect: Vec<_> =
@@ -220,7 +220,7 @@ proptest! {
     }
 }
 
-/// Writes by what it reads; returns the writes that were done.
+/// Performs read-modify-write operations and returns the successful writes.
 async fn call(store: Arc<Embedded>, ops: Vec<(u8, usize)>) -> Vec<(Revision, String, Expect, Option<Bytes>)> {
     let mut done = Vec::new();
     for (n, kind) in ops {

@@ -1,4 +1,4 @@
-//! Snapshots of the embedded store, and stores brought back to them.
+//! Snapshot and restore of the embedded store.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod faulty;
@@ -71,7 +71,7 @@ async fn a_store_begins_as_a_snapshot_which_stays_as_it_is() {
     let revision = store.snapshot(file.clone()).await.unwrap();
     let (expect, bytes) = (all(&store).await.unwrap(), fs::read(&file).unwrap());
     store.close().await;
-    // Several begin as the same one, and none sees what another writes.
+    // Several stores start from the same snapshot, and none sees another's writes.
     for name in ["one", "two"] {
         let dir = folder.path().join(name);
         assert!(start_from(&file, &dir).unwrap());
@@ -146,14 +146,14 @@ async fn a_snapshot_is_what_was_when_it_was_asked_for_whatever_is_written_while_
     let mut snapshot = store.read_snapshot().await.unwrap();
     let expect = all(&store).await.unwrap();
     let mut bytes = snapshot.next_piece().unwrap().unwrap().to_vec();
-    // Everything is written over, several times, and what was is compacted: pages are used again.
+    // Overwrite everything several times and compact the history, so that pages are reused.
     for round in 1..5 {
         for (n, revision) in revisions.iter_mut().enumerate() {
             let expect = Expect::Revision(*revision);
             *revision = store.put(&format!("/k/{n:04}"), value(round, n), expect, None).await.unwrap();
         }
         store.compact(store.revision().await.unwrap()).await.unwrap();
-        // Each brings all that there is into the database.
+        // Each call flushes everything to the database.
         drop(store.read_snapshot().await.unwrap());
         drop(store.read_snapshot().await.unwrap());
     }
@@ -171,7 +171,7 @@ async fn a_snapshot_is_what_was_when_it_was_asked_for_whatever_is_written_while_
     let left: Vec<_> = fs::read_dir(folder.path().join("data")).unwrap().flatten().map(|e| e.file_name()).collect();
     assert!(!left.iter().any(|name| name == "store.kept"), "{left:?}");
     store.close().await;
-    // The engine finds every page of it in order.
+    // The engine finds every page intact.
     bytes.truncate(bytes.len() - 544);
     fs::write(&file, &bytes).unwrap();
     assert!(redb::Database::open(&file).unwrap().check_integrity().unwrap());
@@ -270,7 +270,7 @@ async fn what_cannot_be_kept_for_a_snapshot_ends_it_and_no_write() {
     store.close().await;
 }
 
-/// Keys that live for an hour, a day and for ever, in a snapshot; then they are gone.
+/// Snapshots keys with TTLs of an hour, a day and none, then deletes them.
 async fn lifetimes(folder: &Path, start: SystemTime) -> PathBuf {
     let options = EmbeddedOptions { wall_clock: Some(start), ..EmbeddedOptions::default() };
     let store = Embedded::open(&folder.join("data"), options).unwrap();
@@ -296,7 +296,7 @@ async fn keys(store: &Embedded) -> Vec<String> {
     all(store).await.unwrap().into_keys().collect()
 }
 
-/// Waits until these keys are left.
+/// Waits until exactly these keys remain.
 async fn left(store: &Embedded, expect: &[&str]) {
     while keys(store).await != expect {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -308,7 +308,7 @@ async fn keys_come_back_with_what_is_left_of_their_ttl() {
     let folder = scratch::folder();
     let start = SystemTime::now();
     let file = lifetimes(folder.path(), start).await;
-    // Half an hour later all are brought back.
+    // Half an hour later, all keys are restored.
     let store = open_at(folder.path(), start + HOUR / 2).await;
     assert_eq!(restore_into(&store, file.clone()).await.unwrap(), Restored { written: 3, deleted: 0 });
     assert_eq!(keys(&store).await, ["/day", "/ever", "/hour"]);
@@ -328,7 +328,7 @@ async fn keys_that_have_expired_since_do_not_come_back() {
     let start = SystemTime::now();
     let file = lifetimes(folder.path(), start).await;
     let store = open_at(folder.path(), start + 2 * HOUR).await;
-    // Another key of that name is not in the snapshot any more, so it goes; and a TTL is part of what comes back.
+    // The snapshot's key has expired, so a new key of that name is deleted. TTLs are restored too.
     create(&*store, "/hour", "another").await;
     create(&*store, "/day", "v").await;
     assert_eq!(restore_into(&store, file).await.unwrap(), Restored { written: 2, deleted: 1 });

@@ -1,4 +1,4 @@
-//! Which state the store had at a time, for how long it is kept, and what differs between two states.
+//! Point-in-time reads, history retention, and diffs between two states.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod scratch;
@@ -81,7 +81,7 @@ async fn history_is_kept_for_as_long_as_it_is_to_be() {
     let first = put(&store, "/a", "1").await;
     let second = put(&store, "/a", "2").await;
     store.close().await;
-    // What was last before the hour began is the oldest state that can be asked for.
+    // The last state before the hour began is the oldest that can be queried.
     let store = open(folder.path(), start + HOUR * 2, options());
     let third = put(&store, "/a", "3").await;
     put(&store, "/a", "4").await;

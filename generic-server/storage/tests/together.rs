@@ -1,4 +1,4 @@
-//! Several keys written as one, and reads by revision.
+//! Atomic multi-key writes, and reads by revision.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod scratch;
@@ -97,7 +97,7 @@ async fn a_copy_that_is_asked_for_gives_room_back_while_the_store_serves() {
     }
     let last = store.revision().await.unwrap();
     store.compact(last).await.unwrap();
-    // What compaction drops goes in checkpoints, and the copy has what is left then.
+    // Checkpoints remove compacted data, and the copy contains the rest.
     while store.values(&[2]).unwrap() != [None] {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }

@@ -1,4 +1,4 @@
-//! What the embedded store does beside reads and writes: expiry, compaction, room given back, quick starts.
+//! Maintenance in the embedded store: expiry, compaction, space reclamation and fast startup.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod faulty;
@@ -26,7 +26,7 @@ async fn exists(store: &Embedded, key: &str) -> bool {
     store.get(key).await.unwrap().0.is_some()
 }
 
-/// A store on the same folder, opened while the wall clock shows this.
+/// Opens a store in the directory at the given wall-clock time.
 fn open_at(folder: &tempfile::TempDir, wall_clock: SystemTime) -> Arc<Embedded> {
     Embedded::open(folder.path(), EmbeddedOptions { wall_clock: Some(wall_clock), ..EmbeddedOptions::default() })
         .unwrap()
@@ -45,7 +45,7 @@ async fn keys_expire_across_restarts_and_clocks_that_jump() {
     let store = open_at(&folder, now + HOUR / 2);
     assert!(exists(&store, "/hour").await);
     store.close().await;
-    // The clock was set back by a year: time neither stands still for the key nor gives it a year more.
+    // The clock is set back a year: the key's TTL neither pauses nor grows by a year.
     let store = open_at(&folder, now - 365 * 24 * HOUR);
     assert!(exists(&store, "/hour").await);
     let brief = store.put("/brief", value, Expect::Absent, Some(Duration::from_millis(200))).await.unwrap();
@@ -58,7 +58,7 @@ async fn keys_expire_across_restarts_and_clocks_that_jump() {
         "deadlines follow the store's own clock"
     );
     store.close().await;
-    // Two hours after the start, by the clock: the hour is over, the day is not.
+    // Two wall-clock hours after the start, the one-hour TTL has expired but the one-day TTL has not.
     let store = open_at(&folder, now + 2 * HOUR);
     let recorder = Recorder::new();
     let _watch = store.watch("/", 0, recorder.clone()).await.unwrap();
@@ -80,7 +80,7 @@ async fn history_is_compacted_in_the_background_and_its_room_used_again() {
     let mut slowest = Duration::ZERO;
     let (begun, mut rounds, mut written) = (Instant::now(), 0, 1_000_000);
     let mut size = u64::MAX;
-    // However slow the disk: until history was dropped several times, and what was dropped made room.
+    // However slow the disk, continue until several compactions have run and freed space.
     while store.compacted_revision().await.unwrap() < 400 || size > written / 2 {
         for (n, revision) in revisions.iter_mut().enumerate() {
             let start = Instant::now();
@@ -140,7 +140,7 @@ async fn unused_room_is_given_back_while_serving() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_copy_is_begun_for_which_there_is_no_room() {
     let folder = scratch::folder();
-    // Room for writes alone: no copy of the empty store is under way when the value comes.
+    // Enough space for writes only, so no copy of the empty store is in progress when the value arrives.
     let plan = Arc::new(Mutex::new(Plan { used: Some(1 << 40), free: Some(7 << 20), ..Plan::default() }));
     let options = EmbeddedOptions {
         files: faulty_beside(&plan, folder.path()),
@@ -149,7 +149,7 @@ async fn no_copy_is_begun_for_which_there_is_no_room() {
     };
     let store = Embedded::open(&folder.path().join("data"), options).unwrap();
     store.put("/big", Bytes::from(vec![b'x'; 1 << 20]), Expect::Absent, None).await.unwrap();
-    // Room for a copy of the empty store, not of this one.
+    // Enough space to copy the empty store, but not this one.
     plan.lock().unwrap().free = Some(9 << 20);
     let count = |kind, name| plan.lock().unwrap().count(kind, name);
     let made = count("create", "store.redb.new");
@@ -194,7 +194,7 @@ async fn a_store_of_ten_thousand_keys_opens_quickly_even_after_a_crash() {
     for n in 0..10_000 {
         store.put(&format!("/registry/configmaps/default/{n:05}"), value.clone(), Expect::Absent, None).await.unwrap();
     }
-    // What a crash leaves: the files as they are at one moment, not closed.
+    // Simulate a crash: the files at one instant, without closing them.
     let crashed = folder.path().join("crashed");
     copy_at_one_moment(&data, &crashed).await;
     store.close().await;
@@ -202,7 +202,7 @@ async fn a_store_of_ten_thousand_keys_opens_quickly_even_after_a_crash() {
     let store = Embedded::open(&crashed, EmbeddedOptions::default()).unwrap();
     let taken = begun.elapsed();
     assert_eq!(store.count("/registry/").await.unwrap(), 10_000);
-    // Unoptimised, beside other tests, and perhaps on a slow machine; the benchmark shows the real figure.
+    // Allows for a debug build, concurrent tests and a slow machine; the benchmark gives the real figure.
     assert!(taken < Duration::from_secs(20), "{taken:?}");
     store.close().await;
 }

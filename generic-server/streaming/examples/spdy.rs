@@ -1,4 +1,5 @@
-//! Both ends of a SPDY connection in one process: a client opens a stream and sends, a server takes it and answers.
+//! Both ends of a SPDY connection in one process: a client opens a stream and sends, and a server accepts it and
+//! responds.
 
 use streaming::spdy::{Connection, Headers, SpdyError};
 

@@ -1,12 +1,12 @@
 //! The multiplexed streaming protocols used by kubelets and their clients.
 //!
-//! `spdy` is SPDY/3.1 for both ends, `websocket` the server's end of WebSockets. `remote_command` translates a WebSocket
-//! that carries the channels of a command (`v5.channel.k8s.io`) into the SPDY streams that kubelets know; `tunnel` carries
-//! SPDY itself through a WebSocket, and `reader` sends what is read to one. `throttle` limits how fast bytes go. Nothing
-//! here knows of HTTP clients or of pods: callers bring connections.
+//! `spdy` implements both ends of SPDY/3.1, and `websocket` the server end of WebSockets. `remote_command` translates a
+//! WebSocket carrying a command's channels (`v5.channel.k8s.io`) into the SPDY streams kubelets support. `tunnel`
+//! carries SPDY itself over a WebSocket, and `reader` streams a reader's output to one. `throttle` limits the byte
+//! rate. The crate knows nothing of HTTP clients or pods: callers supply the connections.
 //!
-//! Memory is bounded by constants, whatever the other end sends: messages and frames are handed on in pieces of at most
-//! [`PIECE`] bytes, queues have a few places, and who does not take what is sent holds up who sends it.
+//! Memory use is bounded by constants, whatever the peer sends: messages and frames are forwarded in pieces of at most
+//! [`PIECE`] bytes, queues are short, and a slow receiver applies backpressure to the sender.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -15,19 +15,19 @@ use crate::websocket::{Frame, Idle, NORMAL, WebSocketReader, sink};
 /// The encoding of outgoing messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// As it is.
+    /// Raw binary messages.
     Binary,
-    /// As text, which it is.
+    /// Text messages, for data that is already text.
     Text,
-    /// In Base64, each message for itself.
+    /// Base64, with each message encoded separately.
     Base64,
 }
 
-/// What a message holds at most, before it is encoded (upstream: the same).
+/// Maximum message size in bytes before encoding (same as upstream).
 const MESSAGE: usize = 2048;
-/// What a client's frame may hold; nobody reads it.
+/// Maximum size in bytes of a client frame, whose content is ignored.
 const MAX_FRAME: u64 = 32 << 20;
-/// How long a client may take to take the last message.
+/// Timeout for the client to receive the final message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// Selects the client's first supported subprotocol (`binary.k8s.io` or `base64.binary.k8s.io`) and its encoding, or no
@@ -46,7 +46,7 @@ pub fn choose<'a>(asked: impl IntoIterator<Item = &'a str>) -> Option<(Option<&'
 
 /// An asynchronous source of bytes.
 pub trait Pieces: Send {
-    /// The next ones; `None` at the end.
+    /// Returns the next piece, or `None` at the end.
     fn next(&mut self) -> impl Future<Output = Option<Bytes>> + Send;
 }
 
@@ -61,7 +61,7 @@ where
     messages(client, encoding, Parts { pieces, left: Bytes::new(), has_begun: false }).await;
 }
 
-/// Pieces in parts, with an empty one before them.
+/// Splits pieces into parts, preceded by an empty part.
 struct Parts<P> {
     pieces: P,
     left: Bytes,
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(choose(["v4.channel.k8s.io"]), None);
     }
 
-    /// These pieces, one after the other.
+    /// Yields the given pieces in order.
     struct Given(Vec<&'static [u8]>);
 
     impl Pieces for Given {
@@ -141,7 +141,7 @@ mod tests {
         }
     }
 
-    /// Nothing ever.
+    /// Never yields anything.
     struct Silence;
 
     impl Pieces for Silence {

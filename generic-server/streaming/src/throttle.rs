@@ -12,13 +12,13 @@ use crate::PIECE;
 /// A rate in bytes per second.
 pub type Rate = NonZeroU64;
 
-/// In how many parts of a second the bytes of a second are spread.
+/// Number of intervals over which each second's bytes are spread.
 const PARTS: u64 = 10;
 
 /// A bandwidth limiter for one direction. Unlimited if no rate is set.
 pub struct Throttle {
     rate: Option<Rate>,
-    /// What may go now, in bytes times nanoseconds: no fraction of a byte is lost.
+    /// Available credit in byte-nanoseconds, so that fractions of a byte are not lost.
     credit: u128,
     filled: Instant,
 }
@@ -26,7 +26,7 @@ pub struct Throttle {
 const SECOND: u128 = 1_000_000_000;
 
 impl Throttle {
-    /// A throttle that starts with as much as a tenth of a second is worth.
+    /// Creates a throttle with a tenth of a second's credit.
     pub fn new(rate: Option<Rate>) -> Self {
         let credit = rate.map_or(0, Self::most);
         Self { rate, credit, filled: Instant::now() }
@@ -36,7 +36,7 @@ impl Throttle {
         u128::from((rate.get() / PARTS).max(1)) * SECOND
     }
 
-    /// Waits until some of so many bytes (more than none) may go, and says how many.
+    /// Waits until some of the `wanted` bytes (nonzero) may be sent, and returns how many.
     pub async fn some_of(&mut self, wanted: usize) -> usize {
         let Some(rate) = self.rate else { return wanted };
         loop {
@@ -44,7 +44,7 @@ impl Throttle {
             let earned = (now - self.filled).as_nanos() * u128::from(rate.get());
             self.filled = now;
             self.credit = (self.credit + earned).min(Self::most(rate));
-            // Small change is saved up: a wake-up for each byte would cost more than the byte.
+            // Let credit accumulate, because a wakeup per byte would cost more than the byte.
             let enough = Self::most(rate).min(wanted as u128 * SECOND);
             if self.credit >= enough {
                 let allowed = usize::try_from(self.credit / SECOND).unwrap_or(wanted).min(wanted);
@@ -56,7 +56,7 @@ impl Throttle {
         }
     }
 
-    /// Copies until there is nothing more to read.
+    /// Copies until EOF.
     ///
     /// # Errors
     /// Reading or writing fails.
@@ -92,14 +92,14 @@ where
     {
         let (mut a_in, mut a_out) = tokio::io::split(&mut a);
         let (mut b_in, mut b_out) = tokio::io::split(&mut b);
-        // Either end may just go away: that is how such connections end.
+        // These connections normally end with either side disconnecting.
         tokio::select! {
             _ = Throttle::new(rate).copy(&mut a_in, &mut b_out) => {}
             _ = Throttle::new(rate).copy(&mut b_in, &mut a_out) => {}
         }
     }
     let farewell = async { tokio::join!(a.shutdown(), b.shutdown()) };
-    // Who does not take it is left without it.
+    // Give up if a peer does not accept the shutdown in time.
     let _ = tokio::time::timeout(Duration::from_secs(10), farewell).await;
 }
 
@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
 
-    /// How long copying takes, in milliseconds.
+    /// Returns how long copying takes, in milliseconds.
     async fn time(bytes: usize, rate: u64) -> u128 {
         let start = Instant::now();
         let mut copied = Vec::new();
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!(time(1 << 20, 0).await, 0, "no limit");
         for (bytes, rate, expect) in [(10_000, 1000, 9_900), (100_000, 100_000, 900), (5, 1, 4_000), (100, 1000, 0)] {
             let took = time(bytes, rate).await;
-            // The clock of tests goes in milliseconds.
+            // The test clock has millisecond resolution.
             assert!((expect..=expect + expect / 50 + 100).contains(&took), "{bytes} at {rate}: {took}");
         }
     }

@@ -18,7 +18,7 @@ use crate::{
 pub const PREFIX: &str = "SPDY/3.1+";
 const SUFFIX: &str = ".k8s.io";
 
-/// How long a client may take to take the last message.
+/// Timeout for the client to receive the final message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// Returns the stream protocol that a subprotocol tunnels, or `None` if it is not a tunnel.
@@ -38,7 +38,7 @@ where
     let writer = AbortOnDropHandle::new(tokio::spawn(writer));
     let reader = WebSocketReader::new(read_half, sink.clone(), idle, u64::MAX >> 1);
     let (mut from, mut to) = tokio::io::split(backend);
-    // Either end may just go away: that is how such connections end.
+    // These connections normally end with either side disconnecting.
     tokio::select! {
         _ = unpack(reader, &mut to, rate) => {}
         _ = pack(&mut from, &sink, rate) => {}

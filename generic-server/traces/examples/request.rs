@@ -1,4 +1,4 @@
-//! Begins the span of a request, makes another one below it, and shows what a call to somebody else would carry.
+//! Starts a request span and a child span, and prints what an outgoing call would propagate.
 
 use std::{pin::pin, time::SystemTime};
 
@@ -7,7 +7,7 @@ use traces::{Losses, Parent, Tracer};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
-    // One million of a million: every trace is kept.
+    // A million per million: every trace is sampled.
     let (tracer, _exporter) = Tracer::new(1_000_000, Losses::default());
     let request =
         tracer.request(Parent::None, ("GET", "3f0d6ad5"), SystemTime::now(), |a| a.text("url.path", "/api/v1/pods"));

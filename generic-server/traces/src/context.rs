@@ -4,23 +4,23 @@ use std::{fmt, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// The headers that say of which trace a request is part.
+/// The trace context propagation headers.
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
 const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
 const BAGGAGE: HeaderName = HeaderName::from_static("baggage");
 
-/// Longer ones are not carried on (W3C: what must be carried at least).
+/// Longer values are not propagated (the minimum W3C requires).
 const MAX_TRACESTATE: usize = 512;
 const MAX_BAGGAGE: usize = 8192;
 
 /// The identity of a span and its trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Context {
-    /// The trace.
+    /// The trace ID.
     pub trace: [u8; 16],
-    /// The span in it.
+    /// The span ID.
     pub span: [u8; 8],
-    /// Whether the trace is kept.
+    /// Whether the trace is sampled.
     pub sampled: bool,
 }
 
@@ -29,21 +29,21 @@ pub struct Context {
 pub struct Carried {
     tracestate: Option<HeaderValue>,
     baggage: Option<HeaderValue>,
-    /// By what the audit log calls the request. It stays in this process.
+    /// The request's audit ID, which is not propagated beyond this process.
     pub(crate) audit_id: Option<Arc<str>>,
 }
 
 /// A remote span referenced by a request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remote {
-    /// The span.
+    /// The remote span's context.
     pub context: Context,
-    /// What goes along.
+    /// The values propagated with it.
     pub carried: Carried,
 }
 
 impl Remote {
-    /// Reads the headers of a request.
+    /// Extracts the remote context from request headers.
     pub fn of(headers: &HeaderMap) -> Option<Self> {
         let context = Context::parse(headers.get(TRACEPARENT)?.to_str().ok()?)?;
         let short = |name, most| headers.get(name).filter(|value: &&HeaderValue| value.len() <= most).cloned();
@@ -57,23 +57,23 @@ impl Remote {
 }
 
 impl Carried {
-    /// The same in a request that has this audit id.
+    /// Returns these values with the given audit ID.
     pub(crate) fn of_request(self, audit_id: Option<&str>) -> Self {
         Carried { audit_id: audit_id.map(Into::into), ..self }
     }
 
-    /// The baggage alone: it belongs to a request, whatever its trace.
+    /// Returns a copy without the tracestate. Baggage belongs to the request, regardless of its trace.
     pub(crate) fn without_state(&self) -> Self {
         Carried { tracestate: None, ..self.clone() }
     }
 
-    /// The tracestate as text.
+    /// Returns the tracestate as a string.
     pub(crate) fn state(&self) -> String {
         let text = self.tracestate.as_ref().and_then(|state| state.to_str().ok());
         text.unwrap_or_default().to_owned()
     }
 
-    /// Writes the headers of a request that is part of `context`.
+    /// Injects the headers for a request within `context`.
     pub(crate) fn write(&self, context: &Context, headers: &mut HeaderMap) {
         let parent = HeaderValue::from_str(&context.to_string());
         headers.insert(TRACEPARENT, parent.expect("digits and dashes make a header"));
@@ -86,7 +86,7 @@ impl Carried {
 }
 
 impl Context {
-    /// Reads a `traceparent`: `00-TRACE-SPAN-FLAGS`. A newer version may have more behind it.
+    /// Parses a `traceparent`: `00-TRACE-SPAN-FLAGS`. Newer versions may have trailing fields.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.trim().split('-');
         let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
@@ -100,12 +100,12 @@ impl Context {
         is_one.then_some(Context { trace, span, sampled: flags & 1 == 1 })
     }
 
-    /// A new trace, which is not kept yet.
+    /// Creates a new trace, initially unsampled.
     pub(crate) fn root() -> Self {
         Context { trace: uuid::Uuid::new_v4().into_bytes(), span: new_span(), sampled: false }
     }
 
-    /// Another span of the same trace.
+    /// Creates a context for a new span in the same trace.
     pub(crate) fn child(&self) -> Self {
         Context { span: new_span(), ..*self }
     }
@@ -113,7 +113,7 @@ impl Context {
 
 fn new_span() -> [u8; 8] {
     let bytes = uuid::Uuid::new_v4().into_bytes();
-    // The fixed bits of one half meet random ones of the other.
+    // The fixed bits of one half are XORed with random bits of the other.
     std::array::from_fn(|i| bytes[i] ^ bytes[15 - i])
 }
 
@@ -135,7 +135,7 @@ fn digits<const N: usize>(text: &str) -> Option<[u8; N]> {
 }
 
 impl fmt::Display for Context {
-    /// As a `traceparent`.
+    /// Formats the context as a `traceparent`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("00-")?;
         self.trace.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;

@@ -19,14 +19,14 @@ use crate::{
     queue::{Ended, Losses},
 };
 
-/// So many spans are sent at once, or as many as there are after so long (the same).
+/// Maximum number of spans per batch, and the delay after which a partial batch is sent (OpenTelemetry's defaults).
 const BATCH: usize = 512;
 const LINGER: Duration = Duration::from_secs(5);
-/// How long the collector may take.
+/// Timeout for calls to the collector.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// A collector that fails is told of so often.
+/// Minimum interval between log messages about a failing collector.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-/// Which names of attributes the resource uses.
+/// The schema URL for the resource's attribute names.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
 
 /// The collector's address. As in upstream, the connection is unencrypted.
@@ -34,7 +34,7 @@ const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
 pub enum Destination {
     /// `host:port`
     Tcp(String),
-    /// A socket of the host; one that begins with a zero byte has no file.
+    /// A Unix socket, which is abstract if the path starts with a zero byte.
     Unix(PathBuf),
 }
 
@@ -59,13 +59,13 @@ impl Exporter {
         Exporter { waiting, losses }
     }
 
-    /// Takes the next span, if one waits.
+    /// Takes the next queued span, if any.
     #[cfg(test)]
     pub(crate) fn next(&mut self) -> Option<Ended> {
         self.waiting.try_recv().ok()
     }
 
-    /// Sends until it is to end, and then what is left. The names say whose spans they are.
+    /// Exports spans until canceled, then flushes the rest. `service` and `instance` identify their source.
     pub async fn run(
         mut self,
         destination: Destination,
@@ -106,7 +106,7 @@ impl Exporter {
         }
     }
 
-    /// Waits for a batch. False: nobody makes spans any more.
+    /// Waits for a batch. Returns false once all span producers are gone.
     async fn gather(&mut self, spans: &mut Vec<Ended>) -> bool {
         let Some(first) = self.waiting.recv().await else { return false };
         spans.push(first);
@@ -120,7 +120,7 @@ impl Exporter {
 impl Destination {
     fn channel(self, dial: Option<Dial>) -> Channel {
         let endpoint = Endpoint::from_static("http://collector").connect_timeout(TIMEOUT);
-        // The connector knows where to, whatever address it is given.
+        // The connector knows the destination and ignores the URI.
         let connector = tower::service_fn(move |_: Uri| {
             let (destination, dial) = (self.clone(), dial.clone());
             async move { destination.connect(dial).await.map(TokioIo::new) }
@@ -141,7 +141,7 @@ impl Destination {
     }
 }
 
-/// The spans by who made them.
+/// Groups spans by instrumentation scope.
 fn by_scope(spans: Vec<Ended>) -> Vec<ScopeSpans> {
     let mut scopes: BTreeMap<(&str, &str), Vec<otlp::Span>> = BTreeMap::new();
     for Ended { instrument, span } in spans {

@@ -1,12 +1,12 @@
 //! Request tracing: components create spans, which are exported to an OpenTelemetry collector (OTLP over gRPC).
 //!
-//! A [`Tracer`] makes the span of a request and decides whether its trace is kept: by the parent that a client names, if the
-//! client may do that, else by chance. While [`Span::within`] polls a future that span is the current one of the thread,
-//! and whatever happens in it makes spans below it ([`span`]), notes events, and tells others about it ([`inject`]). Where
-//! no span is current, and for traces that are not kept, all of that is one look at a variable of the thread.
+//! A [`Tracer`] creates a request's span and decides whether its trace is sampled: by the client's parent span if the
+//! client is trusted, otherwise at random. While [`Span::within`] polls a future, that span is the thread's current
+//! span, and the future can create child spans ([`span`]), record events and propagate the context ([`inject`]).
+//! Without a current span, or in an unsampled trace, all this costs one thread-local read.
 //!
-//! Spans that have ended wait for the [`Exporter`] in a queue of a fixed length. What finds no room, and what the collector
-//! does not take, is lost and counted: nobody waits for a collector.
+//! Ended spans wait for the [`Exporter`] in a bounded queue. Spans that do not fit or that the collector does not
+//! accept are dropped and counted, so nothing blocks on a collector.
 //!
 //! ```
 //! use std::time::SystemTime;
@@ -19,9 +19,9 @@
 //! assert!(!traces::span("no span is current here", |_| {}).is_kept());
 //! ```
 //!
-//! The messages of OTLP are written down here ([`otlp`]), and sent by the gRPC client that etcd is reached with. The crates
-//! of the OpenTelemetry project bring a second pipeline of attributes, processors and resources, and eight further crates,
-//! for what are two hundred lines.
+//! The OTLP messages are defined here ([`otlp`]) and sent with the gRPC client used for etcd. The OpenTelemetry crates
+//! would add a second pipeline of attributes, processors and resources, plus eight more crates, to replace two hundred
+//! lines.
 
 mod context;
 mod export;

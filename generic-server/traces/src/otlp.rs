@@ -8,7 +8,7 @@ pub const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/E
 /// An export request to a collector.
 #[derive(Clone, PartialEq, Message)]
 pub struct ExportRequest {
-    /// Spans by whose they are.
+    /// Spans grouped by resource.
     #[prost(message, repeated, tag = "1")]
     pub resource_spans: Vec<ResourceSpans>,
 }
@@ -23,10 +23,10 @@ pub struct ResourceSpans {
     /// The process.
     #[prost(message, optional, tag = "1")]
     pub resource: Option<Resource>,
-    /// Its spans by what has made them.
+    /// Its spans, grouped by instrumentation scope.
     #[prost(message, repeated, tag = "2")]
     pub scope_spans: Vec<ScopeSpans>,
-    /// Which names of attributes are used.
+    /// The schema URL for attribute names.
     #[prost(string, tag = "3")]
     pub schema_url: String,
 }
@@ -34,7 +34,7 @@ pub struct ResourceSpans {
 /// The attributes that identify a process.
 #[derive(Clone, PartialEq, Message)]
 pub struct Resource {
-    /// Its attributes.
+    /// The resource's attributes.
     #[prost(message, repeated, tag = "1")]
     pub attributes: Vec<KeyValue>,
 }
@@ -42,10 +42,10 @@ pub struct Resource {
 /// The spans from one instrumentation scope.
 #[derive(Clone, PartialEq, Message)]
 pub struct ScopeSpans {
-    /// The part.
+    /// The instrumentation scope.
     #[prost(message, optional, tag = "1")]
     pub scope: Option<Scope>,
-    /// Its spans.
+    /// The scope's spans.
     #[prost(message, repeated, tag = "2")]
     pub spans: Vec<Span>,
 }
@@ -53,10 +53,10 @@ pub struct ScopeSpans {
 /// An instrumentation scope.
 #[derive(Clone, PartialEq, Message)]
 pub struct Scope {
-    /// Its name.
+    /// The scope's name.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Its version.
+    /// The scope's version.
     #[prost(string, tag = "2")]
     pub version: String,
 }
@@ -64,43 +64,43 @@ pub struct Scope {
 /// One span.
 #[derive(Clone, PartialEq, Message)]
 pub struct Span {
-    /// 16 bytes.
+    /// The 16-byte trace ID.
     #[prost(bytes = "vec", tag = "1")]
     pub trace_id: Vec<u8>,
-    /// 8 bytes.
+    /// The 8-byte span ID.
     #[prost(bytes = "vec", tag = "2")]
     pub span_id: Vec<u8>,
-    /// What others say of the trace.
+    /// The propagated tracestate.
     #[prost(string, tag = "3")]
     pub trace_state: String,
-    /// 8 bytes, or none.
+    /// The 8-byte parent span ID, or empty.
     #[prost(bytes = "vec", tag = "4")]
     pub parent_span_id: Vec<u8>,
-    /// What was done.
+    /// The operation name.
     #[prost(string, tag = "5")]
     pub name: String,
     /// `SPAN_KIND_…`
     #[prost(int32, tag = "6")]
     pub kind: i32,
-    /// Since 1970.
+    /// Start time in nanoseconds since the Unix epoch.
     #[prost(fixed64, tag = "7")]
     pub start_time_unix_nano: u64,
-    /// Since 1970.
+    /// End time in nanoseconds since the Unix epoch.
     #[prost(fixed64, tag = "8")]
     pub end_time_unix_nano: u64,
-    /// What is said of it.
+    /// The span's attributes.
     #[prost(message, repeated, tag = "9")]
     pub attributes: Vec<KeyValue>,
-    /// What happened in it.
+    /// Events recorded during the span.
     #[prost(message, repeated, tag = "11")]
     pub events: Vec<Event>,
-    /// Spans of other traces that have to do with it.
+    /// Related spans in other traces.
     #[prost(message, repeated, tag = "13")]
     pub links: Vec<Link>,
-    /// What came of it.
+    /// The span's outcome.
     #[prost(message, optional, tag = "15")]
     pub status: Option<Status>,
-    /// Of the trace; and whether the parent is of another process.
+    /// The trace flags, and whether the parent is remote.
     #[prost(fixed32, tag = "16")]
     pub flags: u32,
 }
@@ -108,13 +108,13 @@ pub struct Span {
 /// A timestamped event within a span.
 #[derive(Clone, PartialEq, Message)]
 pub struct Event {
-    /// Since 1970.
+    /// Nanoseconds since the Unix epoch.
     #[prost(fixed64, tag = "1")]
     pub time_unix_nano: u64,
-    /// What happened.
+    /// The event name.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// What is said of it.
+    /// The event's attributes.
     #[prost(message, repeated, tag = "3")]
     pub attributes: Vec<KeyValue>,
 }
@@ -122,16 +122,16 @@ pub struct Event {
 /// A link to a span in another trace.
 #[derive(Clone, PartialEq, Message)]
 pub struct Link {
-    /// 16 bytes.
+    /// The 16-byte trace ID.
     #[prost(bytes = "vec", tag = "1")]
     pub trace_id: Vec<u8>,
-    /// 8 bytes.
+    /// The 8-byte span ID.
     #[prost(bytes = "vec", tag = "2")]
     pub span_id: Vec<u8>,
-    /// What others say of that trace.
+    /// The linked trace's tracestate.
     #[prost(string, tag = "3")]
     pub trace_state: String,
-    /// As those of a span.
+    /// Flags, as for a span.
     #[prost(fixed32, tag = "6")]
     pub flags: u32,
 }
@@ -139,10 +139,10 @@ pub struct Link {
 /// The outcome of a span.
 #[derive(Clone, PartialEq, Message)]
 pub struct Status {
-    /// Why it failed.
+    /// The error message.
     #[prost(string, tag = "2")]
     pub message: String,
-    /// 0: nothing is said, 2: it failed.
+    /// 0 for unset, 2 for error.
     #[prost(int32, tag = "3")]
     pub code: i32,
 }
@@ -150,10 +150,10 @@ pub struct Status {
 /// An attribute.
 #[derive(Clone, PartialEq, Message)]
 pub struct KeyValue {
-    /// Its name.
+    /// The attribute name.
     #[prost(string, tag = "1")]
     pub key: String,
-    /// Its value.
+    /// The attribute value.
     #[prost(message, optional, tag = "2")]
     pub value: Option<AnyValue>,
 }
@@ -161,7 +161,7 @@ pub struct KeyValue {
 /// A value.
 #[derive(Clone, PartialEq, Message)]
 pub struct AnyValue {
-    /// Of one of these types.
+    /// The typed value.
     #[prost(oneof = "Any", tags = "1, 2, 3")]
     pub value: Option<Any>,
 }
@@ -169,19 +169,19 @@ pub struct AnyValue {
 /// The types of values.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Any {
-    /// Text.
+    /// A string.
     #[prost(string, tag = "1")]
     Text(String),
-    /// A truth.
+    /// A boolean.
     #[prost(bool, tag = "2")]
     Bool(bool),
-    /// A number.
+    /// An integer.
     #[prost(int64, tag = "3")]
     Int(i64),
 }
 
 impl KeyValue {
-    /// An attribute.
+    /// Creates an attribute.
     pub fn new(key: &str, value: Any) -> Self {
         KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(value) }) }
     }

@@ -5,25 +5,25 @@ use tokio::sync::mpsc;
 
 use crate::otlp;
 
-/// So many spans wait to be sent; more are lost (OpenTelemetry's default).
+/// Maximum number of queued spans (OpenTelemetry's default). Further spans are dropped.
 pub(crate) const LENGTH: usize = 2048;
 
 /// The server component that creates a span.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Instrument {
-    /// Its name.
+    /// The scope's name.
     pub name: &'static str,
-    /// Its version; empty: none.
+    /// The scope's version, or empty.
     pub version: &'static str,
 }
 
-/// Spans of what the server does itself.
+/// The scope for the server's internal spans.
 pub(crate) static COMPONENT: Instrument = Instrument { name: "k8s.io/component-base/tracing", version: "" };
-/// Spans of requests, that come in and that go out.
+/// The scope for incoming and outgoing requests.
 pub(crate) static HTTP: Instrument =
     Instrument { name: "go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp", version: "0.65.0" };
 
-/// A span that has ended, and who made it.
+/// An ended span and its instrumentation scope.
 pub(crate) struct Ended {
     pub(crate) instrument: &'static Instrument,
     pub(crate) span: otlp::Span,
@@ -42,12 +42,12 @@ impl Default for Losses {
 }
 
 impl Losses {
-    /// Has them shown among these metrics.
+    /// Registers the counters with a metrics registry.
     pub fn register(&self, registry: &prometheus::Registry) {
         for reason in ["queue_full", "export_failed"] {
             self.0.with_label_values(&[reason]);
         }
-        // Another tracer of the same process (of a test) may be shown there already.
+        // In tests, another tracer in the same process may already be registered.
         let _ = registry.register(Box::new(self.0.clone()));
     }
 
@@ -59,13 +59,13 @@ impl Losses {
         self.0.with_label_values(&["export_failed"]).inc_by(count as u64);
     }
 
-    /// How many there were.
+    /// Returns the total number of dropped spans.
     pub fn total(&self) -> u64 {
         ["queue_full", "export_failed"].iter().map(|reason| self.0.with_label_values(&[reason]).get()).sum()
     }
 }
 
-/// Where spans go that have ended.
+/// The queue of ended spans.
 #[derive(Clone)]
 pub(crate) struct Queue {
     ended: mpsc::Sender<Ended>,
@@ -73,13 +73,13 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// A queue, and its other end.
+    /// Creates a queue and its receiver.
     pub(crate) fn new(losses: Losses) -> (Self, mpsc::Receiver<Ended>) {
         let (ended, waiting) = mpsc::channel(LENGTH);
         (Queue { ended, losses }, waiting)
     }
 
-    /// Hands a span over. Nobody waits for room.
+    /// Enqueues a span without waiting for capacity.
     pub(crate) fn put(&self, ended: Ended) {
         if self.ended.try_send(ended).is_err() {
             self.losses.no_room(1);

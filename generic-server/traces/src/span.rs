@@ -17,25 +17,25 @@ use crate::{
     queue::{COMPONENT, Ended, HTTP, Instrument, Queue},
 };
 
-/// So many attributes, and so many events, a span has (OpenTelemetry's limits).
+/// Maximum number of attributes, and of events, per span (OpenTelemetry's limits).
 const MAX_COUNT: usize = 128;
-/// So long are the values of attributes, in bytes: what a client sends has no room in the queue beyond that. Differs:
-/// upstream keeps any length.
+/// Maximum attribute value length in bytes, which bounds client-supplied data in the queue. Differs: upstream keeps any
+/// length.
 const MAX_TEXT: usize = 1024;
 
 /// The role of a span in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpanKind {
-    /// Neither.
+    /// Neither server nor client.
     Internal = 1,
-    /// The one that answers.
+    /// The side that handles a request.
     Server = 2,
-    /// The one that asks.
+    /// The side that sends a request.
     Client = 3,
 }
 
 thread_local! {
-    /// The span that whatever runs now belongs to.
+    /// The thread's current span.
     static CURRENT: RefCell<Option<Arc<Active>>> = const { RefCell::new(None) };
 }
 
@@ -44,18 +44,18 @@ thread_local! {
 #[must_use]
 pub struct Span(Option<Arc<Active>>);
 
-/// A span as those know it who are in it.
+/// A span as seen by the code running within it.
 pub(crate) struct Active {
     pub(crate) context: Context,
     pub(crate) carried: Carried,
-    /// What is said of it; `None`: nothing is kept.
+    /// The recorded data, or `None` if the span is not recorded.
     recording: Option<Recording>,
 }
 
 struct Recording {
     queue: Queue,
     instrument: &'static Instrument,
-    /// `None`: the span has ended.
+    /// `None` once the span has ended.
     span: Mutex<Option<otlp::Span>>,
 }
 
@@ -64,7 +64,7 @@ struct Recording {
 pub struct Attributes(Vec<KeyValue>);
 
 impl Attributes {
-    /// Adds text.
+    /// Adds a string attribute.
     pub fn text(&mut self, key: &str, value: impl AsRef<str>) {
         let value = value.as_ref();
         let mut end = value.len().min(MAX_TEXT);
@@ -74,19 +74,19 @@ impl Attributes {
         self.add(key, Any::Text(value[..end].to_owned()));
     }
 
-    /// Adds text, if there is some.
+    /// Adds a string attribute unless it is empty.
     pub fn text_if(&mut self, key: &str, value: impl AsRef<str>) {
         if !value.as_ref().is_empty() {
             self.text(key, value);
         }
     }
 
-    /// Adds a number.
+    /// Adds an integer attribute.
     pub fn int(&mut self, key: &str, value: impl TryInto<i64>) {
         self.add(key, Any::Int(value.try_into().unwrap_or(i64::MAX)));
     }
 
-    /// Adds a truth.
+    /// Adds a boolean attribute.
     pub fn bool(&mut self, key: &str, value: bool) {
         self.add(key, Any::Bool(value));
     }
@@ -104,19 +104,19 @@ fn attributes(describe: impl FnOnce(&mut Attributes)) -> Vec<KeyValue> {
     all.0
 }
 
-/// How a span begins.
+/// Parameters for starting a span.
 pub(crate) struct Beginning {
     pub(crate) instrument: &'static Instrument,
     pub(crate) name: Cow<'static, str>,
     pub(crate) kind: SpanKind,
     pub(crate) started: SystemTime,
     pub(crate) parent: Option<Context>,
-    /// Whether the parent is of another process.
+    /// Whether the parent is in another process.
     pub(crate) is_remote: bool,
     pub(crate) link: Option<Remote>,
 }
 
-/// The bits of flags: which trace, whether it is known where the parent is, and whether that is elsewhere.
+/// Returns the span flags: the trace flags, whether the parent's location is known, and whether it is remote.
 fn flags(context: &Context, is_remote: bool) -> u32 {
     u32::from(context.sampled) | 0x100 | if is_remote { 0x200 } else { 0 }
 }
@@ -127,10 +127,10 @@ fn nanos(time: SystemTime) -> u64 {
 }
 
 impl Span {
-    /// No span: whatever is in it belongs to the one around it.
+    /// No span. Work within it belongs to the enclosing span.
     pub const NONE: Span = Span(None);
 
-    /// A span that is kept.
+    /// Creates a recording span.
     pub(crate) fn kept(
         queue: &Queue,
         (context, carried): (Context, Carried),
@@ -161,17 +161,17 @@ impl Span {
         Span(Some(Arc::new(Active { context, carried, recording: Some(recording) })))
     }
 
-    /// A span of which nothing is kept, but which others hear of.
+    /// Creates a span that is not recorded but still propagated.
     pub fn unkept(context: Context, carried: Carried) -> Self {
         Span(Some(Arc::new(Active { context, carried, recording: None })))
     }
 
-    /// Its identity.
+    /// Returns the span's context.
     pub fn context(&self) -> Option<Context> {
         self.0.as_ref().map(|active| active.context)
     }
 
-    /// Begins a span in this one, by another part of the server.
+    /// Starts a child span in another instrumentation scope.
     pub fn child(
         &self,
         instrument: &'static Instrument,
@@ -186,12 +186,12 @@ impl Span {
         self.0.as_ref()?.recording.as_ref()
     }
 
-    /// Whether anything is kept of it.
+    /// Returns whether the span is recorded.
     pub fn is_kept(&self) -> bool {
         self.recording().is_some()
     }
 
-    /// Says more of it.
+    /// Adds attributes.
     pub fn describe(&self, describe: impl FnOnce(&mut Attributes)) {
         let Some(recording) = self.recording() else { return };
         let more = attributes(describe);
@@ -201,7 +201,7 @@ impl Span {
         }
     }
 
-    /// Notes that it failed, and why.
+    /// Marks the span as failed, with a message.
     pub fn failed(&self, why: &str) {
         let Some(recording) = self.recording() else { return };
         if let Some(span) = &mut *recording.lock() {
@@ -209,14 +209,14 @@ impl Span {
         }
     }
 
-    /// Notes something that happens in it.
+    /// Records an event.
     pub fn event(&self, name: &'static str, describe: impl FnOnce(&mut Attributes)) {
         if let Some(active) = &self.0 {
             active.event(name, describe);
         }
     }
 
-    /// Polls a future in this span. Without one it belongs to the span around it.
+    /// Polls a future within this span, or within the enclosing span if this one is empty.
     pub async fn within<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
         if self.0.is_none() {
             return future.await;
@@ -228,7 +228,7 @@ impl Span {
         .await
     }
 
-    /// Has it be the current one of this thread until the guard is dropped. Never held across an await.
+    /// Makes this the thread's current span until the guard is dropped. Never hold the guard across an await.
     pub fn enter(&self) -> Entered {
         Entered(self.0.as_ref().map(|active| CURRENT.replace(Some(active.clone()))))
     }
@@ -240,11 +240,11 @@ pub struct Nested(Mutex<Vec<Span>>);
 
 impl Nested {
     fn spans(&self) -> MutexGuard<'_, Vec<Span>> {
-        // A list of spans is whole at all times.
+        // The span list is always consistent, so poisoning is harmless.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Begins the next one. It is the current span from now on, if this is called by what is polled [`Nested::within`].
+    /// Pushes the next span. It becomes the current span if the caller is polled by [`Nested::within`].
     pub fn push(&self, span: Span) {
         if let Some(active) = &span.0 {
             CURRENT.set(Some(active.clone()));
@@ -252,19 +252,19 @@ impl Nested {
         }
     }
 
-    /// Does something with the last one, if there is one.
+    /// Calls `with` on the last span, if any.
     pub fn last<T>(&self, with: impl FnOnce(&Span) -> T) -> Option<T> {
         self.spans().last().map(with)
     }
 
-    /// Does something with the one that `which` is looking for.
+    /// Calls `with` on the span whose context is `which`.
     pub fn find(&self, which: Context, with: impl FnOnce(&Span)) {
         if let Some(span) = self.spans().iter().find(|span| span.context() == Some(which)) {
             with(span);
         }
     }
 
-    /// Polls a future in the last span of the time.
+    /// Polls a future within whichever span is last at each poll.
     pub async fn within<F: Future>(&self, mut future: Pin<&mut F>) -> F::Output {
         poll_fn(|cx| {
             let last = self.last(|span| span.0.clone()).flatten();
@@ -306,7 +306,7 @@ impl Drop for Span {
 
 impl Recording {
     fn lock(&self) -> MutexGuard<'_, Option<otlp::Span>> {
-        // What is behind it is whole at all times.
+        // The guarded data is always consistent, so poisoning is harmless.
         self.span.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -320,7 +320,7 @@ impl Active {
         describe: impl FnOnce(&mut Attributes),
     ) -> Span {
         let Some(recording) = &self.recording else {
-            // Of a trace that is not kept the parent stands for all below it.
+            // In an unsampled trace, the parent stands in for all its descendants.
             return Span(None);
         };
         let beginning = Beginning {
@@ -360,7 +360,7 @@ pub fn client_span(name: impl Into<Cow<'static, str>>, describe: impl FnOnce(&mu
     begin(&HTTP, name, SpanKind::Client, describe)
 }
 
-/// Begins a span in the current one, by another part of the server.
+/// Starts a child of the current span in another instrumentation scope.
 pub(crate) fn begin(
     instrument: &'static Instrument,
     name: impl Into<Cow<'static, str>>,
@@ -371,7 +371,7 @@ pub(crate) fn begin(
 }
 
 impl Instrument {
-    /// Begins a span of a call to another process, in the current one.
+    /// Starts a child of the current span for a call to another process.
     pub fn call(&'static self, name: impl Into<Cow<'static, str>>, describe: impl FnOnce(&mut Attributes)) -> Span {
         begin(self, name, SpanKind::Client, describe)
     }

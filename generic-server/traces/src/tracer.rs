@@ -14,7 +14,7 @@ use crate::{
 pub struct Tracer(Arc<Shared>);
 
 struct Shared {
-    /// Of traces that nobody else has decided about so many of a million are kept.
+    /// Sampling rate per million for traces without a prior sampling decision.
     per_million: u32,
     queue: Queue,
 }
@@ -22,24 +22,24 @@ struct Shared {
 /// The trace parent of a request.
 #[derive(Debug)]
 pub enum Parent<'a> {
-    /// Nowhere.
+    /// No parent.
     None,
-    /// A span of this process.
+    /// A span in this process.
     Here(&'a Context),
-    /// A span elsewhere that may decide whether the trace is kept.
+    /// A remote span whose sampling decision is honored.
     Trusted(Remote),
-    /// One that may not: a new trace is begun, and says where it came from.
+    /// An untrusted remote span. A new trace is started and linked to it.
     Linked(Remote),
 }
 
 impl Tracer {
-    /// A tracer, and what sends its spans away.
+    /// Creates a tracer and its exporter.
     pub fn new(per_million: u32, losses: Losses) -> (Self, Exporter) {
         let (queue, waiting) = Queue::new(losses.clone());
         (Tracer(Arc::new(Shared { per_million, queue })), Exporter::new(waiting, losses))
     }
 
-    /// Begins a trace that nobody has asked for.
+    /// Starts a trace that is not tied to a request.
     pub fn root(
         &self,
         instrument: &'static Instrument,
@@ -50,7 +50,7 @@ impl Tracer {
         self.begin(Parent::None, None, (instrument, name.into(), SpanKind::Internal, started), describe)
     }
 
-    /// Begins the span of a request that came in.
+    /// Starts the span for an incoming request.
     pub fn request(
         &self,
         parent: Parent<'_>,
@@ -91,7 +91,7 @@ impl Tracer {
     }
 }
 
-/// Decides by the trace's number alone, so that all who see the trace decide alike.
+/// Returns whether to sample a trace, based only on its ID so that all participants agree.
 fn keeps(per_million: u32, trace: &[u8; 16]) -> bool {
     let mut half = [0; 8];
     half.copy_from_slice(&trace[8..]);
@@ -119,7 +119,7 @@ mod tests {
         Remote { context: Context::parse(parent).expect("a span"), carried: Carried::default() }
     }
 
-    /// The spans that end while `work` runs, the first one first.
+    /// Returns the spans that end while `work` runs, in order.
     fn spans(per_million: u32, work: impl FnOnce(&Tracer)) -> Vec<otlp::Span> {
         let (tracer, mut exporter) = Tracer::new(per_million, Losses::default());
         work(&tracer);

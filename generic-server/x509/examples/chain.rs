@@ -1,4 +1,4 @@
-//! Judges whether a server may show a certificate under a name, as Go's crypto/x509 does.
+//! Verifies a server certificate for a name, as Go's crypto/x509 does.
 
 use std::{env, error::Error};
 

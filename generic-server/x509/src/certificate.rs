@@ -22,11 +22,11 @@ pub struct Certificate {
     pub(super) der: CertificateDer<'static>,
     pub(super) version: u32,
     pub(super) serial: String,
-    /// The names as they are encoded, which is how they are compared.
+    /// The encoded names, which is the form they are compared in.
     pub(super) raw_subject: Vec<u8>,
     pub(super) raw_issuer: Vec<u8>,
     pub(super) subject: Subject,
-    /// Seconds since 1970, both inclusive.
+    /// The inclusive validity bounds, in Unix seconds.
     pub(super) not_before: i64,
     pub(super) not_after: i64,
     pub(super) raw_key: Vec<u8>,
@@ -44,24 +44,24 @@ pub struct Subject {
     pub common_name: String,
     /// Every O.
     pub organizations: Vec<String>,
-    /// Every UID of Kubernetes' own kind.
+    /// Every Kubernetes UID attribute.
     pub uids: Vec<String>,
 }
 
-/// What extensions say, as far as it is looked at.
+/// The contents of the extensions that are evaluated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Extensions {
     pub(super) basic_constraints: Option<BasicConstraints>,
-    /// Whether the key may sign certificates; none if nothing is said.
+    /// Whether the key may sign certificates, or `None` if unspecified.
     pub(super) may_sign: Option<bool>,
-    /// None if nothing is said.
+    /// `None` if unspecified.
     pub(super) usages: Option<Usages>,
     pub(super) names: Option<AlternativeNames>,
     pub(super) raw_names: Option<Vec<u8>>,
     pub(super) constraints: Option<Constraints>,
     pub(super) subject_key_id: Vec<u8>,
     pub(super) authority_key_id: Vec<u8>,
-    /// There is something critical that is not understood.
+    /// Whether there is an unhandled critical extension.
     pub(super) unhandled_critical: bool,
 }
 
@@ -82,7 +82,7 @@ impl Certificate {
     /// Parses a certificate.
     ///
     /// # Errors
-    /// It is none, or holds what cannot be read.
+    /// The input is not a certificate, or has malformed contents.
     pub fn parse(der: &[u8]) -> Result<Self, X509Error> {
         let (rest, parsed) = X509Certificate::from_der(der).map_err(|_| X509Error::new("malformed certificate"))?;
         if !rest.is_empty() {
@@ -115,7 +115,7 @@ impl Certificate {
         })
     }
 
-    /// The names that a server with this certificate may have: its DNS names, else its common name.
+    /// Returns the certificate's server names: its DNS names, or else its common name.
     pub fn server_names(&self) -> Vec<String> {
         let names = self.extensions.names.as_ref().map(|names| names.dns.clone()).unwrap_or_default();
         if !names.is_empty() {
@@ -124,17 +124,17 @@ impl Certificate {
         Some(self.subject.common_name.clone()).filter(|name| !name.is_empty()).into_iter().collect()
     }
 
-    /// The last second of its time, since 1970.
+    /// Returns the last second of validity, in Unix seconds.
     pub fn not_after(&self) -> i64 {
         self.not_after
     }
 
-    /// Whose it is.
+    /// Returns the subject.
     pub fn subject(&self) -> &Subject {
         &self.subject
     }
 
-    /// The subject as it is encoded, as hints to clients have it.
+    /// Returns the encoded subject, as used in hints to clients.
     pub fn raw_subject(&self) -> &[u8] {
         &self.raw_subject
     }
@@ -143,7 +143,7 @@ impl Certificate {
 /// The attribute that carries a user's UID.
 const UID: [u64; 8] = [1, 3, 6, 1, 4, 1, 57683, 2];
 
-/// Reads a name. An attribute that cannot be read makes it unreadable: a part of it would be somebody else.
+/// Parses a name. Any malformed attribute is an error, because a partial name would be a different identity.
 fn name(name: &X509Name<'_>) -> Result<Subject, X509Error> {
     let mut subject = Subject::default();
     let uid = Oid::from(&UID).map_err(|_| X509Error::new("internal error: the UID's object identifier"))?;
@@ -208,7 +208,7 @@ fn extensions(list: &[X509Extension<'_>]) -> Result<Extensions, X509Error> {
             ParsedExtension::ParseError { .. } => {
                 return Err(X509Error::new(format!("malformed extension {}", extension.oid.to_id_string())));
             }
-            // Differs: constraints on policies are not followed, so that critical ones are refused.
+            // Differs: policy constraints are not enforced, so critical ones are rejected.
             _ => false,
         };
         out.unhandled_critical |= extension.critical && !handled;

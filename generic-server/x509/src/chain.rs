@@ -9,28 +9,28 @@ use rustls_pki_types::{
 
 use super::{Certificate, X509Error, signature};
 
-/// So many signatures are checked for one certificate, and no more: whoever sends it chooses what it comes with.
+/// Maximum number of signature checks per certificate, since its sender chooses the intermediates.
 const MAX_SIGNATURES: u32 = 100;
 
 /// The purpose for which a certificate is presented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose<'a> {
-    /// A client says who it is.
+    /// Client authentication.
     Client,
-    /// A server of this name says who it is.
+    /// Server authentication for this name.
     Server(&'a str),
 }
 
 /// An error loading trusted certificates from a file.
 #[derive(Debug, thiserror::Error)]
 pub enum RootsError {
-    /// It is no PEM.
+    /// The input is not valid PEM.
     #[error("{0}")]
     Pem(pem::Error),
-    /// A certificate in it cannot be read.
+    /// A certificate cannot be parsed.
     #[error(transparent)]
     Certificate(#[from] X509Error),
-    /// There is no certificate in it.
+    /// The input contains no certificate.
     #[error("no certificate in it")]
     NoCertificate,
 }
@@ -38,10 +38,10 @@ pub enum RootsError {
 /// An error loading trusted certificates from a bundle. Messages match those of Go clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleError {
-    /// None of its certificates can be read, the first for this reason.
+    /// No certificate can be parsed. Holds the first error.
     #[error("unable to load root certificates: failed to parse certificate: {0}")]
     Certificate(X509Error),
-    /// It has none.
+    /// The bundle contains no certificate.
     #[error("unable to load root certificates: unable to parse bytes as PEM block")]
     NoCertificate,
 }
@@ -53,42 +53,42 @@ pub struct Roots {
     by_subject: HashMap<Vec<u8>, Vec<usize>>,
 }
 
-/// One search for a chain.
+/// The state of one chain search.
 struct Search<'a> {
     roots: &'a Roots,
     intermediates: &'a [Certificate],
     purpose: Purpose<'a>,
     now: i64,
     signatures: u32,
-    /// When the first certificate of the chain that was found ends.
+    /// The earliest expiry in the chain that was found.
     until: i64,
-    /// Whether there was a chain, and why it did not count.
+    /// Why a complete chain was rejected, if one was.
     refused: Option<X509Error>,
 }
 
 /// Why no chain was found.
 enum Dead {
-    /// Nothing leads on from here.
+    /// A dead end.
     End(X509Error),
-    /// The search has taken too long.
+    /// The search exceeded its limit.
     Limit,
 }
 
 impl Roots {
-    /// From PEM text, all of whose certificates must be readable.
+    /// Parses roots from PEM. Every certificate must parse.
     ///
     /// # Errors
-    /// What is wrong with it; that there are none.
+    /// The input is invalid or contains no certificates.
     pub fn from_pem(pem: &[u8]) -> Result<Self, RootsError> {
         let read = |der: Result<CertificateDer<'static>, _>| Ok(Certificate::parse(&der.map_err(RootsError::Pem)?)?);
         let all = CertificateDer::pem_slice_iter(pem).map(read).collect::<Result<Vec<_>, RootsError>>()?;
         if all.is_empty() { Err(RootsError::NoCertificate) } else { Ok(Self::new(all)) }
     }
 
-    /// From a bundle, as the objects of users hold it: what cannot be read in it does not count.
+    /// Parses a CA bundle from a user's object, skipping malformed entries.
     ///
     /// # Errors
-    /// There is no certificate in it that can be read.
+    /// The bundle contains no parsable certificate.
     pub fn from_bundle(pem: &[u8]) -> Result<Self, BundleError> {
         let read = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).map(|der| Certificate::parse(&der));
         let (good, bad): (Vec<_>, Vec<_>) = read.partition(Result::is_ok);
@@ -99,7 +99,7 @@ impl Roots {
         Ok(Self::new(good.into_iter().filter_map(Result::ok).collect()))
     }
 
-    /// From certificates, of which those that cannot be read do not count.
+    /// Parses roots from DER certificates, skipping malformed ones.
     pub fn from_der(ders: &[CertificateDer<'_>]) -> Self {
         Self::new(ders.iter().filter_map(|der| Certificate::parse(der).ok()).collect())
     }
@@ -112,11 +112,11 @@ impl Roots {
         Roots { all, by_subject }
     }
 
-    /// Checks that `leaf` is believed for a purpose at a time (in seconds since 1970): it is one of these certificates, or
-    /// leads to one over `intermediates`. Answers until when that holds.
+    /// Verifies that `leaf` is trusted for a purpose at a time (in Unix seconds): it is one of the roots, or chains to
+    /// one through `intermediates`. Returns the time until which that holds.
     ///
     /// # Errors
-    /// Why it is not.
+    /// Reports why the certificate is not trusted.
     pub fn verify(
         &self,
         leaf: &Certificate,
@@ -149,7 +149,7 @@ impl Roots {
 }
 
 impl<'a> Search<'a> {
-    /// Looks for a chain that counts. False: there are chains, and none of them counts.
+    /// Searches for an acceptable chain. Returns false if chains exist but none is acceptable.
     fn find(&mut self, chain: &[&'a Certificate]) -> Result<bool, Dead> {
         let Some(child) = chain.last().copied() else { return Ok(false) };
         let (roots, intermediates) = (self.roots, self.intermediates);
@@ -197,7 +197,7 @@ impl<'a> Search<'a> {
         Err(Dead::End(last.unwrap_or_else(|| unknown_authority(hint))))
     }
 
-    /// Whether a chain that ends in a root counts for the purpose and for all names in it.
+    /// Returns whether a chain ending in a root is valid for the purpose and for all its names.
     fn accept(&mut self, chain: &[&Certificate]) -> bool {
         if !chain.iter().all(|certificate| is_for(certificate, self.purpose)) {
             self.refused.get_or_insert_with(|| X509Error::new("certificate specifies an incompatible key usage"));
@@ -221,7 +221,7 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Candidates whose key has the name that the child gives first.
+/// Sorts candidates so that those matching the child's authority key ID come first.
 fn by_key<'a>(child: &Certificate, candidates: impl Iterator<Item = &'a Certificate>) -> Vec<&'a Certificate> {
     let mut candidates: Vec<_> = candidates.collect();
     candidates.sort_by_key(|candidate| {
@@ -237,7 +237,7 @@ fn is_same(one: &Certificate, other: &Certificate) -> bool {
         && one.extensions.raw_names == other.extensions.raw_names
 }
 
-/// Checks that `parent` may sign certificates and has signed this one.
+/// Checks that `parent` may sign certificates and has signed `child`.
 fn may_have_signed(parent: &Certificate, child: &Certificate) -> Result<(), X509Error> {
     let basic = parent.extensions.basic_constraints;
     let is_authority = basic.map_or(parent.version < 3, |basic| basic.is_authority);
@@ -247,7 +247,7 @@ fn may_have_signed(parent: &Certificate, child: &Certificate) -> Result<(), X509
     signature::check(child.algorithm, &parent.key, &child.signed, &child.signature)
 }
 
-/// Checks a certificate that is to follow a chain, by itself.
+/// Checks the validity of a single certificate that would extend a chain.
 fn is_valid(
     certificate: &Certificate,
     chain: &[&Certificate],

@@ -6,10 +6,10 @@ use x509_parser::extensions::{GeneralName, NameConstraints};
 
 use super::{X509Error, names::AlternativeNames};
 
-/// So many names are compared with constraints, and no more: both are somebody's to choose.
+/// Maximum number of comparisons of names with constraints, since both are external input.
 const MAX_COMPARISONS: usize = 250_000;
 
-/// What one authority's certificate says.
+/// The name constraints of one CA certificate.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Constraints {
     permitted: Subtrees,
@@ -29,7 +29,7 @@ struct Subtrees {
 struct Network(Vec<u8>, Vec<u8>);
 
 impl Constraints {
-    /// Reads the extension; answers whether all of it is understood, too.
+    /// Parses the extension, and also returns whether all of it is understood.
     pub(super) fn read(found: &NameConstraints<'_>) -> Result<(Self, bool), X509Error> {
         let mut all = true;
         let mut read = |subtrees: &Option<Vec<_>>| {
@@ -56,7 +56,7 @@ impl Constraints {
         Ok((Constraints { permitted, excluded }, all))
     }
 
-    /// Checks the names of a certificate below the authority.
+    /// Checks the names of a certificate below the CA.
     pub(super) fn check(&self, names: &AlternativeNames) -> Result<(), X509Error> {
         let count = |t: &Subtrees| t.dns.len() + t.emails.len() + t.uris.len() + t.ips.len();
         let asked = names.dns.len() + names.emails.len() + names.uris.len() + names.ips.len();
@@ -141,8 +141,8 @@ impl Network {
     }
 }
 
-/// Whether a constraint covers a name: it is the name or its labels at the end. One that begins with a dot covers only what
-/// is below; an empty one covers everything.
+/// Returns whether a constraint matches a name or its trailing labels. A leading dot matches only subdomains, and an
+/// empty constraint matches everything.
 fn covers(constraint: &str, name: &str) -> bool {
     let Some(start) = name.len().checked_sub(constraint.len()) else { return false };
     let (before, end) = (&name.as_bytes()[..start], &name.as_bytes()[start..]);
@@ -150,13 +150,13 @@ fn covers(constraint: &str, name: &str) -> bool {
         && (before.is_empty() || constraint.is_empty() || constraint.starts_with('.') || before.ends_with(b"."))
 }
 
-/// The same for what is excluded, where a pattern counts for the names that it covers.
+/// Returns whether an exclusion matches a name. A wildcard stands for all the names it covers.
 fn excludes(constraint: &str, name: &str) -> bool {
     let below = |name: &str| name.split_once('.').map(|(_, rest)| rest.to_ascii_lowercase());
     covers(constraint, name) || name.starts_with('*') && below(name).is_some() && below(name) == below(constraint)
 }
 
-/// The text of a constraint that is a domain, with a dot before it or not.
+/// Validates and returns a domain constraint, which may have a leading dot.
 fn domain(kind: &str, name: &str) -> Result<String, X509Error> {
     if !is_domain(name.strip_prefix('.').unwrap_or(name)) {
         return Err(X509Error::new(format!("failed to parse {kind} constraint {name:?}")));
@@ -164,13 +164,13 @@ fn domain(kind: &str, name: &str) -> Result<String, X509Error> {
     Ok(name.to_owned())
 }
 
-/// Labels of visible ASCII characters, none of them empty; or nothing.
+/// Returns whether a name is empty or consists of non-empty labels of visible ASCII characters.
 fn is_domain(name: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|b| (33..=126).contains(&b));
     name.is_empty() || name.split('.').all(is_label)
 }
 
-/// A plain address, its host in lower case. Quoted ones are refused.
+/// Parses a plain email address and lowercases its host. Quoted addresses are rejected.
 fn mailbox(text: &str) -> Result<String, X509Error> {
     let malformed = || X509Error::new(format!("failed to parse rfc822Name constraint {text:?}"));
     let (local, host) = text.split_once('@').ok_or_else(malformed)?;
@@ -180,7 +180,7 @@ fn mailbox(text: &str) -> Result<String, X509Error> {
     good.then(|| format!("{local}@{}", host.to_ascii_lowercase())).ok_or_else(malformed)
 }
 
-/// The host of a URI, in lower case; none if there is none, or if it is an address.
+/// Returns the lowercase host of a URI, or `None` if it is missing or an IP address.
 fn host_of(uri: &str) -> Option<String> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;

@@ -14,7 +14,7 @@ const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 
-/// A value with its tag and length.
+/// Encodes a value with its tag and length.
 pub(crate) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
     let mut out = vec![tag];
     match u8::try_from(content.len()) {
@@ -30,18 +30,18 @@ pub(crate) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A sequence of values.
+/// Encodes a sequence.
 pub(crate) fn sequence(values: &[Vec<u8>]) -> Vec<u8> {
     value(SEQUENCE, &values.concat())
 }
 
-/// A set of values, in the order that DER wants.
+/// Encodes a set, in DER order.
 pub(crate) fn set(mut values: Vec<Vec<u8>>) -> Vec<u8> {
     values.sort();
     value(SET, &values.concat())
 }
 
-/// A number that is not negative.
+/// Encodes a non-negative integer.
 pub(crate) fn unsigned(bytes: &[u8]) -> Vec<u8> {
     let zeros = bytes.iter().take_while(|byte| **byte == 0).count().min(bytes.len().saturating_sub(1));
     let mut content = bytes[zeros..].to_vec();
@@ -51,7 +51,7 @@ pub(crate) fn unsigned(bytes: &[u8]) -> Vec<u8> {
     value(INTEGER, &content)
 }
 
-/// An object identifier.
+/// Encodes an object identifier.
 pub(crate) fn oid(arcs: &[u64]) -> Vec<u8> {
     let mut content = Vec::new();
     let first = arcs[0] * 40 + arcs[1];
@@ -65,7 +65,7 @@ pub(crate) fn oid(arcs: &[u64]) -> Vec<u8> {
     value(OBJECT_IDENTIFIER, &content)
 }
 
-/// Flags, the first one first, without trailing zeros.
+/// Encodes flags, lowest bit first, without trailing zeros.
 pub(crate) fn flags(bits: u16) -> Vec<u8> {
     let reversed = [(bits & 0xff) as u8, (bits >> 8) as u8].map(u8::reverse_bits);
     let used = if reversed[1] != 0 { &reversed[..] } else { &reversed[..1] };
@@ -75,19 +75,19 @@ pub(crate) fn flags(bits: u16) -> Vec<u8> {
     value(BIT_STRING, &content)
 }
 
-/// Bits that are whole bytes.
+/// Encodes a bit string of whole bytes.
 pub(crate) fn bits(bytes: &[u8]) -> Vec<u8> {
     value(BIT_STRING, &[&[0], bytes].concat())
 }
 
-/// A text, in the plainest type that holds it.
+/// Encodes a string in the simplest type that can hold it.
 pub(crate) fn text(text: &str) -> Vec<u8> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" '()+,-./:=?".contains(&byte);
     let tag = if text.bytes().all(is_plain) { PRINTABLE_STRING } else { UTF8_STRING };
     value(tag, text.as_bytes())
 }
 
-/// A time, in seconds since 1970.
+/// Encodes a time given in Unix seconds.
 pub(crate) fn time(seconds: i64) -> Vec<u8> {
     let text = apimachinery::meta::Timestamp::new(seconds, 0).text(apimachinery::meta::TimeForm::Seconds);
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();

@@ -13,12 +13,12 @@ pub struct Flaws {
 }
 
 impl Flaws {
-    /// The server's own certificate says no names that it may have.
+    /// Returns whether the server's leaf certificate lacks subject alternative names.
     pub fn is_nameless(&self) -> bool {
         self.nameless.load(Ordering::Relaxed)
     }
 
-    /// A certificate of those that were shown is signed with SHA-1 by somebody else.
+    /// Returns whether a presented certificate that is not self-issued is signed with SHA-1.
     pub fn is_sha1(&self) -> bool {
         self.sha1.load(Ordering::Relaxed)
     }
@@ -34,12 +34,12 @@ impl Flaws {
 }
 
 impl X509Error {
-    /// Whether an error's text says that a certificate has no names but the common one.
+    /// Returns whether an error message reports a certificate that has only a common name.
     pub fn tells_nameless(text: &str) -> bool {
         text.contains("x509: certificate relies on legacy Common Name field")
     }
 
-    /// Whether an error's text says that a certificate may not be believed because it is signed with SHA-1.
+    /// Returns whether an error message reports a certificate rejected for its SHA-1 signature.
     pub fn tells_sha1(text: &str) -> bool {
         let insecure = text.split_once("x509: cannot verify signature: insecure algorithm");
         insecure.is_some_and(|(_, algorithm)| algorithm.contains("SHA1"))

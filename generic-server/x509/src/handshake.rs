@@ -18,7 +18,7 @@ use webpki::RawPublicKeyEntity;
 
 use super::{Certificate, Flaws, Purpose, Roots, RootsError, X509Error};
 
-/// What both sides say of a handshake's signature: it is by the key of the certificate, whatever its version.
+/// Handshake signature checks shared by both verifiers. They use the certificate's key, whatever its X.509 version.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -51,28 +51,28 @@ macro_rules! handshake_signatures {
 pub struct ServerVerifier {
     roots: Option<Arc<Roots>>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// Where it is noted what is wrong with certificates that are let pass.
+    /// Records the flaws of accepted certificates.
     flaws: Option<Arc<Flaws>>,
 }
 
 impl ServerVerifier {
-    /// With the signatures that a provider knows.
+    /// Creates a verifier that uses the provider's signature algorithms.
     pub fn new(roots: Arc<Roots>, provider: &CryptoProvider) -> Self {
         ServerVerifier { roots: Some(roots), algorithms: provider.signature_verification_algorithms, flaws: None }
     }
 
-    /// Any certificate will do, as long as the server holds its key.
+    /// Creates a verifier that accepts any certificate whose key the server holds.
     pub fn insecure(provider: &CryptoProvider) -> Self {
         ServerVerifier { roots: None, algorithms: provider.signature_verification_algorithms, flaws: None }
     }
 
-    /// The same, which notes what is wrong with certificates that it lets pass.
+    /// Makes the verifier record the flaws of certificates it accepts.
     #[must_use]
     pub fn noting(self, flaws: Arc<Flaws>) -> Self {
         ServerVerifier { flaws: Some(flaws), ..self }
     }
 
-    /// Judges the certificates that a server shows.
+    /// Verifies the certificates a server presents.
     fn judge(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -112,7 +112,7 @@ impl ServerCertVerifier for ServerVerifier {
         let judged = || self.judge(end_entity, intermediates, &server_name.to_str(), now);
         match &self.roots {
             Some(_) => judged().map_err(bad)?,
-            // What cannot be read is let pass like all else.
+            // Unparsable certificates are accepted like any other.
             None => drop(self.flaws.is_some().then(judged)),
         }
         Ok(ServerCertVerified::assertion())
@@ -126,19 +126,19 @@ impl ServerCertVerifier for ServerVerifier {
 #[derive(Debug)]
 pub struct ClientVerifier {
     roots: Option<Roots>,
-    /// Whose certificates a client may choose from.
+    /// The acceptable issuers advertised to clients.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ClientVerifier {
-    /// A client must show a certificate that leads to a root.
+    /// Creates a verifier that requires a client certificate chaining to a root.
     pub fn required(roots: Roots, provider: &CryptoProvider) -> Self {
         let algorithms = provider.signature_verification_algorithms;
         ClientVerifier { roots: Some(roots), hints: Vec::new(), algorithms }
     }
 
-    /// Whatever a client shows is taken, or nothing: whoever reads the certificate judges it.
+    /// Creates a verifier that accepts any client certificate or none, leaving verification to the code that uses it.
     pub fn requested(hints: Vec<DistinguishedName>, provider: &CryptoProvider) -> Self {
         ClientVerifier { roots: None, hints, algorithms: provider.signature_verification_algorithms }
     }
@@ -162,7 +162,7 @@ impl ClientCertVerifier for ClientVerifier {
         let Some(roots) = &self.roots else { return Ok(ClientCertVerified::assertion()) };
         let leaf = Certificate::parse(certificate).map_err(|_| CertificateError::BadEncoding)?;
         let others: Vec<_> = intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
-        // A client learns no more of it than that nobody known has signed it.
+        // The client learns only that the issuer is unknown.
         roots.verify(&leaf, &others, Purpose::Client, seconds(now)).map_err(|why| {
             tracing::info!(%why, "a client's certificate is refused");
             CertificateError::UnknownIssuer
@@ -173,12 +173,12 @@ impl ClientCertVerifier for ClientVerifier {
     handshake_signatures!();
 }
 
-/// The key of a certificate, of any version.
+/// Returns the public key of a certificate of any version.
 fn key_of(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     Ok(SubjectPublicKeyInfoDer::from(Certificate::parse(certificate).map_err(bad)?.raw_key))
 }
 
-/// Checks that whoever shows a certificate holds its key, by a handshake of TLS 1.3.
+/// Verifies a TLS 1.3 handshake signature, which proves that the peer holds the certificate's key.
 fn verify_tls13_signature(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -188,7 +188,7 @@ fn verify_tls13_signature(
     verify_tls13_signature_with_raw_key(message, &key_of(certificate)?, signature, algorithms)
 }
 
-/// The same, by a handshake of TLS 1.2, whose schemes do not name the curve.
+/// Verifies a handshake signature for TLS 1.2, whose schemes do not name the curve.
 fn verify_tls12_signature(
     message: &[u8],
     certificate: &CertificateDer<'_>,
@@ -207,10 +207,10 @@ fn verify_tls12_signature(
 /// An error loading a TLS key pair, indicating whether the certificate or the key is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum CertifiedKeyError {
-    /// The certificate.
+    /// The certificate is invalid.
     #[error(transparent)]
     Certificate(RootsError),
-    /// The key.
+    /// The key is invalid.
     #[error(transparent)]
     Key(PrivateKeyError),
 }
@@ -218,13 +218,13 @@ pub enum CertifiedKeyError {
 /// An error loading a private key.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateKeyError {
-    /// It cannot be found in its PEM.
+    /// No key was found in the PEM data.
     #[error("no private key: {0}")]
     Pem(pem::Error),
-    /// The provider of cryptography does not take it.
+    /// The crypto provider rejects the key.
     #[error(transparent)]
     Unusable(Error),
-    /// It is the key of another certificate.
+    /// The key does not match the certificate.
     #[error("private key does not match public key")]
     NoMatch,
 }
@@ -232,7 +232,7 @@ pub enum PrivateKeyError {
 /// Parses a PEM certificate chain and key, and checks that they match.
 ///
 /// # Errors
-/// Which of the two is wrong, and how.
+/// Reports whether the certificate or the key is invalid, and why.
 pub fn certified_key(
     chain: &[u8],
     key: &[u8],
@@ -244,13 +244,13 @@ pub fn certified_key(
     Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
 
-/// The certificates of a PEM text, of which there is one at least.
+/// Parses the certificates in PEM data, requiring at least one.
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, RootsError> {
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(RootsError::Pem)?;
     if chain.is_empty() { Err(RootsError::NoCertificate) } else { Ok(chain) }
 }
 
-/// The key of a certificate.
+/// Loads the private key for a certificate.
 fn private_key(
     pem: &[u8],
     certificate: &Certificate,
@@ -258,7 +258,7 @@ fn private_key(
 ) -> Result<Arc<dyn SigningKey>, PrivateKeyError> {
     let key = PrivateKeyDer::from_pem_slice(pem).map_err(PrivateKeyError::Pem)?;
     let key = provider.key_provider.load_private_key(key).map_err(PrivateKeyError::Unusable)?;
-    // Keys that do not say what their public half is are found out by the first handshake.
+    // If the key does not expose its public key, a mismatch surfaces in the first handshake.
     if key.public_key().is_some_and(|public| *public != *certificate.raw_key) {
         return Err(PrivateKeyError::NoMatch);
     }

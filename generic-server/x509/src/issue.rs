@@ -18,17 +18,17 @@ pub struct Issuer {
 /// The usages and validity period of an issued certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// Seconds since 1970, both inclusive.
+    /// The first second of validity, in Unix seconds.
     pub not_before: i64,
-    /// The last second.
+    /// The last second of validity, in Unix seconds.
     pub not_after: i64,
-    /// The bits of KeyUsage, by their numbers in RFC 5280.
+    /// The KeyUsage bits, numbered as in RFC 5280.
     pub key_usage: u16,
-    /// Object identifiers of extended usages.
+    /// The extended key usage OIDs.
     pub extended: Vec<&'static [u64]>,
 }
 
-/// How keys of each kind sign, and its identifier.
+/// The signature scheme for each key type, with its OID.
 const SCHEMES: [(SignatureScheme, &[u64]); 5] = [
     (SignatureScheme::RSA_PKCS1_SHA256, &[1, 2, 840, 113_549, 1, 1, 11]),
     (SignatureScheme::ECDSA_NISTP256_SHA256, &[1, 2, 840, 10045, 4, 3, 2]),
@@ -40,10 +40,10 @@ const SCHEMES: [(SignatureScheme, &[u64]); 5] = [
 /// An error loading a CA, indicating whether the certificate or the key is invalid, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IssuerError {
-    /// The certificate.
+    /// The certificate is invalid.
     #[error("{0}")]
     Certificate(String),
-    /// The key.
+    /// The key is invalid.
     #[error("{0}")]
     Key(String),
 }
@@ -52,7 +52,7 @@ impl Issuer {
     /// Reads one certificate and its key from PEM.
     ///
     /// # Errors
-    /// Which of the two is wrong, and how.
+    /// Reports whether the certificate or the key is invalid, and why.
     pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, IssuerError> {
         let wrong = IssuerError::Certificate;
         let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
@@ -71,15 +71,15 @@ impl Issuer {
         Ok(Issuer { certificate, key })
     }
 
-    /// The last second of the authority's own time, since 1970.
+    /// Returns the last second of the CA's own validity, in Unix seconds.
     pub fn not_after(&self) -> i64 {
         self.certificate.not_after
     }
 
-    /// Issues a certificate for a request. The caller judges whether the request may have it.
+    /// Issues a certificate for a request. The caller must decide whether the request is allowed.
     ///
     /// # Errors
-    /// Whoever made the request does not have its key, or the authority's key cannot sign.
+    /// The requester does not hold the request's key, or the CA key cannot sign.
     pub fn issue(&self, request: &CertificateRequest, terms: &Terms) -> Result<Vec<u8>, X509Error> {
         let check = request.check_signature();
         check.map_err(|error| X509Error(format!("unable to verify certificate request signature: {error}")))?;
@@ -110,7 +110,7 @@ impl Issuer {
         Ok(der::sequence(&[signed, algorithm, der::bits(&signature)]))
     }
 
-    /// The extensions, in the order in which Go writes them.
+    /// Encodes the extensions in the same order as Go.
     fn extensions(
         &self,
         request: &CertificateRequest,
@@ -125,7 +125,7 @@ impl Issuer {
             let usages: Vec<Vec<u8>> = terms.extended.iter().map(|usage| der::oid(usage)).collect();
             extensions.push(extension(37, false, &der::sequence(&usages)));
         }
-        extensions.push(extension(19, true, &der::sequence(&[]))); // no authority
+        extensions.push(extension(19, true, &der::sequence(&[]))); // not a CA
         let issuer = &self.certificate;
         if *subject != *issuer.raw_subject && !issuer.extensions.subject_key_id.is_empty() {
             let id = der::value(0x80, &issuer.extensions.subject_key_id);
@@ -139,7 +139,7 @@ impl Issuer {
     }
 }
 
-/// An extension of X.509 itself (2.5.29).
+/// Encodes a standard X.509 extension (2.5.29).
 fn extension(number: u64, is_critical: bool, content: &[u8]) -> Vec<u8> {
     let mut parts = vec![der::oid(&[2, 5, 29, number])];
     if is_critical {

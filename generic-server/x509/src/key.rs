@@ -8,7 +8,7 @@ use super::{Certificate, CertificateRequest};
 /// A public key in the format used by certificates.
 #[derive(Clone, Debug)]
 pub struct SubjectKey {
-    /// Its encoding.
+    /// The encoded key.
     raw: Vec<u8>,
     kind: KeyKind,
     bytes: Vec<u8>,
@@ -19,16 +19,16 @@ pub struct SubjectKey {
 pub enum KeyKind {
     /// Ed25519.
     Ed25519,
-    /// An elliptic curve, by Go's name for it.
+    /// An elliptic curve, named as in Go.
     Curve(&'static str),
-    /// RSA with a modulus of so many bits, in whole bytes.
+    /// RSA, with the modulus size in bits, rounded to whole bytes.
     Rsa(usize),
-    /// Any other.
+    /// Any other key type.
     Other,
 }
 
 impl SubjectKey {
-    /// Reads a key (PKIX).
+    /// Parses a PKIX public key.
     pub fn parse(der: &[u8]) -> Option<Self> {
         let (rest, info) = SubjectPublicKeyInfo::from_der(der).ok()?;
         if !rest.is_empty() {
@@ -53,22 +53,23 @@ impl SubjectKey {
         Some(SubjectKey { raw: info.raw.to_vec(), kind, bytes: info.subject_public_key.data.to_vec() })
     }
 
-    /// The key of a request for a certificate.
+    /// Returns the key of a certificate request.
     pub fn of_request(request: &CertificateRequest) -> Option<Self> {
         Self::parse(request.raw_key())
     }
 
-    /// Of which kind it is.
+    /// Returns the key type.
     pub fn kind(&self) -> KeyKind {
         self.kind
     }
 
-    /// Whether a certificate is for this key.
+    /// Returns whether a certificate is for this key.
     pub fn is_of(&self, certificate: &Certificate) -> bool {
         self.raw == certificate.raw_key
     }
 
-    /// Whether whoever has the key has signed a message: with PSS for RSA, over SHA-256 where something is hashed first.
+    /// Returns whether a message's signature is valid for this key. Uses PSS for RSA, and SHA-256 where the message is
+    /// hashed first.
     pub fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
         let verifier: &'static dyn VerificationAlgorithm = match self.kind {
             KeyKind::Ed25519 => &algorithms::ED25519,
@@ -83,22 +84,22 @@ impl SubjectKey {
 }
 
 impl Certificate {
-    /// Whether it says to be an authority's.
+    /// Returns whether the certificate claims to be a CA.
     pub fn is_authority(&self) -> bool {
         self.extensions.basic_constraints.is_some_and(|basic| basic.is_authority)
     }
 
-    /// From when to when it counts, in seconds since 1970.
+    /// Returns the validity period, in Unix seconds.
     pub fn validity(&self) -> (i64, i64) {
         (self.not_before, self.not_after)
     }
 
-    /// The hosts that it is for.
+    /// Returns the certificate's DNS names.
     pub fn dns_names(&self) -> &[String] {
         self.extensions.names.as_ref().map(|names| names.dns.as_slice()).unwrap_or_default()
     }
 
-    /// The mail addresses that it is for.
+    /// Returns the certificate's email addresses.
     pub fn email_addresses(&self) -> &[String] {
         self.extensions.names.as_ref().map(|names| names.emails.as_slice()).unwrap_or_default()
     }

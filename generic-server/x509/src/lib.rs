@@ -1,8 +1,8 @@
 //! X.509 certificate verification compatible with Go's crypto/x509. Clusters commonly use certificates that other
 //! verifiers reject: version 1 certificates, self-signed ones marked as CAs, and CA certificates presented as leaves.
 //!
-//! [`Certificate`] is a parsed certificate, [`Roots`] are those that are believed, and [`Roots::verify`] finds a chain from one
-//! to the other. `handshake` gives rustls what it needs of this, on both sides.
+//! [`Certificate`] is a parsed certificate, [`Roots`] are the trusted ones, and [`Roots::verify`] finds a chain between
+//! them. `handshake` adapts this to rustls, for both client and server.
 //!
 //! ```
 //! use x509::{Certificate, Purpose, Roots};

@@ -9,24 +9,24 @@ use super::{Certificate, X509Error};
 /// The subject's alternative names.
 #[derive(Clone, Debug, Default)]
 pub struct AlternativeNames {
-    /// Hosts.
+    /// DNS names.
     pub dns: Vec<String>,
-    /// Mail addresses.
+    /// Email addresses.
     pub emails: Vec<String>,
     /// URIs.
     pub uris: Vec<String>,
-    /// Addresses.
+    /// IP addresses.
     pub ips: Vec<IpAddr>,
 }
 
 impl AlternativeNames {
-    /// Whether there are none.
+    /// Returns whether there are no names.
     pub fn is_empty(&self) -> bool {
         self.dns.is_empty() && self.emails.is_empty() && self.uris.is_empty() && self.ips.is_empty()
     }
 }
 
-/// The text of a string of a distinguished name.
+/// Decodes a string in a distinguished name.
 pub(super) fn directory_string(tag: Tag, value: &[u8]) -> Result<String, &'static str> {
     let ascii = |is_good: fn(&u8) -> bool, why| {
         if value.iter().all(is_good) { Ok(value.iter().copied().map(char::from).collect()) } else { Err(why) }
@@ -36,19 +36,19 @@ pub(super) fn directory_string(tag: Tag, value: &[u8]) -> Result<String, &'stati
         Tag::Ia5String => ascii(u8::is_ascii, "invalid IA5String"),
         Tag::NumericString => ascii(|b| b.is_ascii_digit() || *b == b' ', "invalid NumericString"),
         Tag::Utf8String => String::from_utf8(value.to_vec()).map_err(|_| "invalid UTF-8 string"),
-        // Read as Latin-1, as everybody does.
+        // Decode as Latin-1, as is common practice.
         Tag::T61String => Ok(value.iter().copied().map(char::from).collect()),
         Tag::BmpString => bmp(value).ok_or("invalid BMPString"),
         _ => Err("unsupported string type"),
     }
 }
 
-/// What Go takes for printable: with the characters that authorities use though they must not.
+/// Returns whether Go considers a byte printable, including invalid characters that CAs use anyway.
 fn is_printable(byte: &u8) -> bool {
     byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte)
 }
 
-/// UCS-2: no surrogates, no characters that are none.
+/// Decodes UCS-2, rejecting surrogates and noncharacters.
 fn bmp(value: &[u8]) -> Option<String> {
     let value = value.strip_suffix(&[0, 0]).unwrap_or(value);
     let (units, []) = value.as_chunks::<2>() else { return None };
@@ -60,7 +60,7 @@ fn bmp(value: &[u8]) -> Option<String> {
     units.iter().map(text).collect()
 }
 
-/// An address of four or sixteen bytes.
+/// Parses an IP address of four or sixteen bytes.
 pub(super) fn ip(bytes: &[u8]) -> Result<IpAddr, X509Error> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     let v6 = <[u8; 16]>::try_from(bytes).map(|bytes| IpAddr::from(bytes).to_canonical());
@@ -68,7 +68,7 @@ pub(super) fn ip(bytes: &[u8]) -> Result<IpAddr, X509Error> {
 }
 
 impl Certificate {
-    /// Checks that a server of this name may show the certificate.
+    /// Verifies that the certificate is valid for a host.
     pub(super) fn verify_host(&self, host: &str) -> Result<(), X509Error> {
         let names = self.extensions.names.as_ref();
         if let Ok(ip) = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
@@ -111,7 +111,7 @@ impl Certificate {
     }
 }
 
-/// Whether this is a host's name, or a pattern of them.
+/// Returns whether this is a valid hostname or wildcard pattern.
 fn is_host(name: &str, is_pattern: bool) -> bool {
     let is_label = |label: &str| {
         let good =
@@ -124,7 +124,7 @@ fn is_host(name: &str, is_pattern: bool) -> bool {
         && labels.all(|(at, label)| is_pattern && at == 0 && label == "*" || is_label(label))
 }
 
-/// Whether a pattern covers a host, which is in lower case: `*` stands for the first label.
+/// Returns whether a pattern matches a lowercase host. `*` matches the first label.
 fn matches_host(pattern: &str, host: &str) -> bool {
     let pattern = pattern.to_ascii_lowercase();
     if pattern.is_empty() || host.is_empty() || pattern.split('.').count() != host.split('.').count() {

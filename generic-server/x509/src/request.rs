@@ -25,7 +25,7 @@ pub struct CertificateRequest {
     signature: Vec<u8>,
 }
 
-/// A subject, as far as Go's pkix.Name knows it.
+/// A subject, limited to the fields of Go's pkix.Name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Name {
     pub(crate) countries: Vec<String>,
@@ -40,7 +40,7 @@ pub(crate) struct Name {
 }
 
 impl Name {
-    /// Takes note of an attribute (2.5.4); of what there is one of the last counts.
+    /// Records an attribute (2.5.4). For single-valued attributes, the last one wins.
     fn add(&mut self, attribute: u64, text: String) {
         match attribute {
             3 => self.common_name = text,
@@ -56,7 +56,7 @@ impl Name {
         }
     }
 
-    /// The name as Go encodes it: all values of an attribute are one set.
+    /// Encodes the name as Go does, with all values of an attribute in one set.
     pub(crate) fn to_der(&self) -> Vec<u8> {
         let one = |text: &String| Some(text).filter(|text| !text.is_empty()).cloned().into_iter().collect::<Vec<_>>();
         let attributes = [
@@ -83,7 +83,7 @@ impl CertificateRequest {
     /// Parses a request.
     ///
     /// # Errors
-    /// It is none, or a name in it is not of its type.
+    /// The input is not a certificate request, or contains a name that is invalid for its type.
     pub fn parse(der: &[u8]) -> Result<Self, X509Error> {
         let (rest, parsed) =
             X509CertificationRequest::from_der(der).map_err(|error| X509Error(format!("asn1: {error}")))?;
@@ -115,41 +115,41 @@ impl CertificateRequest {
         })
     }
 
-    /// The last CN.
+    /// Returns the last CN.
     pub fn common_name(&self) -> &str {
         &self.subject.common_name
     }
 
-    /// Each O.
+    /// Returns every O.
     pub fn organizations(&self) -> &[String] {
         &self.subject.organizations
     }
 
-    /// Whom it is for.
+    /// Returns the subject.
     pub(crate) fn subject(&self) -> &Name {
         &self.subject
     }
 
-    /// The names that it asks for.
+    /// Returns the requested alternative names.
     pub fn names(&self) -> &AlternativeNames {
         &self.names
     }
 
-    /// The key, as it is encoded.
+    /// Returns the encoded public key.
     pub(crate) fn raw_key(&self) -> &[u8] {
         &self.raw_key
     }
 
-    /// Checks that who made the request has its key. SHA-1 counts here: the request vouches for nobody else.
+    /// Verifies that the requester holds the key. SHA-1 is accepted here, because a request vouches only for itself.
     ///
     /// # Errors
-    /// Why not.
+    /// The signature cannot be verified.
     pub fn check_signature(&self) -> Result<(), X509Error> {
         signature::check_with_sha1(self.algorithm, &self.key, &self.signed, &self.signature)
     }
 }
 
-/// The text of a value. Other than in certificates, one that is no text is passed over.
+/// Decodes a string value. Unlike in certificates, non-string values are skipped.
 fn text(value: &Any<'_>) -> Result<Option<String>, X509Error> {
     if value.header.class() != Class::Universal || value.header.is_constructed() {
         return Ok(None);
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn names_are_read_in_every_type_of_text() {
-        // The O in another type of text of the same length: the signature is not looked at here.
+        // Give the O another string type of the same length. The signature is not checked here.
         let der = made(&rcgen::PKCS_ECDSA_P256_SHA256);
         let at = der.windows(14).position(|part| part == b"system:masters").expect("it is there");
         let with = |tag: u8, text: &[u8; 14]| {

@@ -9,7 +9,7 @@ use x509_parser::{
 
 use super::X509Error;
 
-/// A public key that signatures can be checked with.
+/// A public key for verifying signatures.
 #[derive(Clone, Debug)]
 pub(super) struct PublicKey {
     kind: Key,
@@ -33,14 +33,14 @@ pub(super) enum Hash {
     Sha512,
 }
 
-/// How a certificate is signed.
+/// A certificate's signature algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SignatureAlgorithm {
     RsaPkcs1(Hash),
     RsaPss(Hash),
     Ecdsa(Hash),
     Ed25519,
-    /// By a hash that can be forged.
+    /// An algorithm with a forgeable hash.
     Insecure(&'static str),
     Unknown,
 }
@@ -86,7 +86,8 @@ impl SignatureAlgorithm {
     }
 }
 
-/// The hash of a PSS signature whose parameters are the usual ones: the same hash in the mask, a salt of its length.
+/// Returns the hash of a PSS signature with the usual parameters: the same hash for the mask, and a salt of the hash's
+/// length.
 fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<Hash> {
     let given = identifier.parameters.as_ref()?;
     let usual = [
@@ -94,7 +95,7 @@ fn pss(identifier: &AlgorithmIdentifier<'_>) -> Option<Hash> {
         (alg_id::RSA_PSS_SHA384, Hash::Sha384),
         (alg_id::RSA_PSS_SHA512, Hash::Sha512),
     ];
-    // The whole identifier ends with the content of its parameters.
+    // The encoded identifier ends with the content of its parameters.
     usual
         .into_iter()
         .find(|(whole, _)| whole.as_ref().ends_with(given.data) && given.data.len() > 16)
@@ -125,7 +126,7 @@ pub(super) fn check(
     verified.map_err(|_| X509Error(failure.to_owned()))
 }
 
-/// [`check`], for signatures that may be made with SHA-1, too.
+/// Like [`check`], but also accepts SHA-1 signatures.
 pub(super) fn check_with_sha1(
     algorithm: SignatureAlgorithm,
     key: &PublicKey,
@@ -148,7 +149,8 @@ pub(super) fn check_with_sha1(
     verified.map_err(|_| X509Error(failure.to_owned()))
 }
 
-/// Keys of 1024 bits count, as they do for Go; where the library cannot, from 2048 on.
+/// Returns the PKCS #1 verifier for a hash. As in Go, 1024-bit keys are accepted, except where the library requires
+/// 2048.
 fn pkcs1(hash: Hash) -> &'static dyn VerificationAlgorithm {
     match hash {
         Hash::Sha256 => &algorithms::RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY,

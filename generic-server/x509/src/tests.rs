@@ -1,5 +1,5 @@
-//! Certificates as people make them. Those in `testdata` are of kinds that rcgen does not make: they are of version 1, have
-//! short keys, old hashes or old strings. `openssl x509 -text` shows them; they are valid for a hundred years.
+//! Tests with realistic certificates. `testdata` holds kinds that rcgen cannot generate: version 1, short keys, legacy
+//! hashes or legacy string types. They are valid for a hundred years; inspect them with `openssl x509 -text`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -23,7 +23,7 @@ fn now() -> i64 {
 
 type Issuer = CertifiedIssuer<'static, KeyPair>;
 
-/// The parameters of a certificate with this common name and these names.
+/// Builds certificate parameters with the given common name and alternative names.
 fn params(name: &str, names: &[&str]) -> CertificateParams {
     let mut params =
         CertificateParams::new(names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>()).expect("names");
@@ -111,7 +111,7 @@ fn certificates_of_version_1_are_certificates() {
     check(&own, &read(server), &[], Purpose::Client, Ok(()));
     let legacy = "certificate relies on legacy Common Name field, use SANs instead";
     check(&own, &read(server), &[], Purpose::Server("localhost"), Err(legacy));
-    // A root of version 1 may sign; an intermediate one may not.
+    // A version 1 root may sign; a version 1 intermediate may not.
     check(
         &roots,
         &read(include_bytes!("testdata/rsa1024.crt")),

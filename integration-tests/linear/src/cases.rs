@@ -1,4 +1,4 @@
-//! Everything that is filled.
+//! The test cases.
 
 use std::{collections::HashSet, ops::Range};
 
@@ -18,15 +18,15 @@ use crate::{
     work,
 };
 
-/// Work with an input of a size.
+/// A workload parameterized by input size.
 pub struct Case {
-    /// What is filled, and with what.
+    /// A description of what is filled, and with what.
     pub name: String,
-    /// The work with as much as so many bytes hold; making it is no part of it.
+    /// Builds the work for an input of the given size in bytes. Building is not measured.
     pub make: Box<dyn Fn(usize) -> Work>,
 }
 
-/// The work with one input.
+/// The work for one input.
 pub type Work = Box<dyn FnOnce()>;
 
 impl Case {
@@ -35,13 +35,13 @@ impl Case {
     }
 }
 
-/// The name of a case that is not linear: whoever does not find it would find no other one.
+/// The name of a deliberately nonlinear case. A run that misses it would miss any other.
 pub const SQUARE: &str = "all pairs of a list";
 
-/// All cases: of these rows, of custom resources, of patches and of managed fields; and [`SQUARE`].
+/// Returns all cases for these rows, custom resources, patches and managed fields, plus [`SQUARE`].
 pub fn all(rows: Vec<Resource>) -> Vec<Case> {
     let mut rows: Vec<&'static Resource> = rows.into_iter().map(|row| &*Box::leak(Box::new(row))).collect();
-    // What is in a template is tried in a pod.
+    // Template fields are tested in a pod.
     rows.sort_by_key(|row| row.kind != "Pod");
     let pod = rows[0];
     let mut seen = HashSet::new();
@@ -60,7 +60,8 @@ pub fn all(rows: Vec<Resource>) -> Vec<Case> {
     cases
 }
 
-/// The cheapest of squares beside a write that does as much as any: each volume of a pod looks at the names of all before it.
+/// Builds the cheapest quadratic case on top of the heaviest write: each volume of a pod reads the names of all earlier
+/// ones.
 fn square(pod: &'static Resource) -> Case {
     let list = places::of(&pod.schema, &mut HashSet::new()).into_iter().find(|p| p.to_string() == ".spec.volumes");
     let list = list.expect("pods have volumes");
@@ -77,7 +78,7 @@ fn square(pod: &'static Resource) -> Case {
     })
 }
 
-/// Which items tell something of a place.
+/// Returns the item variants worth testing at a place.
 fn kinds_of(place: &Place<'_>) -> impl Iterator<Item = Items> {
     let inner = match &place.schema.shape {
         Shape::List(inner) | Shape::Map(inner) => inner.resolve(),
@@ -105,7 +106,8 @@ fn of_place(row: &'static Resource, place: Place<'static>, items: Items) -> Case
     })
 }
 
-/// All lists and maps of a kind that are in no others, each with its share: what is looked up in one for each item of another.
+/// Builds a case that fills all of a kind's non-nested lists and maps, each with its share, to catch lookups in one for
+/// each item of another.
 fn together(row: &'static Resource, places: &[Place<'static>]) -> Option<Case> {
     let is_plain = |place: &&Place<'_>| place.steps.iter().all(|step| matches!(step, Step::Field(_)));
     let places: Vec<Place<'static>> = places.iter().filter(is_plain).cloned().collect();
@@ -128,7 +130,7 @@ fn together(row: &'static Resource, places: &[Place<'static>]) -> Option<Case> {
     })
 }
 
-/// A schema with everything that makes a list or map another one.
+/// A schema with every variety of list and map.
 const SCHEMA: &str = r#"{"type":"object","properties":{
     "kind":{"type":"string"},"apiVersion":{"type":"string"},"metadata":{"type":"object"},
     "spec":{"type":"object","x-kubernetes-preserve-unknown-fields":true,"properties":{
@@ -174,7 +176,7 @@ fn of_custom_resources() -> Vec<Case> {
     cases
 }
 
-/// Members of so many bytes each, as many as there is room for.
+/// Builds an object with as many members of `each` bytes as fit in `room`.
 fn members(room: usize, each: usize, member: impl Fn(usize) -> (String, Value)) -> Value {
     let entries = (0..room / each).map(member).map(|(name, value)| (Str::from(name), value));
     Value::Object(Map::from_entries(entries.collect()))
@@ -188,7 +190,7 @@ fn config_map(data: Value) -> Value {
     object! { "apiVersion" => "v1", "kind" => "ConfigMap", "metadata" => object! { "name" => "one" }, "data" => data }
 }
 
-/// A strategic merge patch: what `make` gives of so many bytes, the object and the patch.
+/// Builds a strategic merge patch case. `make` returns the object and the patch for a size in bytes.
 fn strategic(name: &str, make: impl Fn(usize) -> (Value, Value) + 'static) -> Case {
     Case::new(format!("strategic {name}"), move |room| {
         let (object, patch) = make(room);
@@ -232,7 +234,7 @@ fn of_patches() -> Vec<Case> {
         Case::new("JSON patch of the head of a list", |room| {
             let items: Value = (0..room / 4).map(|i| Value::from((i % 10) as i64)).collect();
             let object = object! { "list" => items };
-            // Their number is limited, and so is what they may move together.
+            // Both the number of operations and the total they may move are limited.
             let patch: Value = (0..json_patch::MAX_OPERATIONS * room / LARGEST)
                 .map(|_| object! { "op" => "add", "path" => "/list/0", "value" => 1 })
                 .collect();

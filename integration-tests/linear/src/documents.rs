@@ -1,4 +1,4 @@
-//! Documents with one list or map that is full.
+//! Documents with one list or map filled to capacity.
 
 use std::ops::Range;
 
@@ -10,24 +10,24 @@ use apimachinery::{
 
 use crate::places::{Place, Step};
 
-/// What a list may have of the largest body, in bytes: there is some room for what is around it.
+/// Maximum list size in bytes: the largest body, minus space for the enclosing object.
 pub const LARGEST: usize = (3 << 20) - (64 << 10);
 
-/// What the items are like.
+/// The style of generated items.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Items {
-    /// As small as they can be, each another one.
+    /// Minimal and distinct.
     Distinct,
-    /// All the same.
+    /// Identical.
     Equal,
-    /// With all their scalars, each another one.
+    /// Distinct, with all scalars set.
     Full,
-    /// Paths below each other, where they are texts.
+    /// With nested paths as their strings.
     Nested,
 }
 
 impl Items {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Items; 4] = [Items::Distinct, Items::Equal, Items::Full, Items::Nested];
 
     fn number(self, i: usize) -> usize {
@@ -42,7 +42,7 @@ impl Items {
     }
 }
 
-/// The value of a place: `i` tells it from others.
+/// Generates a value for a schema, made distinct by `i`.
 fn sample(schema: &Schema, items: Items, i: usize, depth: usize) -> Value {
     let resolved = schema.resolve();
     if let Some(first) = resolved.enumeration.first().or(schema.enumeration.first()) {
@@ -70,7 +70,7 @@ fn is_text(schema: &Schema) -> bool {
     matches!(schema.resolve().shape, Shape::String(StringFormat::Plain))
 }
 
-/// What an object has to have, or a text by which it is told from others; or all its scalars.
+/// Generates an object's required members or an identifying string, or all its scalars.
 fn members(object: &Object, items: Items, i: usize, depth: usize) -> Map {
     let known_by = |name: &str| matches!(name, "name" | "key" | "ip" | "path" | "uid" | "type" | "topologyKey");
     let names = object.fields.iter().any(|f| f.required || (known_by(&f.name) && is_text(&f.schema)));
@@ -86,12 +86,12 @@ fn members(object: &Object, items: Items, i: usize, depth: usize) -> Map {
     Map::from_entries(fields.map(|f| (f.name.clone(), sample(&f.schema, items, i, depth + 1))).collect())
 }
 
-/// The list or map of a place with these items.
+/// Builds a list or map filled with the given items.
 fn full(schema: &Schema, items: Items, numbers: Range<usize>) -> Value {
     match &schema.shape {
         Shape::List(inner) => numbers.map(|i| sample(inner, items, i, 0)).collect(),
         Shape::Map(inner) => {
-            // Keys are each another one, whatever the values are.
+            // Keys are distinct, regardless of the values.
             let entry = |i: usize| (Str::from(format!("a{i}")), sample(inner, items, i, 0));
             Value::Object(Map::from_entries(numbers.map(entry).collect()))
         }
@@ -99,14 +99,14 @@ fn full(schema: &Schema, items: Items, numbers: Range<usize>) -> Value {
     }
 }
 
-/// How many items there is room for in so many bytes.
+/// Returns how many items fit in `room` bytes.
 pub fn fitting(place: &Place<'_>, items: Items, room: usize) -> usize {
     const SOME: usize = 64;
-    // Numbers grow: a later item says how long most of them are.
+    // Numbers get longer, so a later item is more representative in size.
     room * SOME / json::encode(&full(place.schema, items, 100_000..100_000 + SOME)).len()
 }
 
-/// An object of a type in which one place has these items, and everything on the way to it is as it has to be.
+/// Builds an object with the given items at one place, and everything required along the path to it.
 pub fn document(root: &Schema, kind: (&str, &str), place: &Place<'_>, items: Items, numbers: Range<usize>) -> Value {
     let mut document = within(root, &place.steps, &full(place.schema, items, numbers));
     document.set(&["apiVersion"], kind.0);

@@ -1,9 +1,9 @@
-//! Whether the work of a write is linear in its lists: every list and map of every kind, of custom resources, of patches
-//! and of managed fields is filled with as many items as the largest body holds, and what handling it executes is held
-//! against what an eighth of it does.
+//! Checks that the work of a write is linear in the size of its lists. Every list and map in every kind, in custom
+//! resources, in patches and in managed fields is filled with as many items as the largest body holds, and the work is
+//! compared with that for an eighth of the input.
 //!
-//! What is counted are the edges of the program's own flow graph ([`steps`]), not time: the same on every machine and under
-//! any load. `.ci/linear` builds the crates so that they count, and runs the program.
+//! Work is measured in control flow edges ([`steps`]) rather than time, so it is the same on every machine and under
+//! any load. `.ci/linear` builds the crates with instrumentation and runs the program.
 
 pub mod cases;
 pub mod documents;

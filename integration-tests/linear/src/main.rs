@@ -1,7 +1,7 @@
-//! Runs all cases in processes of their own, and names those whose work is not linear.
+//! Runs all cases in worker processes and reports those that are not linear.
 //!
-//! `linear [--size BYTES] [--workers N] [--report] [WORD]`: with lists of so many bytes (`192K`, `3M`), so many cases at a time,
-//! a line for each; all cases or those whose name has the word.
+//! `linear [--size BYTES] [--workers N] [--report] [WORD]`: the options set the list size (`192K`, `3M`), set the
+//! number of parallel cases, and print a line per case. WORD selects the cases whose name contains it.
 
 use std::{
     io::{BufRead, BufReader},
@@ -16,17 +16,17 @@ use linear::{
     steps,
 };
 
-/// How much a full list is, unless it is said: a square of the cheapest kind is twice what is allowed then.
+/// Default size of a full list in bytes. At this size, the cheapest quadratic case takes twice the limit.
 const SIZE: usize = 192 << 10;
-/// The small input is so many times smaller than the large one.
+/// The size ratio of the large input to the small one.
 const TIMES: usize = 8;
-/// The large input may take so many tenths of so many times the small one's steps: what grows with the logarithm, as sorting
-/// does, has room; what grows with the square does not.
+/// Allowed steps for the large input, in tenths of linear growth. This admits logarithmic factors, as in sorting, but
+/// not quadratic growth.
 const TENTHS: u64 = 16;
-/// And so many more a byte: what is made once, whatever the input.
+/// Additional steps allowed per byte, for one-time work independent of the input.
 const MORE: u64 = 6;
 
-/// What is asked for.
+/// The command-line options.
 #[derive(Clone)]
 struct Asked {
     size: usize,
@@ -51,7 +51,7 @@ impl Asked {
     }
 }
 
-/// A number of bytes, perhaps in units of 1024 or of their square.
+/// Parses a byte count with an optional `K` or `M` suffix (powers of 1024).
 fn size(text: &str) -> Option<usize> {
     let (number, unit) = match text.strip_suffix('K') {
         Some(number) => (number, 1 << 10),
@@ -96,7 +96,8 @@ fn main() -> ExitCode {
     if faults.is_empty() && count > 1 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Has a worker go through its cases, again from the next one on where it was ended: how many it did, and which were wrong.
+/// Runs a worker over its cases, restarting it at the next case if it dies. Returns the number of cases run and those
+/// that failed.
 fn supervise(asked: &Asked, worker: usize) -> (usize, Vec<String>) {
     let (mut done, mut faults, mut from) = (0, Vec::new(), worker);
     loop {
@@ -127,7 +128,7 @@ fn supervise(asked: &Asked, worker: usize) -> (usize, Vec<String>) {
     }
 }
 
-/// Goes through a worker's cases from one on.
+/// Runs a worker's cases, starting at `from`.
 fn work(asked: &Asked, from: usize) {
     let mut rows = kube_core::resources();
     rows.push(apiextensions::row());
@@ -144,7 +145,7 @@ fn work(asked: &Asked, from: usize) {
 }
 
 fn measure(case: &Case, size: usize) {
-    // Tables that are made once are made.
+    // Warm up lazily initialized tables.
     (case.make)(size / TIMES / TIMES)();
     let small = steps::within(u64::MAX, (case.make)(size / TIMES));
     let limit = small * TIMES as u64 * TENTHS / 10 + MORE * size as u64;

@@ -1,4 +1,4 @@
-//! Where lists and maps are in a type.
+//! Locates the lists and maps in a type.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use apimachinery::{
     schema::{Schema, Shape, TypeId},
 };
 
-/// A step from an object to a place in it.
+/// A path segment within an object.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// A member.
@@ -18,17 +18,17 @@ pub enum Step {
     Key,
 }
 
-/// A place of a type where a list or a map stands.
+/// The location of a list or map in a type.
 #[derive(Clone, Debug)]
 pub struct Place<'s> {
-    /// How it is reached.
+    /// The path to it.
     pub steps: Vec<Step>,
-    /// The list or map.
+    /// The schema of the list or map.
     pub schema: &'s Schema,
 }
 
-/// The lists and maps of a type, but for those of definitions that were seen before: what a template holds is judged as in
-/// the pod that it makes.
+/// Returns a type's lists and maps, skipping definitions already seen, since a template's contents are validated as in
+/// the pod it creates.
 pub fn of<'s>(schema: &'s Schema, seen: &mut HashSet<(TypeId, Str)>) -> Vec<Place<'s>> {
     let mut found = Vec::new();
     walk(schema, &mut Vec::new(), seen, &mut found);

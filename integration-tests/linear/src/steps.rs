@@ -1,12 +1,12 @@
-//! How many steps were executed: edges between basic blocks in crates that are built with LLVM's coverage callbacks
-//! (`tools/counted`), generic code of others in them included.
+//! Counts executed steps: edges between basic blocks in crates built with LLVM's coverage callbacks (`tools/counted`),
+//! including generic code instantiated from other crates.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 static LIMIT: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// What instrumented code calls at each edge. The program counts on one thread, so that no two calls meet.
+/// Counts one edge; called by instrumented code. Counting is single-threaded, so calls never race.
 #[allow(unsafe_code, reason = "the name is the compiler's, and nothing else has it")]
 #[unsafe(no_mangle)]
 pub extern "C" fn __sanitizer_cov_trace_pc() {
@@ -17,7 +17,7 @@ pub extern "C" fn __sanitizer_cov_trace_pc() {
     }
 }
 
-/// A quadratic case would go on for hours: it ends here. Nothing may unwind through a callback.
+/// Exits the process, since a quadratic case would run for hours and a callback must not unwind.
 #[cold]
 fn over() {
     LIMIT.store(u64::MAX, Relaxed);
@@ -25,15 +25,15 @@ fn over() {
     std::process::exit(OVER);
 }
 
-/// The status with which a process ends that takes more steps than it may.
+/// The exit status of a process that exceeds its step limit.
 pub const OVER: i32 = 7;
 
-/// Whether anything counts here.
+/// Returns whether the build is instrumented.
 pub fn are_counted() -> bool {
     TAKEN.load(Relaxed) > 0
 }
 
-/// Calls a function that may take so many steps, and says how many it took.
+/// Calls a function under a step limit and returns the steps it took.
 pub fn within(limit: u64, work: impl FnOnce()) -> u64 {
     let before = TAKEN.load(Relaxed);
     LIMIT.store(before.saturating_add(limit), Relaxed);

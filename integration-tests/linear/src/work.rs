@@ -1,5 +1,5 @@
-//! What a write does with a document, without its waiting: decoding, defaulting, conversion, rules of creations and of
-//! updates, warnings, fields' managers, patches, and the answer in all encodings.
+//! The CPU work of a write: decoding, defaulting, conversion, create and update rules, warnings, field management,
+//! patches, and the response in all encodings.
 
 use apimachinery::{
     Value,
@@ -20,13 +20,13 @@ use registry::{
     resource::{Converter, Resource, WriteContext},
 };
 
-/// Handles a document of a row as a creation, as updates (of one that is a little different, and of the one of `before`),
-/// as patches, and shows it.
+/// Processes a row's document as a create, as updates (against a slightly different object and against `before`) and as
+/// patches, then encodes it.
 pub fn write(row: &Resource, text: &[u8], before: &[u8]) {
     let kind = row.gvk();
     let Ok((sent, _)) = json::decode_strict(text) else { return };
     if row.built_in {
-        // Only what is odd is looked for in the text.
+        // Only irregular input triggers a scan of the raw text.
         drop(json::strict_findings(text, &*row.schema));
     }
     let mut problems = Vec::new();
@@ -47,7 +47,7 @@ pub fn write(row: &Resource, text: &[u8], before: &[u8]) {
     shown(row, &object);
 }
 
-/// Handles a custom resource with a schema as a creation and as an update.
+/// Processes a custom resource with a schema as a create and as an update.
 pub fn custom(schema: &Schema, text: &[u8], before: &[u8]) {
     let read = |text: &[u8]| {
         let (mut value, _) = json::decode_strict(text).ok()?;
@@ -64,7 +64,7 @@ pub fn custom(schema: &Schema, text: &[u8], before: &[u8]) {
     managed((schema, GvkRef::new("example.com", "v1", "One"), &apply::ResetFields::None), &new, &new, &old);
 }
 
-/// The rules of a kind, for all of its writes.
+/// Runs a kind's rules for all its writes.
 fn judged(row: &Resource, new: &Value, before: &[Value]) {
     let (user, features) = (User::default(), Features::default());
     let strategy = &row.strategy;
@@ -115,7 +115,7 @@ fn refused(row: &Resource, errors: Vec<FieldError>) {
     drop(json::encode(&status.to_value()));
 }
 
-/// Who owns which field after a creation, an update and applies, and what patches make of the object.
+/// Computes field ownership for a create, an update and applies, and patches the object.
 fn managed(
     (schema, kind, reset): (&Schema, GvkRef<'_>, &apply::ResetFields),
     sent: &Value,
@@ -139,7 +139,7 @@ fn managed(
     config.remove_at(&["metadata", "managedFields"]);
     let applied = apply::apply(Some(&changed), &config, schema, &write("applier"), true).unwrap_or(changed);
     drop(apply::apply(Some(&applied), &config, schema, &write("other"), false));
-    // What an applier no longer has goes.
+    // Fields that an applier no longer specifies are removed.
     let mut less = Value::object();
     for member in ["apiVersion", "kind"] {
         less.set(&[member], config.get(member).cloned().unwrap_or_default());
@@ -151,7 +151,7 @@ fn managed(
     }
 }
 
-/// The object in all its forms.
+/// Encodes the object in every format.
 fn shown(row: &Resource, object: &Value) {
     drop(json::encode_pretty(object));
     let text = yaml::encode(object);

@@ -1,1 +1,1 @@
-//! Only tests are here: see `tests/controller.rs`.
+//! This crate contains only tests: see `tests/controller.rs`.

@@ -1,5 +1,5 @@
-//! A controller as they are written with kube-rs: it watches a custom resource and what it owns, makes children by
-//! server-side apply, reports in the status, and cleans up behind a finalizer.
+//! A typical kube-rs controller: it watches a custom resource and its dependents, creates children with server-side
+//! apply, reports status, and cleans up through a finalizer.
 
 use std::{
     fmt,
@@ -112,7 +112,7 @@ fn definition() -> Value {
     })
 }
 
-/// Looks until `done` is satisfied with what it finds.
+/// Polls until `done` returns true.
 async fn wait_for<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
     for _ in 0..2400 {
         if done().await {
@@ -132,7 +132,7 @@ async fn a_controller_runs_its_loop() {
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a config");
     let client = Client::try_from(config).expect("a client");
     let kind = GroupVersionKind::gvk("operator.test", "v1", "Cache");
-    // The resource is discovered as soon as the definition is there.
+    // The resource is discoverable as soon as the definition exists.
     let (resource, _) = kube::discovery::pinned_kind(&client, &kind).await.expect("discovered");
     let context = Arc::new(Context { client, resource: resource.clone(), cleaned: AtomicUsize::new(0) });
     let controller = Controller::new_with(context.caches(), watcher::Config::default(), resource.clone())

@@ -1,5 +1,5 @@
-//! A collector of traces at a port, which prints each trace as a tree: `collector PORT`. What two servers say of the same
-//! requests can be compared so.
+//! `collector PORT` runs a trace collector that prints each trace as a tree, for comparing how two servers trace the
+//! same requests.
 
 use std::{collections::BTreeSet, time::Duration};
 

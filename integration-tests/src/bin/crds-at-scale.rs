@@ -1,11 +1,11 @@
-//! What thousands of CustomResourceDefinitions cost.
+//! Measures the cost of thousands of CustomResourceDefinitions.
 //!
-//! `crds-at-scale SERVER [NUMBER]` starts the binary SERVER on a fresh folder, makes NUMBER definitions (1,000) of 40 fields
-//! one after the other, and prints how long each took to be served, what it added to the server's resident memory, and
-//! how long a start with all of them takes. Then it compares creates of a custom resource of 300 fields with creates of
-//! config maps of the same size, by the CPU time that the server spent.
+//! `crds-at-scale SERVER [NUMBER]` starts the binary SERVER in a fresh directory and sequentially creates NUMBER CRDs
+//! (default 1,000) of 40 fields. It prints how long each took to be served, how much resident memory it added, and the
+//! startup time with all of them. It then compares the server's CPU time for creating custom resources of 300 fields
+//! and ConfigMaps of the same size.
 //!
-//! Build both with `--release`; nothing else should run meanwhile.
+//! Build both with `--release`, and run on an otherwise idle machine.
 
 use std::{
     error::Error,
@@ -26,12 +26,12 @@ use tokio::net::TcpStream;
 type Res<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-/// Creates that are compared, of each kind.
+/// Number of creates compared, per kind.
 const CREATES: usize = 4000;
-/// Ticks of /proc/PID/stat in a second.
+/// Clock ticks per second in /proc/PID/stat.
 const TICKS: f64 = 100.0;
 
-/// A connection that is kept open.
+/// A persistent connection.
 struct Connection(SendRequest<Full<Bytes>>);
 
 impl Connection {
@@ -62,7 +62,7 @@ impl Connection {
     }
 }
 
-/// A schema of so many fields, of all common shapes.
+/// Builds a schema with `fields` fields of all common shapes.
 fn schema(fields: usize) -> Value {
     let field = |i: usize| {
         let description = format!("Field number {i}, which says at some length what it is for and how it is used.");
@@ -96,7 +96,7 @@ fn definition(group: &str, i: usize, fields: usize) -> Value {
     })
 }
 
-/// MiB that the process has in memory.
+/// Returns the process's resident memory in MiB.
 fn resident(pid: u32) -> Res<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status.lines().find(|l| l.starts_with("VmRSS:")).ok_or("no VmRSS")?;
@@ -104,7 +104,7 @@ fn resident(pid: u32) -> Res<f64> {
     Ok(kib / 1024.0)
 }
 
-/// Seconds of CPU that the process has used.
+/// Returns the process's CPU time in seconds.
 fn cpu(pid: u32) -> Res<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or("").split_whitespace().collect();
@@ -150,7 +150,7 @@ async fn make_definitions(server: &Server, number: usize) -> Res<()> {
     Ok(())
 }
 
-/// Starts the server again on what it has.
+/// Restarts the server on its existing data.
 async fn restart(server: &mut Server, number: usize) -> Res<()> {
     server.kill();
     let since = Instant::now();

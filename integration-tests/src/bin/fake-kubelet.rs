@@ -1,4 +1,4 @@
-//! The kubelet of the tests as a process: `fake-kubelet [PORT]`. It runs whatever command it is asked for.
+//! The test kubelet as a process: `fake-kubelet [PORT]`. It runs any requested command.
 
 use std::thread;
 

@@ -1,8 +1,8 @@
 //! A small aggregated API server: one group with one resource, over HTTPS.
 //!
-//! `sample-apiserver CERT KEY [PORT]` listens on that port or a free one, prints it, and answers `/apis/sample.test/v1`: discovery, a list,
-//! `echo` (who the front proxy says is asking), `stream` (a body in two parts, the second one a second later) and
-//! `upgrade` (a line, sent back over a switched protocol).
+//! `sample-apiserver CERT KEY [PORT]` listens on that port or a free one, prints it, and serves `/apis/sample.test/v1`:
+//! discovery, a list, `echo` (the user the front proxy asserts), `stream` (a body in two parts, a second apart) and
+//! `upgrade` (echoes a line over an upgraded connection).
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -46,7 +46,7 @@ async fn main() {
         tokio::spawn(async move {
             let Ok(tls) = acceptor.accept(tcp).await else { return };
             let connection = http1::Builder::new().serve_connection(TokioIo::new(tls), service_fn(answer));
-            let _ = connection.with_upgrades().await; // a client that goes away is no failure
+            let _ = connection.with_upgrades().await; // a client disconnect is not a failure
         });
     }
 }
@@ -106,7 +106,7 @@ fn document(status: StatusCode, value: &serde_json::Value) -> Response<Body> {
     response
 }
 
-/// Switches protocols, and then sends back the line that it receives.
+/// Switches protocols, then echoes the line it receives.
 fn upgrade(request: Request<Incoming>) -> Response<Body> {
     tokio::spawn(async move {
         let Ok(upgraded) = hyper::upgrade::on(request).await else { return };

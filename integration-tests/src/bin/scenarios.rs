@@ -1,5 +1,5 @@
-//! Plays the repository's scenarios against a server: `scenarios HOST:PORT TOKEN [FILE...]`. Prints each that went another way, and the sums
-//! of each file; ends with 1 if any did. Certificates are not checked.
+//! Runs the repository's scenarios against a server: `scenarios HOST:PORT TOKEN [FILE...]`. Prints each failure and
+//! per-file totals, and exits with 1 if any scenario failed. Certificates are not verified.
 
 use std::{path::PathBuf, process::ExitCode};
 

@@ -1,4 +1,4 @@
-//! Commands: processes of this machine, with their streams over SPDY or a WebSocket.
+//! Runs commands as local processes, with their streams over SPDY or a WebSocket.
 
 use std::process::Stdio;
 
@@ -14,7 +14,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The streams that are asked for.
+/// The requested streams.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) stdin: bool,
@@ -23,7 +23,7 @@ pub(super) struct Wanted {
     pub(super) tty: bool,
 }
 
-/// Where a stream's bytes go.
+/// The destination of a stream's bytes.
 enum Out {
     Spdy(StreamWriter),
     Channel(u8, WebSocketSink),
@@ -41,7 +41,7 @@ impl Out {
 
     async fn finish(&self) {
         if let Out::Spdy(stream) = self {
-            // The client may be gone.
+            // The client may have disconnected.
             let _ = stream.finish().await;
         }
     }
@@ -56,7 +56,7 @@ struct Streams {
     sizes: mpsc::Receiver<Bytes>,
 }
 
-/// Runs a command whose streams a client opens.
+/// Runs a command over SPDY streams that the client opens.
 pub(super) async fn over_spdy<T: AsyncRead + AsyncWrite + Send + 'static>(io: T, command: Vec<String>, wanted: Wanted) {
     let (_connection, mut incoming) = Connection::server(io);
     let [error, stdin, stdout, stderr, resize] = [
@@ -102,7 +102,7 @@ fn received(stream: Option<StreamReader>) -> mpsc::Receiver<Bytes> {
     receiver
 }
 
-/// Runs a command for a client that has channels (`v4.channel.k8s.io`).
+/// Runs a command over WebSocket channels (`v4.channel.k8s.io`).
 pub(super) async fn over_websocket<T>(io: T, command: Vec<String>, wanted: Wanted)
 where
     T: AsyncRead + AsyncWrite + Send + 'static,
@@ -140,11 +140,11 @@ where
     let _ = writer.await;
 }
 
-/// Runs a command, and says how it has ended.
+/// Runs a command and reports its outcome.
 async fn run(command: Vec<String>, mut streams: Streams) {
     let status = match command.first().map(String::as_str) {
         Some("sizes") => {
-            // What a terminal would be told: the sizes that come until one is of no width.
+            // Terminal resize events, until one has zero width.
             while let Some(size) = streams.sizes.recv().await {
                 let last = String::from_utf8_lossy(&size).contains("\"Width\":0");
                 streams.stdout.write(size).await;

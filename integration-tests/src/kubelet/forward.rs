@@ -1,4 +1,4 @@
-//! Forwarded ports: two streams for each connection, to a port of this machine.
+//! Port forwarding to local ports, with two streams per connection.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use tokio::{
 
 type Ends = (StreamReader, StreamWriter);
 
-/// Forwards what a client opens streams for: an `error` stream and a `data` stream with the same `requestid`.
+/// Forwards a connection for each pair of `error` and `data` streams that the client opens with the same `requestid`.
 pub(super) async fn ports<T: AsyncRead + AsyncWrite + Send + 'static>(io: T) {
     let (_connection, mut incoming) = Connection::server(io);
     let mut errors: HashMap<String, Ends> = HashMap::new();

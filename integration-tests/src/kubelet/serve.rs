@@ -1,4 +1,4 @@
-//! The kubelet's paths.
+//! The kubelet's routes.
 
 use std::convert::Infallible;
 
@@ -32,7 +32,7 @@ where
         async move { Ok::<_, Infallible>(answer) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
-    // Clients come and go.
+    // Clients may disconnect.
     let _ = http.title_case_headers(true).serve_connection(TokioIo::new(io), service).with_upgrades().await;
 }
 
@@ -40,7 +40,7 @@ fn answer(mut request: Request<Incoming>, asked: &mpsc::UnboundedSender<String>)
     let uri = request.uri().clone();
     let protocols = request.headers().get_all("x-stream-protocol-version").iter();
     let protocols: Vec<String> = protocols.map(|value| value.to_str().unwrap_or_default().to_owned()).collect();
-    // Nobody may be interested.
+    // The receiver may be gone.
     let _ = asked.send(format!("{} {uri} {}", request.method(), protocols.join(",")).trim_end().to_owned());
     let upgrade = hyper::upgrade::on(&mut request);
     let headers = request.headers();
@@ -64,7 +64,7 @@ fn whole(status: StatusCode, text: impl Into<Bytes>) -> Answer {
     answer
 }
 
-/// A log that is still written while it is read.
+/// Streams a log that is still being written.
 fn followed() -> Answer {
     let lines = (1..=5).map(|i| Ok(Frame::data(Bytes::from(format!("line {i}\n")))));
     let body = StreamBody::new(stream::iter(lines).then(|line| async {
@@ -74,7 +74,7 @@ fn followed() -> Answer {
     Response::new(BodyExt::boxed(body))
 }
 
-/// The pairs of a query, decoded.
+/// Decodes a query string into pairs.
 fn query(text: &str) -> Vec<(String, String)> {
     let decode = |text: &str| {
         let mut out = Vec::new();
@@ -116,7 +116,7 @@ fn run(request: &Request<Incoming>, upgrade: OnUpgrade, command: Vec<String>, wa
         return switched(handshake.answer(Some(protocol)));
     }
     let asked = headers.get_all("x-stream-protocol-version").iter();
-    // Kubelets know no fifth version of SPDY's protocol.
+    // Kubelets do not support protocol v5 over SPDY.
     if !asked.flat_map(|value| value.to_str()).any(|value| value.contains("v4.channel.k8s.io")) {
         return whole(StatusCode::FORBIDDEN, "unable to upgrade: unable to negotiate protocol");
     }

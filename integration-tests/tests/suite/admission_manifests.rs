@@ -1,5 +1,5 @@
-//! Policies and webhooks that stand in files: they count without any object of the API, nobody who may do everything can get
-//! round them, and they are followed.
+//! File-based policies and webhooks: they apply without any API object, cannot be bypassed even with full permissions,
+//! and are reloaded.
 
 use integration_tests::{Answer, Server, Webhook};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ const HOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconf
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const RELOADS: &str = "apiserver_manifest_admission_config_controller_automatic_reloads_total";
 
-/// A policy that refuses objects of this resource by this name, and its binding.
+/// Builds a policy and binding that reject objects of this resource with the given name.
 fn policy(name: &str, (group, resource): (&str, &str), refused: &str) -> String {
     format!(
         "apiVersion: admissionregistration.k8s.io/v1\nkind: ValidatingAdmissionPolicy\nmetadata: {{name: {name}}}\nspec:\n  \
@@ -20,7 +20,7 @@ fn policy(name: &str, (group, resource): (&str, &str), refused: &str) -> String 
     )
 }
 
-/// A server whose plugins read `policies` and `hooks`.
+/// Returns a server whose plugins read `policies` and `hooks`.
 fn server(dir: &std::path::Path) -> Server {
     let mut server = Server::prepare();
     let plugin = |name: &str, kind: &str, directory: &str| {
@@ -68,7 +68,7 @@ fn policies_of_files_count_for_everybody_and_are_followed() {
     assert!(refused.text().contains(why), "{}", refused.text());
     assert_eq!(server.request("POST", MAPS, Some(&named("good"))).status, 201);
     assert_eq!(server.request("GET", POLICIES, None).json()["items"], json!([]), "they are no objects");
-    // They judge what configures admission, which policies of the API may not.
+    // They apply to admission configuration objects, which API-defined policies cannot.
     let spec = json!({"validations": [{"expression": "true"}], "matchConstraints": {"resourceRules": [{
         "apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"],
     }]}});

@@ -1,4 +1,4 @@
-//! A real aggregated server behind the chain: proxied, discovered, and missed by nobody when it is down.
+//! A real aggregated server behind the chain: it is proxied and discovered, and its outage affects nothing else.
 
 use std::{
     io::{BufRead, BufReader},
@@ -11,7 +11,7 @@ use integration_tests::{Server, raw, switched};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use serde_json::json;
 
-/// The sample server as a process, and the authority of its certificate as base64 of PEM.
+/// The sample server process, and its CA as base64-encoded PEM.
 struct Sample {
     child: Child,
     port: u16,
@@ -44,7 +44,7 @@ impl Sample {
 
 impl Drop for Sample {
     fn drop(&mut self) {
-        let _ = self.child.kill(); // perhaps it is gone already
+        let _ = self.child.kill(); // it may have exited already
         let _ = self.child.wait();
     }
 }

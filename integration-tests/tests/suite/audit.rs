@@ -1,4 +1,4 @@
-//! The audit log of a real server. In blocking mode, the default, an event is written before its request is answered.
+//! The audit log of a real server. In blocking mode, the default, an event is written before the response is sent.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use integration_tests::{Server, TokenKey, Watch, raw};
@@ -15,7 +15,7 @@ rules:
 - {level: RequestResponse, omitManagedFields: true}
 ";
 
-/// A server that audits; `more` is on its command line, too.
+/// Returns a server with auditing enabled and `more` as additional arguments.
 fn audited(more: &[&str]) -> Server {
     let mut server = Server::prepare();
     let (policy, log) = (server.dir().join("policy.yaml"), server.dir().join("audit.log"));
@@ -26,14 +26,14 @@ fn audited(more: &[&str]) -> Server {
     server
 }
 
-/// The events about this path.
+/// Returns the events for this path.
 fn events(server: &Server, path: &str) -> Vec<Value> {
     let log = std::fs::read_to_string(server.dir().join("audit.log")).expect("a log");
     let events = log.lines().map(|line| serde_json::from_str::<Value>(line).expect("a line is a whole event"));
     events.filter(|event| event["requestURI"] == path).collect()
 }
 
-/// The only event about this path.
+/// Returns the only event for this path.
 fn event(server: &Server, path: &str) -> Value {
     let [event]: [Value; 1] = events(server, path).try_into().expect("one event");
     event
@@ -60,7 +60,7 @@ fn who_did_what_and_what_came_of_it_is_recorded_as_the_policy_says() {
     assert_eq!(server.request("POST", secrets, Some(&secret)).status, 201);
     assert!(!event(&server, secrets).to_string().contains("password"), "nothing of a secret is in the log");
 
-    // What a client sends over several lines is one line in the log.
+    // A multi-line request body is logged on one line.
     let path = format!("{maps}/a?fieldManager=m");
     let patch = b"{\"data\":\n{\"l\":\n\"1\"}}\n".to_vec();
     let request = [
@@ -138,7 +138,7 @@ fn a_policy_that_is_wrong_stops_the_start() {
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
-/// A server that knows the tokens of secrets which a key signs, and an account that such tokens are of.
+/// A server that accepts Secret-based tokens signed by a key, and the service account they belong to.
 struct OldTokens {
     server: Server,
     key: TokenKey,
@@ -163,7 +163,7 @@ impl OldTokens {
         OldTokens { account: account.json(), server, key }
     }
 
-    /// The token of a secret.
+    /// Signs the token for a Secret.
     fn token(&self, secret: &str) -> String {
         let claim = |name: &str| format!("kubernetes.io/serviceaccount/{name}");
         self.key.sign_with(
@@ -176,7 +176,7 @@ impl OldTokens {
         )
     }
 
-    /// Keeps a token in a secret of that name.
+    /// Stores a token in a Secret with the given name.
     fn keep(&self, secret: &str, labels: Value) -> String {
         let token = self.token(secret);
         let annotations = json!({"kubernetes.io/service-account.name": "robot"});
@@ -189,7 +189,7 @@ impl OldTokens {
         token
     }
 
-    /// On which day the token of a secret was used last.
+    /// Returns the date a Secret's token was last used.
     fn last_used(&self, secret: &str) -> String {
         let stored = self.server.request("GET", &format!("{SECRETS}/{secret}"), None).json();
         stored["metadata"]["labels"]["kubernetes.io/legacy-token-last-used"].as_str().unwrap_or_default().to_owned()
@@ -241,7 +241,7 @@ fn what_is_told_of_a_token_that_is_refused_is_noted_too() {
         }
         judged["status"]["error"].as_str().unwrap_or_default().to_owned()
     };
-    // A cleaner has marked the secret as one that nobody has used for long.
+    // A cleaner has marked the secret as long unused.
     let marked = old.keep("marked", json!({"kubernetes.io/legacy-token-invalid-since": "2024-01-01"}));
     let told = why(&marked, "marked");
     let expect =
@@ -251,7 +251,7 @@ fn what_is_told_of_a_token_that_is_refused_is_noted_too() {
     assert_eq!(server.metric("serviceaccount_invalid_legacy_auto_token_uses_total"), 2.0);
     let gone = old.token("nosuch");
     assert_eq!(why(&gone, "nosuch"), "[invalid bearer token, Token has been invalidated]");
-    // The account is another one now.
+    // The service account has been replaced.
     let kept = old.keep("kept", json!({}));
     let account = "/api/v1/namespaces/default/serviceaccounts";
     assert_eq!(server.request("DELETE", &format!("{account}/robot"), None).status, 200);

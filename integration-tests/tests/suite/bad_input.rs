@@ -1,4 +1,4 @@
-//! What is malformed gets its clear error, and the server goes on.
+//! Malformed input gets a clear error, and the server keeps running.
 
 use std::{
     io::{Read, Write},
@@ -31,7 +31,7 @@ fn malformed_requests_are_refused_and_the_server_goes_on() {
     assert_eq!(get("/api/v1/namespaces/default/configmaps?limit=x").status, 400);
     assert_eq!(get("/api/v1/namespaces/default/configmaps?labelSelector=a%3Db%3Dc").status, 400);
     assert_eq!(get("/nosuch").text(), "404 page not found\n");
-    // Bytes that belong escaped into a target, and are not: Go's server takes them.
+    // Go's server accepts request target bytes that should have been escaped.
     let raw_get = |target: &[u8]| {
         let head = b" HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n\r\n";
         raw(port, &[b"GET ", target, head].concat()).expect("an answer")

@@ -1,4 +1,4 @@
-//! Clients that speak CBOR, where its gate is on. Requests are written, and answers are looked at, without the server's own
+//! CBOR clients, with the feature gate enabled. Requests are encoded and responses inspected without the server's own
 //! codec.
 
 use integration_tests::{Etcd, Reply, Server, raw};
@@ -7,15 +7,15 @@ use serde_json::json;
 const GATE: &str = "--feature-gates=CBORServingAndStorage=true";
 const CBOR: &str = "application/cbor";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
-/// What documents begin with.
+/// The tag that starts each document.
 const SELF_DESCRIBED: &[u8] = &[0xd9, 0xd9, 0xf7];
 
-/// A byte string that is short.
+/// Encodes a short byte string.
 fn text(text: &str) -> Vec<u8> {
     [&[0x40 | u8::try_from(text.len()).expect("short")], text.as_bytes()].concat()
 }
 
-/// A map of a few members.
+/// Encodes a small map.
 fn map(members: &[(&str, Vec<u8>)]) -> Vec<u8> {
     let count = 0xa0 | u8::try_from(members.len()).expect("a few");
     let members = members.iter().flat_map(|(name, value)| [text(name), value.clone()].concat());
@@ -73,7 +73,7 @@ fn custom_resources_are_stored_as_cbor_and_read_without_the_gate() {
     assert!(made.body.starts_with(SELF_DESCRIBED));
     let key = "/registry/example.com/widgets/default/w";
     let stored = etcd.get(key).expect("it is stored");
-    // Members stand in the order of deterministic encoding: by length, then by their bytes.
+    // Members are in deterministic encoding order: by length, then bytewise.
     let spec = map(&[("size", vec![3]), ("color", text("red"))]);
     let begin =
         [SELF_DESCRIBED, &[0xa4], &text("kind"), &text("Widget"), &text("spec"), &spec, &text("metadata")].concat();

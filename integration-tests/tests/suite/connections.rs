@@ -1,5 +1,4 @@
-//! What happens on connections: strangers over HTTP/2, bodies that nobody reads, tokens of WebSockets, headers that are no
-//! ASCII.
+//! Connection handling: unauthenticated HTTP/2 clients, unread bodies, WebSocket tokens and non-ASCII headers.
 
 use std::{
     convert::Infallible,
@@ -31,7 +30,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 type Body = BoxBody<Bytes, Infallible>;
 type Http2 = Connection<TokioIo<TlsStream<TcpStream>>, Body, TokioExecutor>;
 
-/// A connection that has agreed on HTTP/2 and has not said a word of it.
+/// Opens a connection that negotiates HTTP/2 but sends nothing.
 async fn agreed_on_http2(server: &Server) -> TlsStream<TcpStream> {
     let mut config = tls_config();
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -65,7 +64,7 @@ async fn connections_of_strangers_end_with_their_answer_over_http2() {
         assert_eq!(response.status().as_u16(), status, "{path}");
         assert!(!response.headers().contains_key("connection"));
         response.into_body().collect().await.expect("a body");
-        let _ = ended.await.expect("the connection ends"); // by a GOAWAY, whatever the client makes of it
+        let _ = ended.await.expect("the connection ends"); // by a GOAWAY, however the client reports it
     }
     let (mut sender, connection) = http2(&server).await;
     tokio::spawn(connection);
@@ -75,7 +74,7 @@ async fn connections_of_strangers_end_with_their_answer_over_http2() {
     }
 }
 
-/// An HTTP/2 frame (RFC 9113, 4.1).
+/// Encodes an HTTP/2 frame (RFC 9113, 4.1).
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).expect("a short frame").to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
@@ -100,7 +99,7 @@ async fn whoever_resets_one_request_after_the_other_is_sent_away_and_fills_no_lo
     }
     for _ in 0..20 {
         let (mut from, mut to) = tokio::io::split(agreed_on_http2(&server).await);
-        // It is cut off before all of this is taken.
+        // The connection is closed before all of this is read.
         let (_, answer) = tokio::join!(to.write_all(&flood), async {
             let mut answer = Vec::new();
             let _ = from.read_to_end(&mut answer).await;
@@ -130,13 +129,13 @@ async fn connections_of_strangers_stay_where_their_gate_is_off() {
     }
 }
 
-/// A connection that has agreed on HTTP/1.1 and sends a head that has no end.
+/// Opens an HTTP/1.1 connection and sends an unterminated request head.
 async fn endless_head(server: &Server) -> TlsStream<TcpStream> {
     let tcp = TcpStream::connect(("127.0.0.1", server.port())).await.expect("connects");
     let name = ServerName::try_from("localhost").expect("a name");
     let mut stream = TlsConnector::from(Arc::new(tls_config())).connect(name, tcp).await.expect("a handshake");
     let head = [b"GET / HTTP/1.1\r\nHost: a\r\nX: ".as_slice(), &[b'x'; 600 << 10]].concat();
-    let _ = stream.write_all(&head).await; // it may be sent away before all of it is taken
+    let _ = stream.write_all(&head).await; // may be closed before everything is read
     stream
 }
 
@@ -159,7 +158,7 @@ async fn what_silent_strangers_hold_is_bounded_and_others_are_served() {
     }
     let held = server.resident_kib().saturating_sub(before);
     assert!(held < 40 << 10, "{held} KiB");
-    // Whoever is known is not closed for them, and whoever comes is served.
+    // Authenticated connections are not evicted for them, and new clients are served.
     assert_eq!(known.send_request(version()).await.expect("an answer").status(), StatusCode::OK);
     let (mut new, connection) = http2(&server).await;
     tokio::spawn(connection);
@@ -191,7 +190,7 @@ async fn a_small_body_that_nobody_reads_is_taken_before_the_answer() {
         answer.into_body().collect().await.expect("a body");
         assert_eq!(asked.load(Ordering::SeqCst), 8, "{path}: all was taken");
     }
-    // Of a large one the rest is refused, and the connection goes on.
+    // The rest of a large body is rejected, and the connection stays open.
     let large = Full::new(Bytes::from(vec![b' '; 2 << 20])).boxed();
     let answer = sender.send_request(request(Method::POST, "/apis/nosuch/v1/things", "admintoken", large)).await;
     assert_eq!(answer.expect("an answer").status(), StatusCode::NOT_FOUND);
@@ -222,7 +221,7 @@ async fn head_is_answered_over_http2_where_upstream_answers_it() {
     }
 }
 
-/// A body of so many pieces of 16 KiB, and how many of them were asked for.
+/// Builds a body of 16 KiB pieces, with a counter of how many were polled.
 fn counted(pieces: usize) -> (Arc<AtomicUsize>, Body) {
     let asked = Arc::new(AtomicUsize::new(0));
     let counter = asked.clone();

@@ -1,4 +1,4 @@
-//! A server with its controllers (`--controllers`): an API that is whole by itself.
+//! A server running its controllers (`--controllers`) as a self-contained API.
 
 use integration_tests::{Etcd, Server};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ fn is_gone(server: &Server, path: &str) {
     server.in_the_end(&format!("{path} is still there"), || code(server, path) == 404);
 }
 
-/// A config map, with these owners: uid, name, and whether it blocks their deletion.
+/// Creates a ConfigMap with these owners, each referenced by UID and name and optionally blocked from deletion.
 fn map(server: &Server, name: &str, owners: &[(&Value, bool)]) -> Value {
     let owner = |(owner, blocks): &(&Value, bool)| {
         json!({"apiVersion": "v1", "kind": "ConfigMap", "name": owner["metadata"]["name"],
@@ -143,7 +143,7 @@ fn dependents_go_before_their_owner_after_it_or_not_at_all() {
         "uid": other["metadata"]["uid"], "blockOwnerDeletion": false}])
     );
 
-    // Of two owners one goes: the dependent stays with the other.
+    // One of two owners is deleted: the dependent stays with the other.
     let (first, second) = (map(&server, "first", &[]), map(&server, "second", &[]));
     map(&server, "shared", &[(&first, true), (&second, false)]);
     delete(&server, &path("first"), "Background");
@@ -212,7 +212,7 @@ fn owners_must_exist_in_the_namespace_of_their_dependents() {
     });
     assert_eq!(code(&server, "/api/v1/namespaces/elsewhere/configmaps/owner"), 200);
 
-    // Custom resources own and are owned, from the moment that their definition is there.
+    // Custom resources can be owners and dependents as soon as their definition exists.
     let widgets = "/apis/example.com/v1/namespaces/default/widgets";
     let widget =
         server.made(widgets, json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}}));

@@ -1,4 +1,4 @@
-//! Conversion webhooks: what they convert, and what becomes of a request when they do not.
+//! Conversion webhooks: successful conversions, and how failures affect requests.
 
 use std::sync::{
     Arc, Mutex,
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
-/// `spec.size` of v1 is `spec.count` of v2.
+/// Converts between `spec.size` in v1 and `spec.count` in v2.
 fn converted(object: &Value, to: &str) -> Value {
     let mut object = object.clone();
     object["apiVersion"] = to.into();
@@ -57,7 +57,7 @@ fn definition(group: &str, client_config: Value) -> Value {
     })
 }
 
-/// A server, a group whose gadgets the webhook converts, and the webhook.
+/// A server and the webhook that converts its gadgets.
 struct Setting {
     server: Server,
     webhook: Webhook,
@@ -99,7 +99,7 @@ fn objects_are_what_the_webhook_makes_of_them() {
     assert_eq!(setting.get("v1", "a").json()["spec"], json!({"size": 3}));
     let seen = setting.get("v2", "a").json();
     assert_eq!((&seen["spec"], &seen["apiVersion"]), (&json!({"count": 3}), &json!("hook.test/v2")));
-    // The rules are those of the version that is asked.
+    // The rules of the requested version apply.
     assert_eq!(setting.create("v2", "b", "count", 1001).status, 422);
     let patched = setting.server.request("PATCH", &Setting::path("v2", "a"), Some(&json!({"spec": {"count": 4}})));
     assert_eq!(patched.json()["metadata"]["generation"], 2, "{}", patched.text());
@@ -111,7 +111,7 @@ fn objects_are_what_the_webhook_makes_of_them() {
         send(setting.server.port(), "PATCH", &path, "application/apply-patch+yaml", applied.to_string().as_bytes())
             .expect("an answer")
     };
-    // Whoever has set the count owns the size.
+    // The manager that set the count owns the size.
     assert_eq!(apply("").status, 409, "{}", apply("").text());
     assert_eq!(apply("&force=true").status, 200);
     assert_eq!(setting.get("v2", "a").json()["spec"], json!({"count": 5}));
@@ -124,7 +124,7 @@ fn objects_are_what_the_webhook_makes_of_them() {
 #[test]
 fn a_list_is_converted_in_batches_and_a_watch_once_for_all() {
     let setting = Setting::new(|request| {
-        // What comes from the store has no resourceVersion there.
+        // Objects read from the store have no resourceVersion at this point.
         let objects = request["request"]["objects"].as_array().expect("objects");
         match objects.iter().all(|object| object["metadata"]["resourceVersion"].is_null()) {
             true => convert(&request),
@@ -233,7 +233,7 @@ fn selectors_look_at_what_the_webhook_has_made_of_objects() {
     assert_eq!(names(&setting.get("v1", "").json()), ["a"]);
 }
 
-/// What a webhook does wrong, and how the error ends.
+/// A webhook misbehavior and the expected error suffix.
 type Lie = (fn(&Value) -> Answer, &'static str);
 
 const LIES: &[Lie] = &[
@@ -261,7 +261,7 @@ const LIES: &[Lie] = &[
     ),
 ];
 
-/// A conversion of which the object is changed afterwards.
+/// Converts the object, then modifies it before responding.
 fn with(request: &Value, change: fn(&mut Value)) -> Answer {
     let to = request["request"]["desiredAPIVersion"].as_str().expect("a version");
     let mut object = converted(&request["request"]["objects"][0], to);
@@ -291,7 +291,7 @@ fn a_webhook_that_lies_fails_the_requests_that_need_it_and_no_others() {
         assert_eq!(setting.create("v2", "never", "count", 1).status, 500);
         assert_eq!(setting.get("v1", "").json()["items"].as_array().map(Vec::len), Some(1), "v1 goes on");
     }
-    // A watch ends without a word, and nothing is deleted through the version that cannot be had.
+    // A watch ends silently, and nothing is deleted through the unavailable version.
     assert_eq!(setting.get("v2", "?watch=1&timeoutSeconds=600").text(), "");
     for path in ["a", ""] {
         let refused = setting.server.request("DELETE", &Setting::path("v2", path), None);
@@ -332,7 +332,7 @@ fn a_webhook_that_hangs_or_is_not_there_slows_nothing_else() {
     let waiting: Vec<_> = (0..40)
         .map(|_| std::thread::spawn(move || send(port, "GET", &Setting::path("v2", "b?timeout=6s"), "", b"")))
         .collect();
-    std::thread::sleep(std::time::Duration::from_millis(200)); // so that they wait already
+    std::thread::sleep(std::time::Duration::from_millis(200)); // let them start waiting
     for _ in 0..20 {
         let since = std::time::Instant::now();
         assert_eq!(setting.get("v1", "b").status, 200);

@@ -1,4 +1,4 @@
-//! What is stored of custom resources that are served in several versions, or whose schema changes.
+//! Storage of custom resources that are served in several versions or whose schema changes.
 
 use integration_tests::Server;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const GROUP: &str = "kept.test";
 
-/// v1 is stored and has a default of its own; v2 knows one field that v1 does not, with a default too.
+/// Builds a CRD whose storage version v1 has its own default, and whose v2 adds one field, also with a default.
 fn definition() -> Value {
     let version = |name: &str, storage: bool, spec: Value| {
         json!({
@@ -42,7 +42,7 @@ fn create(server: &Server, version: &str, name: &str, spec: Value) -> Value {
     reply.json()
 }
 
-/// A patch; answers the object and whether it was written.
+/// Patches an object. Returns it and whether it was written.
 fn patch(server: &Server, version: &str, name: &str, patch: &Value) -> (Value, bool) {
     let revision = |object: &Value| object["metadata"]["resourceVersion"].clone();
     let before = server.request("GET", &path(version, name), None).json();
@@ -60,13 +60,13 @@ fn what_one_version_alone_knows_is_not_stored_by_another() {
     let spec = |server: &Server, version: &str, name: &str| {
         server.request("GET", &path(version, name), None).json()["spec"].clone()
     };
-    // Each version's defaults are set on objects that come or are stored in it, and on no others.
+    // Each version's defaults apply only to objects submitted or stored in that version.
     let made = create(&server, "v2", "b", json!({"title": "world", "zoom": 9}));
     assert_eq!(made["spec"], json!({"title": "world"}));
     assert_eq!(spec(&server, "v1", "b"), json!({"title": "world", "scale": 100}));
     create(&server, "v1", "a", json!({"title": "atlas", "scale": 5}));
     assert_eq!(spec(&server, "v2", "a"), json!({"title": "atlas"}));
-    // What v2 has not seen is gone after a write through it, and v1 reads its default again.
+    // A write through v2 drops the fields unknown to it, so v1 reads its default again.
     let (patched, written) = patch(&server, "v2", "a", &json!({"spec": {"title": "atlas 2"}}));
     assert!(written);
     assert_eq!(patched["spec"], json!({"title": "atlas 2"}));

@@ -1,4 +1,4 @@
-//! CustomResourceDefinitions as large as those of well-known projects, and as bad as can be.
+//! CustomResourceDefinitions as large as those of well-known projects, and pathological ones.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ fn described(mut schema: Value, what: &str) -> Value {
     schema
 }
 
-/// A part with so many levels of parts below it: text, numbers, lists by key, maps, and what is int or string.
+/// Builds a schema nested `levels` deep, with strings, numbers, keyed lists, maps and int-or-string fields.
 fn part(levels: usize) -> Value {
     let mut properties = Map::new();
     let mut field = |name: String, schema: Value| {
@@ -87,7 +87,7 @@ fn version(name: &str, storage: bool, spec: &Value) -> Value {
     })
 }
 
-/// As those that issue certificates: one of several solvers, and a pod's parts in each.
+/// Builds a CRD like those of certificate issuers: one of several solvers, each with parts of a pod.
 fn issuers() -> Value {
     let solver = part(2);
     let one = |name: &str| json!({"required": [name]});
@@ -99,7 +99,7 @@ fn issuers() -> Value {
     definition("issue.test", "Issuer", &[version("v1", true, &spec)])
 }
 
-/// As those of gateways: rules in lists, in two versions that differ in their name.
+/// Builds a CRD like those of gateways: lists of rules, in two versions that differ by name.
 fn routes() -> Value {
     let rules = json!({"type": "array", "maxItems": 16, "items": part(3)});
     let hosts =
@@ -108,7 +108,7 @@ fn routes() -> Value {
     definition("route.test", "Route", &[version("v1", false, &spec), version("v1beta1", true, &spec)])
 }
 
-/// As those that deploy applications: much that is kept as it comes, and whole objects.
+/// Builds a CRD like those of deployment tools: many preserved unknown fields, and embedded resources.
 fn applications() -> Value {
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let whole =
@@ -200,7 +200,7 @@ fn large_definitions_install_and_work_with_kubectl() {
     assert!(!server.log().contains("panicked"), "{}", server.log());
 }
 
-/// A definition's changes by every way that kubectl has, as somebody makes them who keeps it in a file.
+/// Changes a CRD kept in a file in every way kubectl supports.
 #[test]
 fn large_definitions_are_changed_in_every_way_of_kubectl() {
     let server = Server::start();
@@ -230,7 +230,7 @@ fn large_definitions_are_changed_in_every_way_of_kubectl() {
     );
     contains(&server.kubectl(&["get", "crd"]), &["NAME", "CREATED AT", "routes.route.test"]);
 
-    // What is different is told, and then replaced.
+    // The difference is reported, and then replaced.
     routes["spec"]["versions"][0]["additionalPrinterColumns"][0]["name"] = "Condition".into();
     write(&routes);
     let different = server.try_kubectl(&["diff", "--server-side", "--force-conflicts", "-f", path], "");
@@ -250,7 +250,7 @@ fn large_definitions_are_changed_in_every_way_of_kubectl() {
     let edited = edited.expect("kubectl runs");
     contains(&String::from_utf8_lossy(&edited.stdout), &["routes.route.test edited"]);
 
-    // Everything counts at once.
+    // All changes take effect immediately.
     let route = json!({
         "apiVersion": "route.test/v1", "kind": "Route", "metadata": {"name": "web", "finalizers": ["route.test/hold"]},
         "spec": {"rules": [{"part0": {"part1": {"part2": {"count0": 3}}}}]},
@@ -262,7 +262,7 @@ fn large_definitions_are_changed_in_every_way_of_kubectl() {
     contains(&all, &["KIND:       Route", "VERSION:    v1", "hostnames\t<[]string>", "part2\t<Object>"]);
     assert!(all.lines().count() > 500, "{} lines", all.lines().count());
 
-    // It goes once its objects have gone.
+    // The definition is removed once its objects are gone.
     server.kubectl(&["delete", "crd", "routes.route.test", "--cascade=foreground", "--wait=false"]);
     contains(
         &server.kubectl(&["get", "crd", "routes.route.test", "-o", "jsonpath={.status.conditions[*].type}"]),
@@ -276,7 +276,7 @@ fn large_definitions_are_changed_in_every_way_of_kubectl() {
     assert!(!server.log().contains("panicked"), "{}", server.log());
 }
 
-/// A definition with this schema of `spec`.
+/// Builds a CRD with this schema for `spec`.
 fn with_spec(name: &str, spec: Value) -> Value {
     let schema = json!({"type": "object", "properties": {"spec": spec}});
     let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
@@ -308,7 +308,7 @@ fn schemas_as_bad_as_can_be_are_refused_or_served_in_good_time() {
     let (open, close) = ("{\"type\":\"object\",\"properties\":{\"a\":".repeat(4000), "}}".repeat(4000));
     let text = text.replace("\"HERE\"", &format!("{open}{{\"type\":\"string\"}}{close}"));
     let reply = send(server.port(), "POST", DEFINITIONS, "application/json", text.as_bytes()).expect("an answer");
-    assert!((200..500).contains(&reply.status), "{}", reply.status); // refused or not: it must do no harm
+    assert!((200..500).contains(&reply.status), "{}", reply.status); // must be harmless, rejected or not
     let huge = json!({"type": "string", "description": "x".repeat(4 << 20)});
     assert_eq!(server.request("POST", DEFINITIONS, Some(&with_spec("huge", huge))).status, 413);
     let recursive = try_spec("recursive", json!({"$ref": "#/properties/spec"}));

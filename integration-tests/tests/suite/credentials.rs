@@ -1,4 +1,4 @@
-//! Every kind of credential, as kubectl shows it; and those that are forged.
+//! Every kind of credential as kubectl presents it, and forged ones.
 
 use std::{path::Path, process::Command};
 
@@ -49,7 +49,7 @@ impl Cluster {
         Cluster { server, clients, proxies, issuer, accounts }
     }
 
-    /// What `kubectl auth whoami` prints for these flags, or why it prints nothing.
+    /// Returns the output of `kubectl auth whoami` with these flags, or its error.
     fn whoami(&self, flags: &[String]) -> Result<Value, String> {
         let output = Command::new(kubectl_path())
             .args(["auth", "whoami", "-o", "json", "--insecure-skip-tls-verify"])
@@ -69,7 +69,7 @@ impl Cluster {
         self.whoami(&[format!("--token={token}")])
     }
 
-    /// Who somebody is to whom this certificate belongs, with these headers.
+    /// Returns the identity that this certificate and these headers authenticate as.
     fn by_certificate(&self, identity: &Issued, headers: &str) -> (u16, Value) {
         let body = r#"{"kind":"SelfSubjectReview","apiVersion":"authentication.k8s.io/v1"}"#;
         let request = format!(
@@ -86,7 +86,7 @@ fn name_of(user: Result<Value, String>) -> String {
     user.map_or_else(|why| panic!("{why}"), |user| user["username"].as_str().unwrap_or_default().to_owned())
 }
 
-/// A kubeconfig whose user is who a program says it is.
+/// Builds a kubeconfig whose credentials come from an exec plugin.
 fn exec_config(server: &Server, program: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: c\nclusters: [{{name: c, cluster: {{server: 'https://127.0.0.1:{}', \
@@ -140,7 +140,7 @@ fn kubectl_is_known_by_every_kind_of_credential() {
 
     let token = cluster.issuer.key().sign(&claims(&cluster.issuer.url(), "cluster", "dora"));
     while cluster.whoami_by_token(&token).is_err() {
-        std::thread::yield_now(); // until the provider has been asked for its keys
+        std::thread::yield_now(); // until the provider's keys have been requested
     }
     assert_eq!(name_of(cluster.whoami_by_token(&token)), "oidc:dora");
 
@@ -165,18 +165,18 @@ fn a_front_proxy_speaks_for_others_and_nobody_else_does() {
     assert_eq!(erin["groups"], json!(["g1", "g2", "system:authenticated"]));
     assert_eq!(erin["extra"], json!({"scopes": ["s"]}));
 
-    // Another name, another authority, no certificate: the headers are nobody's.
+    // With the wrong name, the wrong CA or no certificate, the headers are ignored.
     let (status, _) = cluster.by_certificate(&cluster.proxies.issue("other", &[], &[]), headers);
     assert_eq!(status, 401);
     let (status, own) = cluster.by_certificate(&cluster.clients.issue("front-proxy", &[], &[]), headers);
     assert_eq!((status, &own["username"]), (201, &json!("front-proxy")), "a client's certificate names the client");
     let (status, _) = cluster.by_certificate(&Authority::new("proxies").issue("front-proxy", &[], &[]), headers);
     assert_eq!(status, 401);
-    // A client's certificate does not become another's by asking to act as them.
+    // A client certificate does not gain another identity just by requesting impersonation.
     let act = "Impersonate-User: admin\r\nImpersonate-Group: system:masters\r\n";
     let (status, _) = cluster.by_certificate(&cluster.clients.issue("carol", &[], &[]), act);
     assert_eq!(status, 403);
-    // The proxy's users are those of its headers, also where it says that they act as others.
+    // The proxy's headers determine the user, even when the request also impersonates.
     let (status, _) = cluster.by_certificate(&proxy, &format!("{headers}{act}"));
     assert_eq!(status, 403);
 }
@@ -267,7 +267,7 @@ fn forged_tokens_are_nobodys() {
         assert!(expect.contains(&answered), "{answered}: {token:.80}");
         assert_ne!(review(token)["authenticated"], json!(true), "{token:.80}");
     }
-    // What was forged is told nowhere.
+    // Forged values are not exposed anywhere.
     let (log, metrics) = (server.log(), server.request("GET", "/metrics", None).text());
     for token in forged.iter().filter(|token| token.len() > 60) {
         let signed = token.rsplit_once('.').map_or("", |(_, signature)| signature);

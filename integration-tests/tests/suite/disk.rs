@@ -1,4 +1,4 @@
-//! The embedded store's disk: full, in use by another process, written by a newer version, damaged.
+//! The embedded store's disk when full, in use by another process, written by a newer version, or corrupt.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// A small file system of its own; only root can mount one.
+/// A small dedicated file system. Mounting it requires root.
 struct Small(tempfile::TempDir);
 
 impl Small {
@@ -60,7 +60,7 @@ fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room
     let status = refused.json();
     assert!(refused.status >= 500 && status["kind"] == "Status", "{}", refused.text());
     assert!(status["message"].as_str().is_some_and(|why| why.contains("out of space")), "{status}");
-    // Reads go on, and readyz says what is wrong.
+    // Reads continue, and readyz reports the problem.
     let list = server.request("GET", CONFIGMAPS, None).json();
     assert_eq!(list["items"].as_array().map(Vec::len), Some(written));
     let readyz = server.request("GET", "/readyz", None);
@@ -68,7 +68,7 @@ fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room
     fs::remove_file(disk.path("filler")).expect("removed");
     assert_eq!(server.request("POST", CONFIGMAPS, Some(&configmap("again"))).status, 201);
     assert_eq!(server.request("GET", "/readyz", None).text(), "ok");
-    // All that was acknowledged is there after a restart.
+    // All acknowledged writes survive a restart.
     server.kill();
     server.run();
     let list = server.request("GET", CONFIGMAPS, None).json();
@@ -98,7 +98,7 @@ fn a_newer_format_and_a_damaged_store_are_refused_and_left_alone() {
     let said = server.run_in_vain();
     assert!(said.contains(&format!("format 99, this version reads up to {version}")), "{said}");
     fs::write(&format, &known).expect("written");
-    // Noise in the database: told, and nothing is started in its place.
+    // A corrupt database is reported, and not replaced with a new one.
     let database = server.data().join("store/store.redb");
     let good = fs::read(&database).expect("the database");
     let mut bad = good.clone();

@@ -1,6 +1,6 @@
-//! Acknowledged writes survive kill -9, and no revision is given twice.
+//! Acknowledged writes survive kill -9, and no revision is reused.
 //!
-//! With `SOAK` in the environment (`make soak`) the server is killed 200 times, not 3.
+//! With `SOAK` set (`make soak`), the server is killed 200 times instead of 3.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,29 +13,29 @@ use serde_json::{Value, json};
 
 const PATH: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 4;
-/// Objects of each writer.
+/// Number of objects per writer.
 const OBJECTS: usize = 12;
-/// How many writes must have been acknowledged before the kill, however slow the machine is.
+/// Minimum number of acknowledged writes before the kill, however slow the machine is.
 const AT_LEAST: usize = 20;
 
-/// An object's resourceVersion and text.
+/// An object's resourceVersion and content.
 type State = (u64, String);
 
-/// Who creates, updates, patches and deletes objects of its own.
+/// A client that creates, updates, patches and deletes its own objects.
 #[derive(Default)]
 struct Writer {
     name: String,
     turn: usize,
-    /// As last acknowledged.
+    /// Each object's last acknowledged state.
     held: BTreeMap<String, State>,
-    /// The write whose answer never came: of which object, and the text that it was to have.
+    /// The write that got no response: the object's name and intended content.
     doubt: Option<(String, Option<String>)>,
     /// The versions that were acknowledged since the last check.
     versions: Vec<u64>,
 }
 
 impl Writer {
-    /// Writes until told to stop or until the server is gone.
+    /// Writes until stopped or until the server is gone.
     fn work(&mut self, port: u16, stop: &AtomicBool, acknowledged: &AtomicUsize) {
         while !stop.load(Ordering::Relaxed) {
             self.turn += 1;
@@ -55,13 +55,13 @@ impl Writer {
                     acknowledged.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok(reply) if reply.status > 0 && reply.status < 500 => panic!("{name}: {}", reply.text()),
-                // It may have been done or not.
+                // The outcome is unknown.
                 _ => return self.doubt = Some((name, wanted)),
             }
         }
     }
 
-    /// One write, and what the object's text is after it.
+    /// Performs one write. Returns the response and the object's expected content.
     fn write(&self, port: u16, name: &str, text: String) -> (std::io::Result<Reply>, Option<String>) {
         let path = format!("{PATH}/{name}");
         let send = |method: &str, path: &str, content_type: &str, body: Value| {
@@ -80,7 +80,7 @@ impl Writer {
         (reply, Some(text))
     }
 
-    /// Compares what was acknowledged with what is there; `used` are all versions that were ever seen.
+    /// Compares the acknowledged state with the stored one. `used` holds every version seen so far.
     fn check(&mut self, found: &BTreeMap<String, State>, used: &mut BTreeSet<u64>) {
         for version in self.versions.drain(..) {
             assert!(used.insert(version), "{version} was given twice");
@@ -120,7 +120,7 @@ fn every_acknowledged_write_is_there_after_a_kill_and_no_revision_comes_twice() 
             while acknowledged.load(Ordering::Relaxed) < AT_LEAST && since.elapsed() < Duration::from_secs(120) {
                 std::thread::sleep(Duration::from_millis(5));
             }
-            // At another moment each time.
+            // Vary the timing in each round.
             std::thread::sleep(Duration::from_millis(round * 37 % 200));
             server.kill();
             stop.store(true, Ordering::Relaxed);

@@ -1,11 +1,11 @@
-//! Connections that leave through proxies.
+//! Egress through proxies.
 
 use integration_tests::{Answer, Etcd, Proxy, Server, Webhook};
 use serde_json::json;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// Has the connections to a network leave through a proxy at a socket.
+/// Routes connections to a network through a proxy on a Unix socket.
 fn configure(server: &mut Server, network: &str, more: &[&str]) -> std::path::PathBuf {
     let (file, socket) = (server.dir().join("egress.yaml"), server.dir().join("proxy.sock"));
     let said = format!(
@@ -72,7 +72,7 @@ fn what_is_in_the_cluster_has_a_proxy_of_its_own() {
     let mut server = Server::prepare();
     let socket = configure(&mut server, "cluster", &[]);
     let hook = allowing();
-    // The node is at an address that nobody but the proxy can reach.
+    // Only the proxy can reach the node's address.
     let inside = format!("127.0.0.1:{}", hook.port());
     let proxy = Proxy::serve(socket, move |_| Some(inside.clone()));
     server.run();

@@ -1,4 +1,4 @@
-//! Flags that choose what there is: an emulated version, gates, and where objects are kept.
+//! Flags that select what is available: the emulated version, feature gates, and where objects are stored.
 
 use std::{
     io::{Read as _, Write as _},
@@ -36,7 +36,7 @@ fn an_emulated_version_says_so_and_serves_what_it_had() {
             .contains("version_info{binary=\"1.36.2\",component=\"kube\",emulation=\"1.33\",min_compat=\"1.33\"} 1\n")
     );
     assert_eq!(server.request("GET", "/apis/resource.k8s.io/v1", None).status, 404);
-    // What is kept is kept in a version that a server of 1.33 reads.
+    // Objects are stored in a version that a 1.33 server can read.
     let class =
         json!({"apiVersion": "resource.k8s.io/v1beta1", "kind": "DeviceClass", "metadata": {"name": "c"}, "spec": {}});
     let classes = "/apis/resource.k8s.io/v1beta1/deviceclasses";
@@ -52,13 +52,13 @@ fn an_emulated_version_says_so_and_serves_what_it_had() {
     assert_eq!(hash("v1beta1"), hash("v1beta2"));
 }
 
-/// Features that a server of 1.33 could do without, and that every later one has.
+/// Features that are optional in 1.33 and always enabled in later versions.
 const WITHOUT: &str = "AggregatedDiscoveryRemoveBetaType=false,AuthorizeNodeWithSelectors=false,\
     AuthorizeWithSelectors=false,InPlacePodVerticalScaling=false,JobManagedBy=false,\
     KubeletFineGrainedAuthz=false,MutableCSINodeAllocatableCount=false,RecoverVolumeExpansionFailure=false,\
     MultiCIDRServiceAllocator=false,DisableAllocatorDualWrite=false";
 
-/// A request with more headers, each with its end.
+/// Sends a request with additional headers, each including its line ending.
 fn with_headers(server: &Server, path: &str, headers: &str) -> Reply {
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n{headers}\r\n"
@@ -90,7 +90,7 @@ fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
     assert_eq!((discovered.status, kind), (200, Some(old)));
     assert_eq!(discovered.json()["apiVersion"], "apidiscovery.k8s.io/v2beta1");
 
-    // Whoever asks for a part is taken for who asks for all.
+    // A request with a selector is treated as a request for everything.
     let review = post(
         "/apis/authorization.k8s.io/v1/subjectaccessreviews",
         json!({"spec": {"user": "bob", "resourceAttributes":
@@ -157,7 +157,7 @@ fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
                 than previous value";
     refused(merge(&claim, json!({"spec": size("15Gi")})), 422, less);
 
-    // Addresses are in a bitmap, of which nobody sees anything but who looks into the store.
+    // Addresses are tracked in a bitmap that is visible only in the store.
     let services = "/api/v1/namespaces/default/services";
     let service =
         |name: &str, ip: &str| json!({"metadata": {"name": name}, "spec": {"ports": [{"port": 80}], "clusterIP": ip}});
@@ -179,7 +179,7 @@ fn a_server_of_an_older_version_does_without_what_that_could_do_without() {
     }
     let map: Value = serde_json::from_slice(&etcd.get("/registry/ranges/serviceips").expect("a map")).expect("JSON");
     let bits = STANDARD.decode(map["data"].as_str().expect("bits")).expect("base64");
-    // 10.0.9.1 is the 2304th address behind the first, which is the API's.
+    // 10.0.9.1 is the 2304th address after the first, which belongs to the API service.
     assert_eq!((map["range"].as_str(), bits.len(), bits[0], bits[288]), (Some("10.0.0.0/16"), 289, 1, 1));
     assert_eq!(server.request("DELETE", &format!("{services}/s"), None).status, 200);
     assert_eq!(post(services, service("t", "10.0.9.1")).status, 201);
@@ -256,7 +256,7 @@ fn a_lease_goes_to_the_candidate_of_the_oldest_version() {
         let created = server.request("POST", candidates, Some(&candidate(name, version)));
         assert_eq!(created.status, 201, "{}", created.text());
     }
-    // Candidates answer when they are asked whether they are there.
+    // Candidates respond to pings.
     let lease = || server.request("GET", "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/tested", None);
     let answer = |name: &str| {
         let found = server.request("GET", &path(name), None).json();
@@ -275,7 +275,7 @@ fn a_lease_goes_to_the_candidate_of_the_oldest_version() {
     assert_eq!(lease().json()["spec"]["strategy"], "OldestEmulationVersion");
 }
 
-/// The present, as leases write it.
+/// Returns the current time in the format leases use.
 fn now() -> String {
     let output =
         std::process::Command::new("date").args(["-u", "+%Y-%m-%dT%H:%M:%S.%6NZ"]).output().expect("date runs");

@@ -1,4 +1,4 @@
-//! Encryption at rest: what is on the disk, which keys read it, and KMS plugins that come and go.
+//! Encryption at rest: on-disk data, which keys decrypt it, and KMS plugin outages.
 
 use std::{
     fs,
@@ -19,10 +19,10 @@ pub(crate) mod plugin;
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WIDGETS: &str = "/apis/crypt.example.dev/v1/namespaces/default/widgets";
-/// `plain as day` in base64, as it stands in a Secret's JSON.
+/// `plain as day` in base64, as it appears in a Secret's JSON.
 const MARK: &str = "cGxhaW4gYXMgZGF5";
 
-/// A server and its encryption file.
+/// A server and its encryption configuration file.
 struct Encrypted {
     server: Server,
     file: PathBuf,
@@ -69,7 +69,7 @@ impl Encrypted {
         (reply.status, reply.json())
     }
 
-    /// Whether these bytes are anywhere in the data folder.
+    /// Returns whether these bytes appear anywhere in the data directory.
     fn on_disk(&self, text: &str) -> bool {
         found_below(&self.server.data(), text.as_bytes())
     }
@@ -85,7 +85,7 @@ fn found_below(folder: &Path, text: &[u8]) -> bool {
     })
 }
 
-/// A provider with keys of 32 bytes, each named and made of one letter.
+/// Builds a provider whose 32-byte keys each repeat their one-letter name.
 fn key(provider: &str, letters: &[char]) -> String {
     let secret = |letter: &char| STANDARD.encode(letter.to_string().repeat(32));
     let keys: Vec<String> = letters.iter().map(|l| format!("{{name: {l}, secret: {}}}", secret(l))).collect();
@@ -139,7 +139,7 @@ fn keys_rotate_over_restarts_and_a_write_without_a_change_takes_the_new_one() {
         reply.json()
     };
     assert_eq!(put(&encrypted, &first), first, "nothing to write");
-    // A key, with the clear text still read: an update that changes nothing encrypts.
+    // Add a key, with plaintext still readable: a no-op update encrypts the object.
     encrypted.restart(&[("secrets", &format!("{}, {{identity: {{}}}}", key("aesgcm", &['a'])))]);
     let second = put(&encrypted, &first);
     assert_ne!(second["metadata"]["resourceVersion"], first["metadata"]["resourceVersion"]);
@@ -151,7 +151,7 @@ fn keys_rotate_over_restarts_and_a_write_without_a_change_takes_the_new_one() {
     assert_ne!(third, second);
     encrypted.restart(&[("secrets", &key("aesgcm", &['b']))]);
     assert_eq!(encrypted.read(&format!("{SECRETS}/one")), (200, third));
-    // The other one was never rewritten: it alone cannot be read, and a list says which it is.
+    // The other secret was never rewritten: only it is unreadable, and a list identifies it.
     let (status, error) = encrypted.read(&format!("{SECRETS}/two"));
     assert_eq!((status, &error["message"]), (500, &json!("Internal error occurred: no matching prefix found")));
     let (status, error) = encrypted.read(SECRETS);
@@ -182,7 +182,7 @@ fn keys_rotate_while_the_server_runs_and_a_wrong_file_changes_nothing() {
             assert_eq!(reply.status, 200, "{}", reply.text());
         }
     };
-    // The new key behind the old one, before it, alone; and the process may end at any moment of it.
+    // The new key goes after the old one, then before it, then alone. The process may die at any point.
     for (number, pair) in ['a', 'b', 'c', 'd'].windows(2).enumerate() {
         let [old, new] = [pair[0], pair[1]];
         for (step, letters) in [vec![old, new], vec![new, old], vec![new]].iter().enumerate() {
@@ -238,7 +238,7 @@ fn a_kms_plugin_sees_no_value_and_may_be_away() {
     assert!(plugin.state().seen.iter().all(|seen| seen.len() == 32), "seeds alone");
     assert_eq!(encrypted.server.request("GET", "/readyz/kms-providers", None).text(), "ok");
     assert_eq!(encrypted.server.request("GET", "/livez/kms-providers", None).status, 404, "no reason to restart");
-    // Without the plugin the server starts, is not ready, and says what it cannot read.
+    // Without the plugin, the server starts but is not ready, and reports what it cannot read.
     drop(plugin);
     fs::remove_file(&socket).expect("removed");
     encrypted.restart(&rules);
@@ -248,7 +248,7 @@ fn a_kms_plugin_sees_no_value_and_may_be_away() {
     assert_eq!(encrypted.read("/api/v1/namespaces/default").0, 200);
     let refused = encrypted.server.request("POST", SECRETS, Some(&secret("two")));
     assert!(refused.status >= 500, "{}", refused.text());
-    // It is back: all is well again without a restart.
+    // The plugin is back: the server recovers without a restart.
     let _plugin = start();
     let since = Instant::now();
     while encrypted.read(&format!("{SECRETS}/one")).0 != 200 || encrypted.read("/readyz").0 != 200 {
@@ -274,7 +274,7 @@ fn data_keys_are_counted_when_they_are_made_and_when_they_are_not_known() {
             socket.display()
         )
     };
-    // Keys that were made, those that could not be, and those that were not known.
+    // Key generations, generation failures and cache misses.
     let counted = |encrypted: &Encrypted| {
         let names = [
             "data_key_generation_duration_seconds_count",
@@ -283,7 +283,7 @@ fn data_keys_are_counted_when_they_are_made_and_when_they_are_not_known() {
         ];
         names.map(|name| encrypted.server.metric(&format!("apiserver_storage_{name}")) as u64)
     };
-    // The second protocol has a seed for each start; the first one a key for each value.
+    // KMS v2 uses one seed per startup; v1 uses one key per value.
     for (protocol, written, restarted) in [("v2", [1, 0, 0], [1, 0, 1]), ("v1", [2, 0, 0], [0, 0, 2])] {
         let provider = provider(protocol);
         let rules = [("secrets", provider.as_str())];
@@ -296,7 +296,7 @@ fn data_keys_are_counted_when_they_are_made_and_when_they_are_not_known() {
         assert_eq!(encrypted.read(SECRETS).1["items"].as_array().map(Vec::len), Some(2));
         assert_eq!(counted(&encrypted), restarted, "{protocol}");
         if protocol == "v1" {
-            // A key is made before the plugin refuses it.
+            // A key is generated before the plugin rejects it.
             plugin.set(plugin::Mood::Refusing);
             let refused = encrypted.server.request("POST", SECRETS, Some(&secret("three")));
             assert!(refused.status >= 500, "{}", refused.text());

@@ -1,7 +1,7 @@
-//! The programs as `KUBEBUILDER_ASSETS`: started, checked and stopped as controller-runtime's envtest does it.
+//! The binaries as `KUBEBUILDER_ASSETS`, started, checked and stopped as controller-runtime's envtest does.
 //!
-//! With `SOAK` in the environment (`make soak`) a hundred environments are started in a row and twenty at once. What they took
-//! to be ready is printed (`--nocapture`): it is measured, not judged, for machines differ.
+//! With `SOAK` set (`make soak`), a hundred environments are started in sequence and twenty concurrently. Startup times
+//! are printed (`--nocapture`) but not asserted, because machines differ.
 
 use std::{path::Path, process::Command, time::Duration};
 

@@ -1,4 +1,4 @@
-//! On etcd: kubectl, a restart of etcd under the server, and what upstream's server has stored.
+//! Running on etcd: kubectl, an etcd restart under the server, and data stored by upstream.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,8 +6,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Etcd, Server};
 use serde_json::{Value, json};
 
-/// Leases of servers among each other and allocators' bitmaps are no API objects. APIServices of definitions and addresses of
-/// services that were not recorded are taken away, as upstream's controllers do.
+/// Keys not expected to be served. Inter-server leases and allocator bitmaps are not API objects. APIServices and IP
+/// addresses of unrecorded CRDs and Services are removed, as by upstream's controllers.
 const NOT_EXPECTED: [&str; 5] = [
     "/registry/masterleases/",
     "/registry/peerserverleases/",
@@ -69,7 +69,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     let warnings: Vec<&str> = log.lines().filter(|l| l.contains(" WARN ") && !l.contains("no effect yet")).collect();
     assert_eq!(warnings.len(), 1, "{log}");
     assert!([lost, &etcd.url(), "refused"].iter().all(|part| warnings[0].contains(part)), "{log}");
-    // It is there, goes away, and comes back.
+    // etcd starts, stops and comes back.
     etcd.run();
     server.run();
     etcd.kill();
@@ -82,7 +82,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     server.terminate();
 }
 
-/// A recorded value's apiVersion and kind.
+/// Returns a recorded value's apiVersion and kind.
 fn kind_of(value: &[u8]) -> (String, String) {
     if let Some(raw) = value.strip_prefix(b"k8s\0") {
         // Unknown.typeMeta: apiVersion and kind, each short.
@@ -96,12 +96,12 @@ fn kind_of(value: &[u8]) -> (String, String) {
     (text("apiVersion"), text("kind"))
 }
 
-/// `apps Deployment`, whatever the version: objects may be stored in another one than they are served in.
+/// Formats a group and kind as `apps Deployment`, without the version, since stored and served versions may differ.
 fn group_kind(api_version: &str, kind: &str) -> String {
     format!("{} {kind}", api_version.rsplit_once('/').map_or("", |(group, _)| group))
 }
 
-/// All objects that are served, by group and kind.
+/// Returns all served objects by group and kind.
 fn everything(server: &Server) -> BTreeMap<String, Vec<Value>> {
     let mut versions = vec!["/api/v1".to_owned()];
     for group in server.request("GET", "/apis", None).json()["groups"].as_array().expect("groups") {
@@ -152,7 +152,7 @@ fn what_upstreams_server_has_stored_is_served() {
         let served =
             |kind: &str| found.get(kind).is_some_and(|items| items.iter().any(|i| i["metadata"]["name"] == **name));
         let group = kind.split(' ').next().unwrap_or_default();
-        // Of some recorded custom resources the definition was not recorded.
+        // Some custom resources were recorded without their definition.
         let known = found.contains_key(kind) || !group.contains("example.dev") && !group.contains("crdapproval");
         assert!(served(kind) || !known, "{kind} {name}");
     }

@@ -1,17 +1,17 @@
-//! A real kubectl makes, lists, shows, describes and explains every kind that discovery names.
+//! A real kubectl creates, lists, gets, describes and explains every kind in discovery.
 
 use std::{collections::BTreeSet, thread};
 
 use integration_tests::Server;
 use serde_json::{Value, json};
 
-/// One object of every kind, but for those that the test makes itself.
+/// One object of every kind, except those the test creates itself.
 const OBJECTS: &str = include_str!("every_kind.yaml");
 
-/// So many kubectls at once: each is a process that reads discovery.
+/// Number of concurrent kubectl runs. Each is a process that reads discovery.
 const AT_ONCE: usize = 4;
 
-/// A resource, as discovery says.
+/// A resource as listed in discovery.
 struct Served {
     group: String,
     version: String,
@@ -29,7 +29,7 @@ impl Served {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// `deployments.v1.apps`: what kubectl takes for just this one. The core group has no name for that.
+    /// Returns the unambiguous name for kubectl, such as `deployments.v1.apps`. The core group has no such form.
     fn full_name(&self) -> String {
         if self.group.is_empty() {
             self.plural.clone()
@@ -39,7 +39,7 @@ impl Served {
     }
 }
 
-/// Every resource of the built-in groups, without subresources.
+/// Returns every resource in the built-in groups, excluding subresources.
 fn served(server: &Server) -> Vec<Served> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let groups = server.request("GET", "/apis", None).json();
@@ -67,7 +67,7 @@ fn served(server: &Server) -> Vec<Served> {
     all
 }
 
-/// (apiVersion, kind) of every object in the file.
+/// Returns the (apiVersion, kind) of every object in the file.
 fn made_by_file() -> BTreeSet<(String, String)> {
     let value_of = |document: &str, key: &str| {
         let start = document.find(&format!("{key}: "))? + key.len() + 2;
@@ -91,16 +91,16 @@ fn signing_request() -> Value {
     })
 }
 
-/// Kinds that an older kubectl asks for in beta versions, which are not served, when it describes them: by the first minor
-/// version that no longer does.
+/// Kinds that older kubectl releases describe through unserved beta versions, each with the first minor version that no
+/// longer does.
 const ASKED_FOR_AS_BETA: [(&str, u32); 3] = [("ipaddress.", 33), ("servicecidr.", 33), ("volumeattributesclass.", 34)];
 
-/// Whether this kubectl can describe an object of a kind that has left beta lately.
+/// Returns whether this kubectl can describe an object whose kind recently left beta.
 fn can_describe(minor: u32, object: &str) -> bool {
     ASKED_FOR_AS_BETA.iter().all(|(kind, since)| minor >= *since || !object.starts_with(kind))
 }
 
-/// The minor version of kubectl.
+/// Returns kubectl's minor version.
 fn client_minor(server: &Server) -> u32 {
     let version = server.kubectl(&["version", "--client", "-o", "json"]);
     let version: Value = serde_json::from_str(&version).expect("JSON");
@@ -108,7 +108,7 @@ fn client_minor(server: &Server) -> u32 {
     minor.trim_end_matches('+').parse().expect("a number")
 }
 
-/// Runs kubectl once for each of the arguments' lists, a few at a time, and gives what each printed.
+/// Runs kubectl once per argument list, a few at a time, and returns the outputs.
 fn kubectls(server: &Server, calls: &[Vec<String>]) -> Vec<String> {
     let run = |call: &Vec<String>| server.kubectl(&call.iter().map(String::as_str).collect::<Vec<_>>());
     let share = calls.len().div_ceil(AT_ONCE).max(1);
@@ -142,7 +142,7 @@ fn kubectl_makes_lists_and_describes_an_object_of_every_kind() {
 
     let listed: Vec<&Served> = served.iter().filter(|resource| resource.can("list")).collect();
     let all = listed.iter().map(|resource| resource.full_name()).collect::<Vec<_>>().join(",");
-    // `TYPE/NAME created`, for what can be described and is not a definition's own.
+    // `TYPE/NAME created`, for describable objects that do not belong to a definition.
     let objects: Vec<String> = created
         .lines()
         .filter_map(|line| line.strip_suffix(" created"))
@@ -183,7 +183,7 @@ fn kubectl_explains_every_resource() {
     let explain = |resource: &Served| {
         call(&["explain", &resource.plural, "--recursive", &format!("--api-version={}", resource.api_version())])
     };
-    // A review cannot be listed or got, but it is explained too.
+    // Reviews support neither list nor get, but can still be explained.
     let texts = kubectls(&server, &served.iter().map(explain).collect::<Vec<_>>());
     for (resource, text) in served.iter().zip(&texts) {
         let kind = format!("KIND:       {}\n", resource.kind);

@@ -1,5 +1,5 @@
-//! One flow floods the server at fifty times what it can do. What others get is counted in requests, not in seconds: how many of
-//! the flood's come before theirs.
+//! One flow floods the server at fifty times its capacity. The effect on others is measured not in seconds but in how
+//! many flood requests are served before theirs.
 
 use std::{collections::VecDeque, sync::mpsc, thread};
 
@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const REQUESTS: &str = "/debug/api_priority_and_fairness/dump_requests";
 
-/// How many times the flood is what the level can do.
+/// The size of the flood as a multiple of the priority level's capacity.
 const TIMES: usize = 50;
 
-/// A request that holds its seat until it is let go: who makes it, and what lets it go.
+/// A request that holds its seat until released, with its user and the channel that releases it.
 struct Call {
     user: String,
     uid: Value,
@@ -30,7 +30,7 @@ impl Call {
     }
 }
 
-/// A webhook that says who is being served.
+/// Starts a webhook that reports whose request is being served.
 fn holding() -> (Webhook, mpsc::Receiver<Call>) {
     let (tell, calls) = mpsc::channel();
     let webhook = Webhook::start(&["127.0.0.1"], move |review| {
@@ -72,13 +72,13 @@ fn server(hook: &Webhook) -> Server {
     server
 }
 
-/// The seats of the level that users share.
+/// Returns the seat count of the priority level that users share.
 fn seats(server: &Server) -> usize {
     let metric = "apiserver_flowcontrol_current_limit_seats{priority_level=\"global-default\"}";
     server.metric(metric) as usize
 }
 
-/// How many requests of a user wait.
+/// Returns the number of a user's queued requests.
 fn waiting(server: &Server, user: &str) -> usize {
     let dump = server.request("GET", &format!("{REQUESTS}?includeRequestDetails=1"), None).text();
     let is_waiting = |line: &&str| {
@@ -97,7 +97,7 @@ fn lease(namespace: &str, name: &str) -> Value {
     json!({"metadata": {"name": name, "namespace": namespace}, "spec": spec})
 }
 
-/// Makes a lease and renews it, as those do who live by it.
+/// Creates a lease and renews it, as components that depend on one do.
 fn renew(server: &Server, token: &str, namespace: &str, name: &str) {
     let leases = format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases");
     let made = server.ask(token, "POST", &leases, Some(&lease(namespace, name)));
@@ -105,7 +105,7 @@ fn renew(server: &Server, token: &str, namespace: &str, name: &str) {
     for renewed in 0..5 {
         let patch = json!({"spec": {"renewTime": format!("2024-01-01T00:00:0{renewed}.000000Z")}});
         let reply: Reply = match token {
-            // Its role has no patch.
+            // Its role does not allow patch.
             "managertoken" => {
                 let mut new = server.ask(token, "GET", &format!("{leases}/{name}"), None).json();
                 new["spec"]["renewTime"] = patch["spec"]["renewTime"].clone();
@@ -138,12 +138,12 @@ fn a_flood_of_one_flow_leaves_others_their_turns() {
             thread::yield_now();
         }
 
-        // Nothing of the flood is done meanwhile, and these are served: they share no seats with it.
+        // These are served while the flood is stalled, since they share no seats with it.
         renew(&server, "managertoken", "kube-system", "kube-controller-manager");
         renew(&server, "nodetoken", "kube-node-lease", "n1");
         assert_eq!(server.request("POST", MAPS, Some(&json!({"metadata": {"name": "exempt"}}))).status, 201);
 
-        // Another tenant comes last and is not last: queues that have waited longer take their turns, and then it is hers.
+        // Another tenant arrives last but is not served last: its turn follows the queues that have waited longer.
         let alice = {
             let server = &server;
             scope.spawn(move || server.ask("alicetoken", "POST", MAPS, Some(&slow("alice"))))
@@ -166,7 +166,7 @@ fn a_flood_of_one_flow_leaves_others_their_turns() {
         }
         assert_eq!(alice.join().expect("no panic").status, 201);
 
-        // The flood itself ends: each of its requests is served or refused.
+        // The flood drains: each of its requests is served or rejected.
         let (mut served, mut refused) = (0, 0);
         while let Some(one) = flood.pop() {
             while !one.is_finished() {

@@ -1,4 +1,4 @@
-//! Requests take turns: whoever belongs to a level without seats waits, is refused, and harms nobody else.
+//! Request queuing: requests in a priority level without seats wait and are rejected without affecting others.
 
 use std::sync::{Mutex, mpsc};
 
@@ -20,7 +20,7 @@ fn get(server: &Server, token: &str, path: &str) -> Reply {
     ask(server, token, "GET", path, "")
 }
 
-/// Bob may do everything, but is no master.
+/// Grants Bob full permissions without making him a member of the masters group.
 fn let_bob(server: &Server) {
     let binding = json!({
         "metadata": {"name": "bob"},
@@ -60,7 +60,7 @@ fn a_flow_without_seats_waits_and_is_refused_while_others_go_on() {
     let level = server.request("POST", &format!("{GROUP}/prioritylevelconfigurations"), Some(&jail));
     let schema = server.request("POST", &format!("{GROUP}/flowschemas"), Some(&schema));
     assert_eq!((level.status, schema.status), (201, 201));
-    // The level counts once the objects have been digested, which the schema's condition tells.
+    // The level takes effect once the objects are processed, as the schema's condition indicates.
     let digested = || {
         let schema = server.request("GET", &format!("{GROUP}/flowschemas/bob"), None).json();
         schema["status"]["conditions"][0]["status"] == "False"

@@ -1,5 +1,5 @@
-//! Requests as client-go's typed, dynamic and metadata clients write them, v1.36: taken from what a real controller-manager
-//! and kubectl sent while they emptied and deleted a namespace with custom resources in it.
+//! Requests as sent by client-go v1.36's typed, dynamic and metadata clients, captured from a real controller-manager
+//! and kubectl emptying and deleting a namespace with custom resources.
 
 use integration_tests::{Reply, Server};
 
@@ -7,16 +7,16 @@ use crate::protobuf::{Client, all, envelope, field, named, number, open, text};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const JSON: &str = "application/json";
-/// Accept of the controller-manager's typed clients.
+/// The Accept header of the controller-manager's typed clients.
 const TYPED: &str = "application/vnd.kubernetes.protobuf, */*";
-/// Accept of kubectl's typed clients, and of what a metadata client does not ask metadata for: deletes.
+/// The Accept header of kubectl's typed clients, and of a metadata client's deletes, which request no metadata.
 const FIRST: &str = "application/vnd.kubernetes.protobuf,application/json";
-/// Accept of metadata clients: objects, watches and patches; lists.
+/// The Accept headers of metadata clients: one for objects, watches and patches, and one for lists.
 const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 const METADATA_LIST: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
-/// The body of a metadata client's deletes, which stay JSON whatever the client speaks otherwise.
+/// The body of a metadata client's deletes, which is JSON regardless of the client's content type.
 const BACKGROUND: &[u8] = b"{\"kind\":\"DeleteOptions\",\"apiVersion\":\"v1\",\"propagationPolicy\":\"Background\"}\n";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
 
@@ -26,7 +26,7 @@ fn with_widgets() -> Client {
     client
 }
 
-/// Method, path, content type and body of a request, and the status and kind of its answer.
+/// A request's method, path, content type and body, and its response's status and kind.
 type Asked<'a> = (&'a str, &'a str, &'a str, &'a [u8], u16, &'a str);
 
 fn content_type(reply: &Reply) -> &str {
@@ -50,7 +50,7 @@ fn typed_clients_delete_with_options_of_the_resources_group_version() {
     client.call_with("DELETE", &path, (TYPED, PROTOBUF), &options(&field(4, "Background")), 200, "Status");
     client.call("GET", &path, b"", 404, "Status");
 
-    // Definitions are deleted as any other kind, and their group version is one of the extensions server's.
+    // Definitions are deleted like any other kind, and their group version belongs to the extensions server.
     let definition = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
     let options = envelope("apiextensions.k8s.io/v1", "DeleteOptions", b"");
     client.call_with("DELETE", definition, (TYPED, PROTOBUF), &options, 200, "CustomResourceDefinition");
@@ -83,10 +83,10 @@ fn custom_resources_are_json_for_clients_that_would_rather_have_protobuf() {
             assert_eq!((reply.status, content_type(&reply)), (status, JSON), "{method} {path}: {}", reply.text());
             assert_eq!(reply.json()["kind"].as_str().unwrap_or_default(), kind, "{method} {path}: {}", reply.text());
         }
-        // Errors have a message, whomever they are about.
+        // Errors have a protobuf message, whichever resource they concern.
         client.call_with("GET", &one, (accept, ""), b"", 404, "Status");
     }
-    // One that accepts nothing else is refused before anything is done.
+    // A client that accepts nothing else is rejected before any work is done.
     let refused = client.call_with("POST", WIDGETS, (PROTOBUF, JSON), widget("none").as_bytes(), 406, "Status");
     assert_eq!(
         text(&refused, &[3]),
@@ -131,7 +131,7 @@ fn a_namespace_is_emptied_and_finalized_as_its_controller_does_it() {
     let terminating = client.ask("DELETE", namespace, JSON, JSON, kubectl);
     assert_eq!(terminating.json()["status"]["phase"], "Terminating", "{}", terminating.text());
 
-    // Each collection is deleted, then looked at.
+    // Each collection is deleted, then checked.
     for (path, media) in [(config_maps, PROTOBUF), (widgets, JSON)] {
         let reply = client.ask("DELETE", path, FIRST, JSON, BACKGROUND);
         assert_eq!((reply.status, content_type(&reply)), (200, media), "{}", reply.text());
@@ -146,7 +146,7 @@ fn a_namespace_is_emptied_and_finalized_as_its_controller_does_it() {
     client.call("GET", namespace, b"", 404, "Status");
 }
 
-/// Name, uid and version of an object: what a finalized namespace is told by.
+/// Extracts an object's name, UID and resourceVersion, which identify a namespace being finalized.
 fn at_most_metadata(object: &[u8]) -> Vec<u8> {
     [1, 5, 6].map(|number| field(number, text(object, &[1, number]))).concat()
 }

@@ -1,8 +1,8 @@
-//! A real Helm with a chart of a definition, hooks and lookups.
+//! A real Helm with a chart that has a CRD, hooks and lookups.
 
 use integration_tests::Server;
 
-/// The chart beside this file.
+/// The chart next to this file.
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/chart");
 
 fn helm(server: &Server, arguments: &[&str]) -> String {

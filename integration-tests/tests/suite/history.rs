@@ -1,4 +1,4 @@
-//! What was: reads at a time, and what differs between two states.
+//! History: point-in-time reads, and diffs between two states.
 
 use integration_tests::Server;
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const DIFF: &str = "/debug/storage/diff";
 
-/// Writes a config map; returns its resourceVersion.
+/// Writes a ConfigMap and returns its resourceVersion.
 fn write(server: &Server, method: &str, name: &str, value: &str) -> String {
     let path = if method == "POST" { MAPS.to_owned() } else { format!("{MAPS}/{name}") };
     let object = json!({"metadata": {"name": name}, "data": {"k": value}});
@@ -25,14 +25,14 @@ fn all_lines(server: &Server, query: &str) -> Vec<Value> {
     reply.text().lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
 }
 
-/// When the write of a resourceVersion was.
+/// Returns the time a resourceVersion was written.
 fn time(server: &Server, version: &str) -> String {
     let from = version.parse::<u64>().expect("a number") - 1;
     let found = all_lines(server, &format!("from={from}&to={version}"));
     found[0]["time"].as_str().expect("a time").to_owned()
 }
 
-/// The values of the config maps of a list, by name.
+/// Returns the values of the listed ConfigMaps, by name.
 fn values(server: &Server, query: &str) -> Vec<String> {
     let reply = server.request("GET", &format!("{MAPS}?{query}&fieldSelector=metadata.name!=kube-root-ca.crt"), None);
     assert_eq!(reply.status, 200, "{}", reply.text());
@@ -52,7 +52,7 @@ fn what_was_at_a_time_is_read_by_get_and_list() {
     write(&server, "POST", "a", "1");
     let first = write(&server, "POST", "b", "1");
     let at = time(&server, &first);
-    // The clock has gone on: the next write is of another millisecond.
+    // Wait for the clock to advance, so that the next write falls in a different millisecond.
     loop {
         let other = json!({"metadata": {"generateName": "other-"}});
         let other = server.request("POST", "/api/v1/namespaces", Some(&other)).json();
@@ -74,7 +74,7 @@ fn what_was_at_a_time_is_read_by_get_and_list() {
     assert_eq!(get("b", &format!("at={at}")).json()["data"]["k"], "1");
     assert_eq!(get("c", &format!("at={at}")).status, 404);
     assert_eq!(get("a", "").status, 404);
-    // The same after a start, and in other forms.
+    // The same after a restart, and in other formats.
     server.kill();
     server.run();
     assert_eq!(values(&server, &format!("at={at}")), ["a=1", "b=1"]);
@@ -132,7 +132,7 @@ fn what_differs_is_told_with_who_did_it_and_when() {
         assert!(line["uid"].as_str().is_some_and(|uid| uid.len() == 36), "{line}");
         assert!(line["time"].as_str().is_some_and(|time| time.ends_with('Z')), "{line}");
     }
-    // From a time, to now.
+    // From a given time until now.
     let since = found[2]["time"].as_str().expect("a time");
     let later = lines(&server, &format!("from={since}"));
     assert_eq!(later.iter().map(|line| line["name"].as_str()).collect::<Vec<_>>(), [Some("same")]);

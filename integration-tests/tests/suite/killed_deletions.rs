@@ -1,6 +1,7 @@
-//! A server that is killed again and again while its controllers delete: in the end all that was to go is gone, and nothing else.
+//! Kills the server repeatedly while its controllers are deleting. Eventually everything due for deletion is gone, and
+//! nothing else.
 //!
-//! With `SOAK` in the environment (`make soak`) it is killed many more times.
+//! With `SOAK` set (`make soak`), it is killed many more times.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +10,10 @@ use serde_json::{Value, json};
 
 const NAMESPACES: &str = "/api/v1/namespaces";
 const MAPS: &str = "/api/v1/namespaces/kept/configmaps";
-/// Objects of each kind in a namespace, and dependents of each owner.
+/// Number of objects per kind in a namespace, and of dependents per owner.
 const MANY: usize = 30;
 
-/// Numbers for where to kill: the same ones in every run.
+/// A deterministic generator of kill points.
 struct Moments(u64);
 
 impl Moments {
@@ -39,7 +40,7 @@ fn widgets(server: &Server) {
     );
 }
 
-/// A namespace that is full, and asked to go.
+/// Fills a namespace and requests its deletion.
 fn condemned(server: &Server, name: &str) {
     server.made(NAMESPACES, json!({"metadata": {"name": name}}));
     for n in 0..MANY {
@@ -52,7 +53,7 @@ fn condemned(server: &Server, name: &str) {
     assert_eq!(server.request("DELETE", &format!("{NAMESPACES}/{name}"), None).status, 200);
 }
 
-/// An owner with dependents, which have dependents of their own, asked to go.
+/// Creates an owner with two levels of dependents and requests its deletion.
 fn owner(server: &Server, name: &str, propagation: &str) {
     let owned = |owner: &Value, name: String| {
         let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": owner["metadata"]["name"],
@@ -86,7 +87,7 @@ fn what_was_to_go_is_gone_and_nothing_else_however_often_the_server_is_killed() 
         let owners =
             ["Background", "Foreground", "Orphan"].map(|policy| (format!("{}{round}", policy.to_lowercase()), policy));
         owners.iter().for_each(|(name, policy)| owner(&server, name, policy));
-        // Each time when so much is left, or after a while.
+        // Kill each time a given number of objects remains, or after a delay.
         let left = |server: &Server| {
             names(server, &format!("{NAMESPACES}/{namespace}/secrets")).len() + names(server, MAPS).len()
         };

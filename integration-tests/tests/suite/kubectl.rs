@@ -1,4 +1,4 @@
-//! A real kubectl does what it does every day.
+//! Everyday operations with a real kubectl.
 
 use integration_tests::with_each_kubectl;
 
@@ -54,7 +54,7 @@ fn kubectl_works_with_objects() {
         server.kubectl(&["delete", "deployment", "web"]);
         server.kubectl(&["wait", "--for=delete", "deployment/web", "--timeout=100s"]);
         assert!(!server.try_kubectl(&["get", "deployment", "web"], "").status.success());
-        // No controller makes the account that every pod runs as.
+        // No controller creates the default service account for pods.
         server.kubectl(&["create", "serviceaccount", "default"]);
         server.kubectl(&["run", "pod", "--image=busybox"]);
         contains(&server.kubectl(&["get", "pods", "--watch", "--request-timeout=3s", "-o", "name"]), &["pod/pod"]);
@@ -66,9 +66,9 @@ fn kubectl_works_with_objects() {
 fn kubectl_works_with_custom_resources() {
     with_each_kubectl(|server| {
         let manifest = include_str!("widgets.yaml");
-        // kubectl looks up all kinds of a file before it sends anything: the first time it knows only the definition's, and
-        // the second time, at once, the custom one too. Whether the server validates a kind that OpenAPI v3 does not know yet,
-        // it finds out from OpenAPI v2, as protobuf.
+        // kubectl resolves all kinds in a file before sending anything. The first run knows only the definition's
+        // kind; an immediate second run knows the custom kind too. For a kind not yet in OpenAPI v3, it reads
+        // OpenAPI v2 as protobuf to learn whether the server validates it.
         let first = server.try_kubectl(&["apply", "-f", "-"], manifest);
         contains(&String::from_utf8_lossy(&first.stdout), &["widgets.example.com created"]);
         contains(&String::from_utf8_lossy(&first.stderr), &["no matches for kind", "ensure CRDs are installed first"]);

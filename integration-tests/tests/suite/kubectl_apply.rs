@@ -1,5 +1,5 @@
-//! kubectl's ways to bring objects into a state: apply on the client's side and on the server's, from one to the other,
-//! diff, replace, scale, edit.
+//! kubectl's ways to update objects: client-side and server-side apply, migration between them, diff, replace, scale
+//! and edit.
 
 use integration_tests::{Server, with_each_kubectl};
 use serde_json::Value;
@@ -87,15 +87,15 @@ fn apply_moves_to_the_server_and_owns_what_it_applies() {
         let said = |output: &std::process::Output| {
             format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
         };
-        // What client-side apply has set becomes the server-side applier's, without a conflict.
+        // Fields set by client-side apply transfer to the server-side applier without a conflict.
         let first = apply(&DEPLOYMENT.replace("main:1", "main:2"), &[]);
         assert!(first.status.success(), "{}", said(&first));
         let now = deployment(&server);
-        // The annotation of client-side apply has an owner of its own from then on.
+        // The client-side apply annotation has its own manager from then on.
         let appliers = pairs(&[("kubectl", "Apply"), ("kubectl-last-applied", "Apply")]);
         assert_eq!(managers(&now), appliers);
         assert_eq!(now["spec"]["template"]["spec"]["containers"][0]["image"], "example.com/main:2");
-        // Another's field is a conflict, unless it is taken over; what is no longer applied goes.
+        // Another manager's field conflicts unless forced; fields that are no longer applied are removed.
         server.kubectl(&["scale", "deployment", "web", "--replicas=5"]);
         let refused = apply(DEPLOYMENT, &[]);
         assert!(!refused.status.success());

@@ -20,7 +20,7 @@ spec: {nodeName: node-1, terminationGracePeriodSeconds: 0, containers: [{name: c
 #[test]
 fn kubectl_drains_a_node_as_far_as_budgets_allow() {
     with_each_kubectl(|server| {
-        // No controller makes the account that pods run as.
+        // No controller creates the default service account for pods.
         server.kubectl(&["create", "serviceaccount", "default"]);
         let pods = ["free", "held"].map(|name| POD.replace("NAME", name)).concat();
         let budget = "
@@ -61,12 +61,12 @@ metadata: {name: node-1}
 #[test]
 fn a_service_accounts_token_is_good_until_the_account_goes() {
     with_each_kubectl(|server| {
-        // No controller makes the account that pods run as.
+        // No controller creates the default service account for pods.
         server.kubectl(&["create", "serviceaccount", "default"]);
         server.kubectl(&["create", "serviceaccount", "robot"]);
         let token = server.kubectl(&["create", "token", "robot", "--duration=20m"]);
         let url = format!("--server=https://127.0.0.1:{}", server.port());
-        // The admin's certificate must not speak for the token: kubectl gets no kubeconfig.
+        // Run kubectl without a kubeconfig, so that the admin certificate cannot mask the token.
         let token = format!("--token={}", token.trim());
         let arguments = ["get", "secrets", "--kubeconfig=/dev/null", &url, "--insecure-skip-tls-verify", &token];
         let answer = || String::from_utf8_lossy(&server.try_kubectl(&arguments, "").stderr).into_owned();
@@ -74,7 +74,7 @@ fn a_service_accounts_token_is_good_until_the_account_goes() {
 
         server.kubectl(&["delete", "serviceaccount", "robot"]);
         server.kubectl(&["create", "serviceaccount", "robot"]);
-        contains(&answer(), &["Unauthorized"]); // it is another account of the same name
+        contains(&answer(), &["Unauthorized"]); // a different account with the same name
 
         let jwks = server.request("GET", "/openid/v1/jwks", None).json();
         assert_eq!(jwks["keys"][0]["alg"], "RS256");
@@ -115,7 +115,7 @@ fn kubectl_rolls_out_and_back() {
         let restarted = "jsonpath={.spec.template.metadata.annotations.kubectl\\.kubernetes\\.io/restartedAt}";
         assert!(!server.kubectl(&["get", "deployment", "web", "-o", restarted]).is_empty());
 
-        // What the deployment's controller would do: a revision each for the old and the new image, and a status.
+        // Simulate the deployment controller: one revision each for the old and new image, and a status.
         let uid = server.kubectl(&["get", "deployment", "web", "-o", "jsonpath={.metadata.uid}"]);
         for revision in ["1", "2"] {
             let image = format!("example.com/web:{revision}");

@@ -1,5 +1,5 @@
-//! What is handed on to a kubelet: logs, streams, and its own paths. The kubelet here is a TLS server that says what it was
-//! asked.
+//! Requests proxied to a kubelet: logs, streams and its own paths. The kubelet here is a TLS server that echoes the
+//! request.
 
 use std::{
     io::{BufRead, BufReader, Write},
@@ -14,8 +14,8 @@ use rustls::{
 };
 use serde_json::json;
 
-/// Starts the kubelet; answers its port. It answers every request with its first line, and an upgrade with a greeting in
-/// the other protocol.
+/// Starts the kubelet and returns its port. It responds to each request with the request line, and to an upgrade with a
+/// greeting in the new protocol.
 fn kubelet() -> u16 {
     let key = rcgen::KeyPair::generate().expect("a key");
     let params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("a name");
@@ -50,7 +50,7 @@ fn kubelet() -> u16 {
     port
 }
 
-/// A server with a node that the kubelet is of, and a pod on it.
+/// Starts a server with a node backed by the kubelet, and a pod on it.
 fn server(port: u16) -> Server {
     with_node(Server::start(), &own_address(), port)
 }
@@ -95,7 +95,7 @@ fn logs_and_paths_of_a_node_come_from_its_kubelet() {
     assert_eq!(location, Some("/api/v1/nodes/node-1/proxy/"));
 }
 
-/// The forms of objects are negotiated for a log, too, though it is none.
+/// Object content types are negotiated for logs too, although a log is not an object.
 #[test]
 fn a_log_has_no_other_form() {
     let server = server(kubelet());

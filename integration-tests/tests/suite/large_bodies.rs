@@ -1,4 +1,4 @@
-//! Whoever sends the largest documents holds up nobody else.
+//! Clients that send the largest bodies do not block others.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -10,18 +10,18 @@ use integration_tests::{Server, send};
 
 const CLIENTS: usize = 16;
 
-/// Bytes of a document. A debug build takes a second or more for one: together they hold the processors long enough for
-/// the answers that are counted.
+/// Body size in bytes. A debug build takes at least a second per body, so together they keep the CPUs busy long enough
+/// for the responses being counted.
 const SIZE: usize = 512 << 10;
 
-/// A config map with as many keys as fit, each of which somebody owns from then on.
+/// Builds a ConfigMap with as many keys as fit, each of which becomes a managed field.
 fn many_keys(client: usize) -> String {
     let data: Vec<String> = (0..SIZE / 12).map(|i| format!(r#""k{i}":"""#)).collect();
     let metadata = format!(r#"{{"name":"keys-{client}"}}"#);
     format!(r#"{{"apiVersion":"v1","kind":"ConfigMap","metadata":{metadata},"data":{{{}}}}}"#, data.join(","))
 }
 
-/// One with as many finalizers as fit, none of which is one.
+/// Builds a ConfigMap with as many invalid finalizers as fit.
 fn many_errors(client: usize) -> String {
     let finalizers = vec![r#""_""#; SIZE / 4];
     let metadata = format!(r#"{{"name":"errors-{client}","finalizers":[{}]}}"#, finalizers.join(","));
@@ -56,7 +56,7 @@ fn others_are_answered_while_the_largest_documents_are_handled() {
             answers += 1;
         }
     });
-    // For who looks at it; what is asserted does not depend on the machine's speed.
+    // Informational only; the assertions do not depend on machine speed.
     println!("{answers} answers, the slowest after {slowest:?}");
     assert!(answers > 6 * CLIENTS, "{answers} answers while {CLIENTS} documents were handled");
 }

@@ -1,5 +1,5 @@
-//! The metrics that dashboards and alerts ask for (those of kubernetes-mixin among them) are there, with the labels that they select by;
-//! and each family of upstream's server is here as it is there, or its absence has a reason (`tests/metrics.tsv`).
+//! The metrics that dashboards and alerts use (including kubernetes-mixin) exist with the labels they select on. Every
+//! upstream metric family either matches here or has a reason for its absence (`tests/metrics.tsv`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
 use integration_tests::{Answer, Etcd, Server, Watch, Webhook, own_address, raw};
 use serde_json::{Value, json};
 
-/// The samples of a family whose labels have these values.
+/// Returns the samples of a family that have these label values.
 fn samples<'a>(metrics: &'a str, family: &str, labels: &[(&str, &str)]) -> Vec<&'a str> {
     let of_family = |line: &&str| line.strip_prefix(family).is_some_and(|rest| rest.starts_with(['{', ' ']));
     let has = |line: &str, (name, value): &(&str, &str)| {
@@ -52,7 +52,7 @@ fn what_alerts_and_dashboards_select_is_there() {
         check(&format!("{histogram}_bucket"), &[&of_created[..], &[("le", "1")]].concat());
         check(&format!("{histogram}_bucket"), &[&of_created[..], &[("le", "+Inf")]].concat());
     }
-    // What the rules for the error budget select: reads by how far they reach, with the time that each may take, and writes.
+    // The series that error budget rules select: reads by scope, each with its latency bound, and writes.
     for (verb, scope, bound) in [("GET", "resource", "1"), ("LIST", "namespace", "5"), ("LIST", "cluster", "30")] {
         let of_reads = [&maps[..], &[("verb", verb), ("scope", scope), ("le", bound)]].concat();
         check("apiserver_request_sli_duration_seconds_bucket", &of_reads);
@@ -99,7 +99,7 @@ fn what_alerts_and_dashboards_select_is_there() {
     check("process_cpu_seconds_total", &[]);
     check("process_start_time_seconds", &[]);
     check("kubernetes_build_info", &[("major", "1"), ("minor", "36")]);
-    // What does not exist has no series: its names are anybody's.
+    // Nonexistent resources have no series, since clients control their names.
     assert!(!metrics.contains("nothings"), "{metrics}");
 }
 
@@ -158,16 +158,16 @@ fn servers_whose_certificates_are_believed_no_more_are_told_of() {
     }
 }
 
-/// A family as it is shown, or as the table has it.
+/// A metric family, as exposed or as listed in the table.
 #[derive(Debug, Default, PartialEq)]
 struct Family {
     kind: String,
     labels: BTreeSet<String>,
-    /// Bounds of buckets, but for the last, which is infinite.
+    /// The bucket bounds, excluding the final infinite one.
     buckets: Vec<f64>,
 }
 
-/// The families of a table: for each what it is, or why it is not here.
+/// Returns each family in the table, or the reason it is absent.
 fn table() -> BTreeMap<String, Result<Family, String>> {
     let rows = include_str!("../metrics.tsv").lines().map(|row| {
         let columns: Vec<&str> = row.split('\t').collect();
@@ -186,7 +186,7 @@ fn table() -> BTreeMap<String, Result<Family, String>> {
     rows.collect()
 }
 
-/// The families that a server shows.
+/// Parses the families a server exposes.
 fn shown(metrics: &str) -> BTreeMap<String, Family> {
     let mut all: BTreeMap<String, Family> = BTreeMap::new();
     let mut current = String::new();
@@ -218,7 +218,7 @@ fn shown(metrics: &str) -> BTreeMap<String, Family> {
     all
 }
 
-/// A server that promises more than it sends.
+/// Starts a server that sends less than its Content-Length.
 fn liar() -> (String, u16) {
     let address = own_address();
     let listener = TcpListener::bind((address.as_str(), 0)).expect("a port");
@@ -232,7 +232,7 @@ fn liar() -> (String, u16) {
     (address, port)
 }
 
-/// Knows no token, and never answers about the slow one.
+/// Starts a webhook that authenticates no token and hangs on the slow one.
 fn tokens() -> Webhook {
     Webhook::start(&["localhost"], |review| match review["spec"]["token"].as_str() {
         Some("slow") => Answer::Hang,
@@ -241,7 +241,7 @@ fn tokens() -> Webhook {
     })
 }
 
-/// A server on etcd whose tokens are asked about elsewhere, and whose controllers run.
+/// Starts a server on etcd with webhook token authentication and its controllers running.
 fn server(etcd: &Etcd, tokens: &Webhook) -> Server {
     let mut server = Server::prepare();
     let path = server.dir().join("tokens.yaml");
@@ -262,14 +262,14 @@ fn server(etcd: &Etcd, tokens: &Webhook) -> Server {
     server
 }
 
-/// Does what makes the families appear that are not there from the start.
+/// Triggers the families that are not exposed from startup.
 fn exercise(server: &Server) {
     let made = |path: &str, object: Value| {
         let reply = server.request("POST", path, Some(&object));
         assert_eq!(reply.status, 201, "{}", reply.text());
         reply.json()
     };
-    // A definition with a rule, and a custom resource that is wrong, and is let be so.
+    // A definition with a rule, and an invalid custom resource that is allowed to stay invalid.
     let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let with_rule = |rule: &str| {
         json!({"metadata": {"name": "toys.example.com"}, "spec": {"group": "example.com", "scope": "Cluster",
@@ -285,7 +285,7 @@ fn exercise(server: &Server) {
     );
     toy["spec"]["size"] = json!(2);
     assert_eq!(server.request("PUT", &format!("{toys}/a"), Some(&toy)).status, 200);
-    // Writes of one kind, which the caches of others hear of when they are asked for the latest state.
+    // Writes to one kind, which other kinds' caches learn of on a consistent read.
     let maps = "/api/v1/namespaces/default/configmaps";
     made(maps, json!({"metadata": {"name": "a"}}));
     made("/api/v1/namespaces/default/secrets", json!({"metadata": {"name": "a"}}));
@@ -295,7 +295,7 @@ fn exercise(server: &Server) {
     let mut watch = Watch::open(server.port(), &watch).expect("a watch");
     while watch.next_event().expect("the end of the list")["type"] != "BOOKMARK" {}
     assert_eq!(server.request("GET", "/api/v1/namespaces/default/endpoints", None).status, 200);
-    // An answer that is cut short.
+    // A truncated response.
     let (address, port) = liar();
     let account = server.request(
         "POST",
@@ -314,7 +314,7 @@ fn exercise(server: &Server) {
         "GET {pod}:{port}/proxy/ HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n\r\n"
     );
     assert!(raw(server.port(), cut.as_bytes()).map_or(true, |reply| reply.body.len() < 100), "nobody has more to send");
-    // Somebody whom nobody knows, and somebody about whom nobody hears in time.
+    // An unknown user, and one whose authentication times out.
     assert_eq!(server.ask("unknown", "GET", "/api", None).status, 401);
     assert_eq!(server.ask("slow", "GET", "/api/v1/namespaces?timeout=100ms", None).status, 504);
 }
@@ -344,7 +344,7 @@ fn each_family_of_upstream_is_here_or_its_absence_has_a_reason() {
     assert!(wrong.is_empty(), "{}\n{}", wrong.join("\n"), server.log());
 }
 
-/// Where facts of the real server are at hand, the table has a row for each of its families.
+/// Checks that the table has a row for every upstream family, if reference data is available.
 #[test]
 fn the_table_has_all_families_of_the_real_server() {
     let Ok(folder) = std::env::var("KUBE_REFERENCE_DIR") else { return };

@@ -1,4 +1,4 @@
-//! Controllers (`--controllers`) that look after objects of one kind: quotas, budgets, roles, claims, jobs, requests.
+//! Controllers (`--controllers`) that each manage one kind: quotas, budgets, roles, claims, jobs and requests.
 
 use integration_tests::Server;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Two API servers on one etcd that do not serve the same: what one does not have the other is asked for.
+//! Two API servers on one etcd that serve different APIs. Each proxies what it lacks to the other.
 
 use integration_tests::{Etcd, Server, raw};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ const ONLY_THERE: &str = "/apis/networking.k8s.io/v1beta1/servicecidrs";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 const ADDRESS: &str = "/registry/peerserverleases/apiserver-peer";
 
-/// The versions of a group that `/apis` tells of, in the aggregated form.
+/// Returns the versions of a group in aggregated discovery at `/apis`.
 fn versions(server: &Server, group: &str, profile: &str) -> Vec<String> {
     let request = format!(
         "GET /apis HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n\
@@ -26,7 +26,7 @@ fn what_only_a_peer_serves_is_asked_of_it() {
     let store = format!("--etcd-servers={}", etcd.url());
     let mut server = Server::prepare();
     server.set_arguments(&[&store]);
-    server.run(); // for its authorities
+    server.run(); // to generate its CAs
     server.terminate();
     let (mut peer, pki) = (Server::prepare(), server.data().join("pki"));
     let proxies = format!("--requestheader-client-ca-file={}", pki.join("front-proxy-ca.crt").display());
@@ -43,7 +43,7 @@ fn what_only_a_peer_serves_is_asked_of_it() {
     };
     assert_eq!((get(&peer, "").status, get(&server, "").status), (200, 404));
 
-    // Both run on one host, so both have one name and lease; another one stands for the peer.
+    // Both run on one host and share a name and lease, so a separate lease represents the peer.
     let lease = json!({"metadata": {"name": "apiserver-peer", "labels": {"apiserver.kubernetes.io/identity": "kube-apiserver"}},
         "spec": {"holderIdentity": "apiserver-peer_1", "leaseDurationSeconds": 3600, "renewTime": "2090-01-01T00:00:00.000000Z"}});
     assert_eq!(server.request("POST", LEASES, Some(&lease)).status, 201);

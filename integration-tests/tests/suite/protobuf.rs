@@ -1,10 +1,10 @@
-//! Clients that speak protobuf, as controllers, kubelets and the garbage collector do. Requests are built and answers are
-//! read by a codec of a few lines that knows nothing of the server's own.
+//! Protobuf clients, such as controllers, kubelets and the garbage collector. Requests and responses go through a
+//! minimal codec independent of the server's.
 
 use integration_tests::{Reply, Server, raw};
 
 const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
-/// What client-go's controllers accept.
+/// The Accept header of client-go's controllers.
 const ACCEPT: &str = "application/vnd.kubernetes.protobuf,application/json";
 const METADATA_LIST: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
@@ -20,13 +20,13 @@ fn varint(mut value: u64) -> Vec<u8> {
     out
 }
 
-/// A field with a length: text, or a message.
+/// Encodes a length-delimited field: a string or a message.
 pub(crate) fn field(number: u64, content: impl AsRef<[u8]>) -> Vec<u8> {
     let content = content.as_ref();
     [varint(number << 3 | 2), varint(content.len() as u64), content.to_vec()].concat()
 }
 
-/// A field that is a number.
+/// Encodes an integer field.
 pub(crate) fn int(number: u64, value: u64) -> Vec<u8> {
     [varint(number << 3), varint(value)].concat()
 }
@@ -49,7 +49,7 @@ fn read_varint(bytes: &mut &[u8]) -> u64 {
     }
 }
 
-/// All contents of a field, numbers as varints.
+/// Returns all values of a field, with integers as varints.
 pub(crate) fn all(mut message: &[u8], wanted: u64) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
     while !message.is_empty() {
@@ -71,7 +71,7 @@ pub(crate) fn all(mut message: &[u8], wanted: u64) -> Vec<Vec<u8>> {
     found
 }
 
-/// The content at the end of a path of field numbers; the last of each.
+/// Returns the value at a path of field numbers, taking the last occurrence of each.
 fn at(message: &[u8], path: &[u64]) -> Vec<u8> {
     path.iter().fold(message.to_vec(), |message, number| all(&message, *number).pop().unwrap_or_default())
 }
@@ -85,7 +85,7 @@ pub(crate) fn number(message: &[u8], path: &[u64]) -> u64 {
     if content.is_empty() { 0 } else { read_varint(&mut &content[..]) }
 }
 
-/// Apiversion, kind and message of an envelope.
+/// Returns an envelope's apiVersion, kind and message.
 pub(crate) fn open(bytes: &[u8]) -> (String, String, Vec<u8>) {
     let unknown = bytes.strip_prefix(b"k8s\0").unwrap_or_else(|| panic!("{}", bytes.escape_ascii()));
     (text(unknown, &[1, 1]), text(unknown, &[1, 2]), at(unknown, &[2]))
@@ -104,7 +104,7 @@ impl Client {
         raw(self.0.port(), &[head.as_bytes(), body].concat()).expect("an answer")
     }
 
-    /// A request with a message, answered by a message of this kind.
+    /// Sends a message and expects a response of this kind.
     pub(crate) fn call(&self, method: &str, path: &str, body: &[u8], status: u16, kind: &str) -> Vec<u8> {
         self.call_with(method, path, (ACCEPT, PROTOBUF), body, status, kind)
     }
@@ -127,7 +127,7 @@ impl Client {
         message
     }
 
-    /// The events of a watch until it ends: type, kind, message.
+    /// Reads a watch to its end and returns each event's type, kind and message.
     pub(crate) fn watch(&self, path: &str, accept: &str) -> Vec<(String, String, Vec<u8>)> {
         let reply = self.ask("GET", path, accept, "", b"");
         assert_eq!(reply.status, 200, "{}", reply.body.escape_ascii());
@@ -281,7 +281,7 @@ fn leases_events_and_nodes_are_kept_as_controllers_and_kubelets_keep_them() {
     let node = client.call("PUT", "/api/v1/nodes/n1/status", &envelope("v1", "Node", &node), 200, "Node");
     assert_eq!((text(&node, &[3, 4, 1]).as_str(), text(&node, &[3, 1, 2, 1]).as_str()), ("Ready", "4"));
 
-    // A review: created, answered, not kept.
+    // A review is created and returned, but not stored.
     let attributes = [field(1, "default"), field(2, "get"), field(3, ""), field(5, "pods")].concat();
     let review = envelope("authorization.k8s.io/v1", "SelfSubjectAccessReview", &field(2, field(1, attributes)));
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
@@ -317,12 +317,12 @@ fn what_has_no_message_or_is_none_is_refused() {
         "Secret in version \"v1\" cannot be handled as a ConfigMap",
     );
     refuse("POST", CONFIG_MAPS, &envelope("nosuch/v1", "ConfigMap", &named("a")), 400, "nosuch/v1");
-    // The envelope need not say what everybody knows.
+    // The envelope may omit a type that is implied.
     client.call("POST", CONFIG_MAPS, &envelope("", "", &named("b")), 201, "ConfigMap");
 
     client.0.kubectl_with(&["apply", "-f", "-"], include_str!("widgets.yaml").split("---").next().expect("a CRD"));
     let widgets = "/apis/example.com/v1/namespaces/default/widgets";
-    // Custom resources have no messages, but their metadata have.
+    // Custom resources have no protobuf messages, but their metadata does.
     refuse(
         "POST",
         widgets,

@@ -1,4 +1,4 @@
-//! Writers of one object at the same time: who names no version wins in the end, whatever it writes with.
+//! Concurrent writers of one object: a write without a resourceVersion eventually succeeds, whatever its method.
 
 use std::sync::{
     Barrier,
@@ -20,7 +20,7 @@ fn get(port: u16, path: &str) -> Reply {
     send(port, "GET", path, "", b"").expect("an answer")
 }
 
-/// Runs `work` in so many threads that begin together.
+/// Runs `work` on `threads` threads that start together.
 fn at_once(threads: usize, work: impl Fn(usize) + Sync) {
     let barrier = Barrier::new(threads);
     std::thread::scope(|scope| {
@@ -34,7 +34,7 @@ fn at_once(threads: usize, work: impl Fn(usize) + Sync) {
     });
 }
 
-/// The n-th patch of a writer's own key, of the kind that is the writer's.
+/// Builds the nth patch of a writer's own key, using that writer's patch type.
 fn patch(writer: usize, n: usize) -> (&'static str, String, Value) {
     let (key, value) = (format!("k{writer}"), n.to_string());
     let path = format!("{CONFIGMAPS}/shared?fieldManager=w{writer}");
@@ -89,7 +89,7 @@ fn race(servers: &[Server]) {
         });
         assert_eq!((created.into_inner(), changed.into_inner()), (1, 5));
     }
-    // A version that a patch names pins it.
+    // A resourceVersion in a patch acts as a precondition.
     let stale = json!({"metadata": {"resourceVersion": "1"}, "data": {"k": "v"}});
     let reply = request(port(0), "PATCH", &format!("{CONFIGMAPS}/shared"), "application/merge-patch+json", &stale);
     assert_eq!(reply.status, 409, "{}", reply.text());
@@ -100,7 +100,7 @@ fn writers_of_one_object_win_their_races() {
     race(&[Server::start()]);
 }
 
-/// One client after each answer asks another server, while others write to the same prefixes.
+/// Runs a client that switches servers after each response, while others write to the same prefixes.
 fn sees_its_own_writes(servers: &[Server], client: usize) {
     let port = |at: usize| servers[at % servers.len()].port();
     for n in 0..30 {

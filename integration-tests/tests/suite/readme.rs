@@ -1,4 +1,4 @@
-//! The README's tour, command by command, as it is written there.
+//! Runs the README's tour verbatim, command by command.
 
 use std::{
     path::Path,
@@ -9,7 +9,7 @@ use integration_tests::{Server, free_port, kubectl_path};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The commands of the tour: the indented lines of its section.
+/// Returns the tour's commands, which are the indented lines of its section.
 fn commands() -> Vec<String> {
     let readme = std::fs::read_to_string(format!("{ROOT}/README.md")).expect("is there");
     let tour = readme.split("\n## ").find(|section| section.starts_with("A tour")).expect("the README has a tour");
@@ -17,7 +17,7 @@ fn commands() -> Vec<String> {
     lines.filter(|line| line.starts_with("kubectl ") || line.starts_with("cargo ")).collect()
 }
 
-/// Runs a line as a shell does, kubectl being the one that the tests use.
+/// Runs a line in a shell, with the tests' kubectl.
 fn shell(server: &Server, line: &str) -> String {
     let kubectl = kubectl_path();
     let path = format!(
@@ -65,7 +65,7 @@ fn the_tour_works_as_it_is_written() {
         }
     }
     for mut sample in samples {
-        let _ = sample.kill(); // perhaps it is gone already
+        let _ = sample.kill(); // it may have exited already
         let _ = sample.wait();
     }
     for part in

@@ -1,18 +1,18 @@
-//! Files that are followed while the server runs: what is new counts, what is wrong changes nothing, is told and counted.
+//! Files reloaded at runtime: valid changes take effect, and invalid ones are ignored, reported and counted.
 
 use std::path::{Path, PathBuf};
 
 use integration_tests::{Answer, Authority, Issuer, Server, Webhook, claims, raw_with, shown_certificate};
 use serde_json::json;
 
-/// Replaces a file, as those do who do not want it to be seen half written.
+/// Replaces a file atomically, so that it is never seen half written.
 pub(crate) fn replace(path: &Path, text: &str) {
     let next = path.with_extension("next");
     std::fs::write(&next, text).expect("written");
     std::fs::rename(&next, path).expect("replaced");
 }
 
-/// A server with files, by their names; `arguments` name them as `{name}`.
+/// Starts a server with the named files, which `arguments` refer to as `{name}`.
 fn server(files: &[(&str, String)], arguments: &[&str]) -> (Server, impl Fn(&str) -> PathBuf + use<>) {
     let mut server = Server::prepare();
     let dir = server.dir().to_owned();
@@ -26,7 +26,7 @@ fn server(files: &[(&str, String)], arguments: &[&str]) -> (Server, impl Fn(&str
     (server, move |name: &str| dir.join(name))
 }
 
-/// How often a file was taken or not taken, by upstream's metric of it.
+/// Returns the number of successful or failed reloads, from upstream's metric.
 pub(crate) fn reloads(server: &Server, controller: &str, status: &str) -> f64 {
     let text = server.request("GET", "/metrics", None).text();
     let name = format!("apiserver_{controller}_config_controller_automatic_reloads_total");
@@ -92,7 +92,7 @@ fn the_serving_certificate_and_the_token_file_are_followed() {
     assert_eq!((status("bobtoken"), status("admintoken")), (401, 200));
     assert!(!server.log().contains("zoetoken"), "tokens are told to nobody");
 
-    // A certificate that has no key to it is not used; with its key it is.
+    // A certificate is not used until its key is present.
     replace(&file("tls.pem"), &second.certificate);
     server.in_the_end("a certificate without its key", || {
         server.log().contains("cannot use the new serving certificates")
@@ -158,7 +158,7 @@ fn authorizers_are_followed() {
             place.get().map_or_else(String::new, |dir: &PathBuf| dir.display().to_string())
         )
     };
-    // The file names others by their whole paths.
+    // The file refers to other files by absolute path.
     let mut server = Server::prepare();
     place.set(server.dir().to_owned()).expect("set once");
     let file = |name: &str| server.dir().join(name);

@@ -1,4 +1,5 @@
-//! Objects of an aggregated server own and are owned; while it is down nothing is concluded from what cannot be seen, and who waits is told.
+//! Objects of an aggregated server as owners and dependents. While it is down, nothing is inferred about its objects,
+//! and waiting objects get an event.
 
 use integration_tests::{Aggregated, Server};
 use serde_json::{Value, json};
@@ -6,7 +7,7 @@ use serde_json::{Value, json};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const BOXES: &str = "/apis/boxes.test/v1/namespaces/default/boxes";
 
-/// A server with its controllers, and another one behind it.
+/// Starts a server with its controllers, and an aggregated server behind it.
 fn servers() -> (Server, Aggregated) {
     let mut server = Server::prepare();
     server.set_arguments(&["--controllers=*"]);
@@ -22,7 +23,7 @@ fn servers() -> (Server, Aggregated) {
     (server, other)
 }
 
-/// An object of either server that the others own.
+/// Builds an object for either server with the given owners.
 fn object(name: &str, owners: &[&Value]) -> Value {
     let owner = |owner: &&Value| {
         let (kind, version) = (&owner["kind"], &owner["apiVersion"]);
@@ -54,7 +55,7 @@ fn delete(server: &Server, path: &str, propagation: &str) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-/// Waits for an event about an object, and gives its message.
+/// Waits for an event about an object and returns its message.
 fn told(server: &Server, name: &str, reason: &str) -> String {
     let found = || {
         let events = server.request("GET", "/api/v1/namespaces/default/events", None).json();

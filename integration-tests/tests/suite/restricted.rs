@@ -1,9 +1,9 @@
-//! What kubelets, service accounts and plugins that are off by default keep from happening, asked of a real server.
+//! Restrictions involving kubelets, service accounts and plugins that are off by default, tested against a real server.
 
 use integration_tests::{Reply, Server, raw};
 use serde_json::{Value, json};
 
-/// A request of the admin, who acts as `user` in `groups` if there is one.
+/// Sends a request as the admin, impersonating `user` in `groups` if given.
 fn send(server: &Server, (user, groups): (&str, &[&str]), method: &str, path: &str, body: &Value) -> Reply {
     let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let mut head = format!(
@@ -22,7 +22,7 @@ fn send(server: &Server, (user, groups): (&str, &[&str]), method: &str, path: &s
 }
 
 const ADMIN: (&str, &[&str]) = ("", &[]);
-/// A kubelet that RBAC lets do everything but what has a verb of its own.
+/// A kubelet that RBAC allows everything except operations with a dedicated verb.
 const NODE: (&str, &[&str]) = ("system:node:n1", &["system:nodes", "writers"]);
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -33,7 +33,7 @@ fn made(server: &Server, path: &str, body: Value) -> Value {
     reply.json()
 }
 
-/// The code, and the message behind the last `forbidden: `.
+/// Returns the status code and the message after the last `forbidden: `.
 fn told(reply: &Reply) -> (u16, String) {
     let status = reply.json();
     let message = status["message"].as_str().unwrap_or_default();
@@ -51,7 +51,7 @@ fn account(server: &Server) {
     made(server, "/api/v1/namespaces/default/serviceaccounts", account);
 }
 
-/// Whoever is in the group may write everything.
+/// Grants the group write access to everything.
 fn writers(server: &Server) {
     let group = "rbac.authorization.k8s.io";
     let rule = json!({"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "create", "update", "patch"]});
@@ -177,7 +177,7 @@ fn what_operators_turn_off_is_off() {
         "Pod \"p\" is invalid: spec.containers[0].securityContext.privileged: Forbidden: disallowed by cluster policy";
     assert_eq!((refused.status, refused.json()["message"].as_str()), (422, Some(expect)), "{}", refused.text());
     made(&server, PODS, pod(false));
-    // Nobody would take the finalizer away.
+    // Nothing would remove the finalizer.
     made(&server, "/api/v1/namespaces/default/configmaps", json!({"metadata": {"name": "c"}}));
     let path = "/api/v1/namespaces/default/configmaps/c?propagationPolicy=Foreground";
     let deleted = send(&server, ADMIN, "DELETE", path, &json!({}));

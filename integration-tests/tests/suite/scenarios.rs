@@ -1,4 +1,4 @@
-//! What the server promises, as text that outsiders can read and play: `scenarios/*.http`.
+//! The server's guarantees, as text that anyone can read and run: `scenarios/*.http`.
 
 use std::{fs, path::Path};
 

@@ -1,4 +1,4 @@
-//! Controllers (`--controllers`) that say where services are, sign certificates and migrate what is stored.
+//! Controllers (`--controllers`) that publish service endpoints, sign certificates and migrate storage.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use integration_tests::Server;
@@ -100,7 +100,7 @@ fn endpoints_made_by_hand_have_slices() {
     server.in_the_end("they are gone", || get().is_empty());
 }
 
-/// A request for a certificate, and its key.
+/// Generates a certificate request and its key.
 fn certificate_request(organizations: &[&str], common_name: &str) -> (String, String) {
     let mut params = rcgen::CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -149,7 +149,7 @@ fn what_is_approved_is_signed_and_believed() {
     let who = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(who, r#"jane ["dev","system:authenticated"]"#, "{}", String::from_utf8_lossy(&output.stderr));
 
-    // A kubelet's certificate: nobody has to approve it whose author may have it.
+    // A kubelet certificate needs no manual approval if the requester is authorized to have it.
     let (request, _) = certificate_request(&["system:nodes"], "system:node:n1");
     ask("node", &request, "kube-apiserver-client-kubelet", "client auth");
     server.in_the_end("it is approved and signed", || certificate("node").is_some());

@@ -1,4 +1,5 @@
-//! Several servers on one etcd: what they share is given out once, what one of them leaves behind the others clear away.
+//! Several servers on one etcd: shared resources are allocated only once, and the others clean up what one leaves
+//! behind.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,7 +36,7 @@ fn texts<'a>(items: &'a [Value], pointer: &str) -> Vec<&'a str> {
     items.iter().filter_map(|item| item.pointer(pointer)?.as_str()).collect()
 }
 
-/// Makes services, and removes every third of them again, until told to stop or until the server is gone.
+/// Creates services and deletes every third one, until stopped or until the server is gone.
 fn keep_making(port: u16, name: &str, made: &AtomicUsize, stop: &AtomicBool) {
     for i in 0.. {
         if stop.load(Ordering::Relaxed) {
@@ -58,7 +59,7 @@ fn keep_making(port: u16, name: &str, made: &AtomicUsize, stop: &AtomicBool) {
     }
 }
 
-/// No address and no node port belongs to two services, and each address is noted for its service.
+/// Checks that no IP or node port belongs to two services, and that each IP is recorded for its service.
 fn check_pools(server: &Server) -> usize {
     let services = items(server, "/api/v1/services");
     let mut addresses = BTreeMap::new();
@@ -105,7 +106,7 @@ fn an_address_or_port_is_given_out_once_even_if_a_server_dies() {
     });
     let left = check_pools(&second);
     assert!(left > 40, "{left} left");
-    // The server that died comes back, finds the same, and goes on.
+    // The killed server restarts, sees the same state, and continues.
     first.run();
     assert_eq!(check_pools(&first), left);
     for (i, server) in [&first, &second].into_iter().enumerate() {
@@ -115,7 +116,7 @@ fn an_address_or_port_is_given_out_once_even_if_a_server_dies() {
     check_pools(&second);
 }
 
-/// The object in etcd, as if it had been made long ago.
+/// Backdates an object's creation time in etcd.
 fn make_old(etcd: &Etcd, key: &str) {
     let mut object: Value = serde_json::from_slice(&etcd.get(key).expect("there")).expect("JSON");
     object["metadata"]["creationTimestamp"] = json!("2020-01-01T00:00:00Z");
@@ -131,14 +132,14 @@ fn addresses_are_brought_into_line_with_services() {
     let of = |ip: &str| server.request("GET", &format!("{ADDRESSES}/{ip}"), None);
     let belongs_to = |ip: &str, name: &str| of(ip).json()["spec"]["parentRef"]["name"] == name;
     assert!(belongs_to("10.9.0.77", "s"));
-    // Somebody removes the note: it is written again, and an event says so.
+    // A deleted IPAddress is recreated, and an event reports it.
     assert_eq!(server.request("DELETE", &format!("{ADDRESSES}/10.9.0.77"), None).status, 200);
     server.in_the_end("noted again", || of("10.9.0.77").status == 200 && belongs_to("10.9.0.77", "s"));
     server.in_the_end("an event", || {
         let events = items(&server, "/api/v1/namespaces/default/events");
         texts(&events, "/message").contains(&"Cluster IP [IPv4]: 10.9.0.77 is not allocated; repairing")
     });
-    // An address whose service never came about is free again when it is old enough; a fresh one stays.
+    // An address whose service was never created is released once old enough; a recent one is kept.
     let stray = |ip: &str, labels: Value| {
         json!({"metadata": {"name": ip, "labels": labels},
             "spec": {"parentRef": {"resource": "services", "namespace": "default", "name": "never"}}})
@@ -152,7 +153,7 @@ fn addresses_are_brought_into_line_with_services() {
     make_old(&etcd, "/registry/ipaddresses/10.9.0.80");
     server.in_the_end("the old stray is gone", || of("10.9.0.78").status == 404);
     assert_eq!((of("10.9.0.79").status, of("10.9.0.80").status), (200, 200), "fresh, and somebody else's");
-    // One that names another owner than the service that holds it is replaced.
+    // An address whose owner is not the service that holds it is replaced.
     let key = "/registry/ipaddresses/10.9.0.77";
     let text = String::from_utf8(etcd.get(key).expect("there")).expect("text");
     etcd.put(key, text.replace("\"name\":\"s\"", "\"name\":\"other\"").as_bytes());
@@ -188,7 +189,7 @@ fn endpoints_of(server: &Server) -> Vec<String> {
         texts(list.as_array().map_or(&[], Vec::as_slice), pointer).into_iter().map(str::to_owned).collect()
     };
     let found = ips(&endpoints["subsets"][0]["addresses"], "/ip");
-    if found == ips(&slice["endpoints"], "/addresses/0") { found } else { Vec::new() } // they are written one after the other
+    if found == ips(&slice["endpoints"], "/addresses/0") { found } else { Vec::new() } // written sequentially
 }
 
 #[test]
@@ -259,7 +260,7 @@ fn of_two_servers_one_compacts() {
     let noted: u64 =
         String::from_utf8(etcd.get("compact_rev_key").expect("the key")).expect("text").parse().expect("a revision");
     assert!(noted >= first, "upstream's servers find how far it was compacted");
-    // When one is gone, the other goes on.
+    // When one stops, the other continues.
     let [mut gone, second] = servers;
     gone.kill();
     let before = etcd.version_of("compact_rev_key");

@@ -1,4 +1,4 @@
-//! Snapshots of the embedded store: made and restored while the server serves.
+//! Snapshots of the embedded store, taken and restored while serving.
 
 use std::process::Output;
 
@@ -68,7 +68,7 @@ fn servers_begin_as_a_snapshot_of_another() {
         fork.run();
         assert_eq!(value(&fork, "here"), json!("before"));
         write(&fork, "PUT", "here", text);
-        // A server that has a store goes on with it.
+        // A server with an existing store keeps using it.
         fork.terminate();
         fork.run();
         assert_eq!(value(&fork, "here"), json!(text));

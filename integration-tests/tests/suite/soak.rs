@@ -1,6 +1,6 @@
-//! Everybody whom the server asks fails in turn: is silent, cuts connections, lies, answers without an end, or refuses. No request
-//! outlasts its deadline, those that need nobody's help do not notice, and all is well once the others are. `SOAK=N` plays
-//! it N times.
+//! Each backend the server calls fails in turn: it hangs, drops connections, or returns incorrect data, oversized
+//! responses or errors. No request outlasts its deadline, requests that need no backend are unaffected, and the server
+//! recovers once the backends do. `SOAK=N` runs it N times.
 
 use std::{
     path::Path,
@@ -20,17 +20,17 @@ use crate::encryption::plugin::{Mood as PluginMood, Plugin};
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
-/// What a request may take that says `timeout=3s`: a machine that does much else needs its time.
+/// Time allowed for a request with `timeout=3s`, with slack for busy machines.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Somebody whom the server asks over HTTPS.
+/// A backend that the server calls over HTTPS.
 struct Backend {
     server: Webhook,
     mood: Arc<Mutex<Mood>>,
 }
 
 impl Backend {
-    /// What it answers to a document when it is well, and when it lies.
+    /// Starts a backend with handlers for its correct and incorrect responses.
     fn start(well: fn(&Value) -> Value, lie: fn(&Value) -> Value) -> Self {
         let mood = Arc::new(Mutex::new(Mood::Well));
         let moody = mood.clone();
@@ -44,7 +44,7 @@ impl Backend {
         *self.mood.lock().expect("not poisoned") = mood;
     }
 
-    /// A kubeconfig file that names it.
+    /// Writes a kubeconfig file that points to the backend.
     fn kubeconfig(&self, path: &Path) -> String {
         let text = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: c\nclusters: [{{name: c, cluster: {{server: 'https://localhost:{}/', \
@@ -58,12 +58,12 @@ impl Backend {
     }
 }
 
-/// How often all of it is played.
+/// Returns the number of rounds to run.
 fn rounds() -> usize {
     std::env::var("SOAK").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(1)
 }
 
-/// Asks as somebody until `stop`, things that nobody else is asked about: all must be answered well.
+/// Sends a user's requests that need no backend until `stop`. All must succeed.
 fn undisturbed(server: &Server, stop: &AtomicBool, done: &AtomicUsize) {
     let mut number = 0;
     while !stop.load(Ordering::Relaxed) {
@@ -82,7 +82,7 @@ fn undisturbed(server: &Server, stop: &AtomicBool, done: &AtomicUsize) {
     }
 }
 
-/// Does what needs somebody who is not well while others ask what needs nobody.
+/// Runs requests that need a failing backend, concurrently with requests that need none.
 fn meanwhile<T: Send>(server: &Server, what: &str, run: impl Fn() -> T + Send + Sync) -> Vec<T> {
     let (stop, done) = (AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
@@ -107,7 +107,7 @@ fn meanwhile<T: Send>(server: &Server, what: &str, run: impl Fn() -> T + Send + 
     })
 }
 
-/// A server that asks everybody, and everybody.
+/// A server and all the backends it calls.
 struct World {
     server: Server,
     issuer: Issuer,
@@ -193,7 +193,7 @@ impl World {
         world
     }
 
-    /// What is said by objects: a webhook and an aggregated server.
+    /// Sets up the backends configured through API objects: a webhook and an aggregated server.
     fn configure(&self) {
         let made = |path: &str, object: Value| {
             let reply = self.server.request("POST", path, Some(&object));
@@ -222,7 +222,7 @@ impl World {
         made("/apis/apiregistration.k8s.io/v1/apiservices", api);
     }
 
-    /// One that is new each time, so that no answer about it is kept.
+    /// Returns a unique name, so that no cached response applies.
     fn fresh(&self, prefix: &str) -> String {
         static NUMBER: AtomicUsize = AtomicUsize::new(0);
         format!("{prefix}{}", NUMBER.fetch_add(1, Ordering::Relaxed))
@@ -237,7 +237,7 @@ impl World {
         self.by_token(&token)
     }
 
-    /// A token that names a key that the provider does not have.
+    /// Sends a token that names a key the provider does not have.
     fn by_unknown_key(&self) -> u16 {
         let key = TokenKey::new(&self.fresh("k"));
         self.by_token(&key.sign(&claims(&self.issuer.url(), "cluster", "dora")))
@@ -247,7 +247,7 @@ impl World {
         self.by_token(&self.fresh("hook-"))
     }
 
-    /// What RBAC does not allow.
+    /// Sends a request that RBAC does not allow.
     fn authorized(&self) -> u16 {
         let path = format!("/api/v1/namespaces/default/configmaps/{}?timeout=3s", self.fresh("m"));
         self.server.ask("hook-known", "GET", &path, None).status
@@ -296,7 +296,7 @@ fn whoever_fails_harms_those_alone_who_need_them() {
             for mood in Mood::BAD {
                 set(mood);
                 for status in meanwhile(&world.server, &format!("{name} {mood:?}"), ask) {
-                    // What an aggregated server says is handed on, whatever it is.
+                    // An aggregated server's response is passed through, whatever it contains.
                     let may_pass = *name == "aggregated" && matches!(mood, Mood::Lying | Mood::Oversized);
                     assert!(may_pass || status != *good, "{round} {name} {mood:?}: {status}");
                 }
@@ -304,14 +304,14 @@ fn whoever_fails_harms_those_alone_who_need_them() {
                 well(name, &|| ask() == *good);
             }
         }
-        // Of a provider only those need something whose key is not known.
+        // Only tokens with an unknown key depend on the provider.
         for mood in Mood::BAD {
             world.issuer.set_mood(mood);
             let statuses = meanwhile(&world.server, "provider", || (world.by_unknown_key(), world.by_provider()));
             assert!(statuses.iter().all(|(unknown, known)| *unknown != 200 && *known == 200), "{mood:?} {statuses:?}");
         }
         world.issuer.set_mood(Mood::Well);
-        // The audit log is nobody's business but its own: events are lost, and counted, before anybody waits.
+        // Audit failures are isolated: events are dropped and counted rather than blocking requests.
         for mood in Mood::BAD {
             world.auditor.set(mood);
             let statuses = meanwhile(&world.server, "auditor", || world.map());
@@ -339,7 +339,7 @@ fn a_kms_plugin_that_fails_closes_what_is_encrypted_and_nothing_else() {
     assert_eq!(server.request("POST", SECRETS, Some(&secret)).status, 201);
     for round in 0..rounds() {
         for mood in [PluginMood::Refusing, PluginMood::Silent, PluginMood::Lying] {
-            // A server that starts now knows no data key.
+            // A server that starts now has no cached data keys.
             plugin.set(mood);
             server.kill();
             server.run();
@@ -362,7 +362,7 @@ fn a_kms_plugin_that_fails_closes_what_is_encrypted_and_nothing_else() {
     }
 }
 
-/// Secrets are encrypted with a plugin's keys.
+/// Builds a configuration that encrypts Secrets with a KMS plugin.
 fn kms_config(socket: &Path) -> String {
     format!(
         "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n- resources: [secrets]\n  providers: \
@@ -396,7 +396,7 @@ fn a_kms_plugin_and_etcd_may_stop_for_a_while() {
     };
     assert_eq!((made(SECRETS, "s".into()), made(MAPS, "m".into())), (201, 201));
     for round in 0..rounds() {
-        // Secrets that are known can be read, and whatever is no secret can be written.
+        // Cached secrets can be read, and anything other than secrets can be written.
         drop(plugin.take());
         let read =
             meanwhile(&server, "without a plugin", || server.request("GET", &format!("{SECRETS}/s"), None).status);
@@ -404,7 +404,7 @@ fn a_kms_plugin_and_etcd_may_stop_for_a_while() {
         let _ = std::fs::remove_file(&socket);
         plugin = Some(start());
 
-        // What is in the cache can be read while etcd says nothing; what must ask it ends at its deadline.
+        // Cached data is readable while etcd is unresponsive; requests that need etcd end at their deadline.
         etcd.freeze(true);
         let since = Instant::now();
         let cached = server.request("GET", &format!("{MAPS}/m?resourceVersion=0"), None).status;

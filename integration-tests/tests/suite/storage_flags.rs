@@ -1,4 +1,4 @@
-//! Flags of the storage and of watches, seen from outside.
+//! Black-box tests of the storage and watch flags.
 
 use std::time::{Duration, Instant};
 

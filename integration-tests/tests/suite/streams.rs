@@ -13,7 +13,7 @@ const POD: &str = "/api/v1/namespaces/default/pods/p";
 const V5: &str = "v5.channel.k8s.io";
 const SUCCESS: &str = r#"{"metadata":{},"status":"Success"}"#;
 
-/// Makes a node that the kubelet is of, and a pod on it.
+/// Creates a node backed by the kubelet, and a pod on it.
 fn with_pod(server: &Server, kubelet: u16) {
     server.kubectl(&["create", "serviceaccount", "default"]);
     let node = json!({
@@ -41,7 +41,7 @@ fn started(arguments: &[&str]) -> (Server, Kubelet) {
     (server, kubelet)
 }
 
-/// The path of a command with these arguments, and with these streams.
+/// Builds the exec path for a command and its streams.
 fn exec(command: &[&str], streams: &str) -> String {
     let escaped = |word: &str| word.bytes().map(|byte| format!("%{byte:02X}")).collect::<String>();
     let words: String = command.iter().map(|word| format!("command={}&", escaped(word))).collect();
@@ -55,14 +55,14 @@ fn run(server: &Server, command: &[&str], streams: &str) -> (Vec<Vec<u8>>, Value
     (channels, status)
 }
 
-/// What is counted of this name and with these labels.
+/// Returns the value of the counter with this name and labels.
 fn counted(server: &Server, series: &str) -> u64 {
     let metrics = server.request("GET", "/metrics", None).text();
     let line = metrics.lines().find_map(|line| line.strip_prefix(series)).unwrap_or("0");
     line.trim().parse().expect("a number")
 }
 
-/// Waits until so much is counted: a stream is counted once it is gone, and its client knows of that before.
+/// Waits until a counter reaches `expect`. A stream is counted once it is gone, which its client notices earlier.
 fn comes_to(server: &Server, series: &str, expect: u64) {
     while counted(server, series) < expect {
         std::thread::yield_now();
@@ -195,7 +195,7 @@ fn ports_are_forwarded_through_a_tunnel() {
     let mut socket = WebSocket::open(server.port(), &path, tunnel).expect("a WebSocket");
     assert_eq!(socket.protocol.as_deref(), Some(tunnel));
     assert_eq!(kubelet.asked(), ["POST /portForward/default/p?port=80 portforward.k8s.io"]);
-    // A ping of SPDY, in two messages; the kubelet answers it.
+    // A SPDY ping split across two messages; the kubelet replies.
     let ping = [0x80, 3, 0, 6, 0, 0, 0, 4, 0, 0, 0, 1];
     socket.send(&ping[..5]);
     socket.send(&ping[5..]);
@@ -245,7 +245,7 @@ fn a_stream_is_limited_to_what_a_connection_may_carry() {
     let start = std::time::Instant::now();
     let (channels, _) = run(&server, &["head", "-c", "100000", "/dev/zero"], "stdout=true");
     assert_eq!(channels[1].len(), 100_000);
-    // However slow the machine is, it is no faster: a tenth of a second's bytes may go at once.
+    // A lower bound holds on any machine. The burst is a tenth of a second's worth of bytes.
     assert!(start.elapsed().as_millis() >= 800, "{:?}", start.elapsed());
 }
 
@@ -267,7 +267,7 @@ fn clients_that_vanish_and_break_the_protocol_leave_nothing_behind() {
     }
     let (_, status) = run(&server, &["true"], "stdout=true");
     assert_eq!(status["status"], "Success");
-    // Their commands ended with what they typed; each is counted once it has.
+    // The commands end with their input; each is counted once it has ended.
     comes_to(&server, "apiserver_stream_translator_requests_total{code=\"200\"}", 24);
     assert_eq!(kubelet.asked().len(), 24);
 }
@@ -303,7 +303,7 @@ fn tunnels_are_recorded_when_they_are_gone() {
     assert_eq!(stages()[2], (json!("ResponseComplete"), json!(101)));
 }
 
-/// A server of this machine that sends back what it gets, with a word before it.
+/// Starts a local server that echoes its input with a prefix.
 fn echo() -> u16 {
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
     let port = listener.local_addr().expect("bound").port();
@@ -352,7 +352,7 @@ fn kubectl_streams_over_websockets_and_over_spdy() {
     });
 }
 
-/// kubectl cp in both directions; the container's files are this machine's.
+/// Tests kubectl cp in both directions. The container's files are local files.
 fn copied(server: &Server, kubectl: impl Fn(&[&str]) -> (Option<i32>, String, String)) {
     let path = |name: &str| server.dir().join(name).display().to_string();
     std::fs::write(path("source"), vec![7; 3_000_000]).expect("written");
@@ -365,7 +365,7 @@ fn copied(server: &Server, kubectl: impl Fn(&[&str]) -> (Option<i32>, String, St
     std::fs::remove_file(path("back")).expect("removed");
 }
 
-/// kubectl port-forward, to a server of this machine, several times over one connection.
+/// Tests kubectl port-forward to a local server, several times over one connection.
 fn forwarded(server: &Server, speaks: &str, port: u16) {
     let mut child = server
         .kubectl_command(&["port-forward", "p", &format!(":{port}")])
@@ -393,7 +393,7 @@ fn forwarded(server: &Server, speaks: &str, port: u16) {
     child.wait().expect("waited for");
 }
 
-/// A server of this machine, at an address that pods may have, that answers with this document.
+/// Starts a local server that responds with this document, at an address valid for pods.
 fn page(head: &'static str, document: &'static str) -> (String, u16) {
     let address = own_address();
     let listener = TcpListener::bind((address.as_str(), 0)).expect("a port");

@@ -1,5 +1,5 @@
-//! Documents by the letter: clients' own tests compare the texts of discovery and of errors, whose members stand in the
-//! order of Go's structs; only compact text ends with a line feed.
+//! Byte-exact responses. Clients' own tests compare discovery and error bodies, whose members follow Go struct order.
+//! Only compact output ends with a newline.
 
 use integration_tests::{Reply, Server, raw};
 
@@ -69,7 +69,7 @@ fn errors_have_it_and_only_compact_ones_end_with_a_line_feed() {
     for reply in [
         get(&server, &format!("{path}?pretty=true"), ""),
         get(&server, path, "User-Agent: curl/8\r\n"),
-        // Errors have no other form; where nothing else is accepted they are JSON for people.
+        // Errors have no alternative form; if nothing else is accepted, they are pretty-printed JSON.
         get(&server, path, "Accept: application/json;as=Table;v=v1;g=meta.k8s.io\r\n"),
     ] {
         assert_eq!((reply.status, reply.text().as_str()), (404, indented));
@@ -120,7 +120,7 @@ fn objects_and_lists_end_as_gos_encoder_ends_them() {
             assert_eq!(pretty.json()["kind"], compact.json()["kind"]);
         }
     }
-    // A custom resource's list is a map to Go.
+    // In Go, a custom resource list is a map.
     let list = get(&server, widgets, "");
     starts(&list, "{\"apiVersion\":\"example.com/v1\",\"items\":[{");
     assert!(list.text().contains("}],\"kind\":\"WidgetList\",\"metadata\":{"), "{}", list.text());

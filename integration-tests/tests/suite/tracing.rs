@@ -1,4 +1,4 @@
-//! Traces of requests, as a collector gets them.
+//! Request traces, as a collector receives them.
 
 use std::path::Path;
 
@@ -27,7 +27,7 @@ fn traced(collector: &Collector, per_million: u32) -> Server {
     server
 }
 
-/// Asks as the user of a token, in a trace of one's own: `number` is in it, and whether it is kept.
+/// Sends a request with a token, in its own trace with ID `number` and the given sampled flag.
 fn ask(server: &Server, token: &str, method: &str, path: &str, (number, kept): (u8, u8), body: &str) -> u16 {
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: kubernetes\r\nAuthorization: Bearer {token}\r\nAudit-ID: own-{number}\r\n\
@@ -110,7 +110,7 @@ fn a_trusted_clients_trace_goes_on_through_every_step_the_store_and_webhooks() {
     assert!(store.events().ends_with(&["Txn call succeeded"]), "{:?}", store.events());
     assert_eq!(trace[6].attribute("webhook").as_deref(), Some("a.b.c"));
 
-    // Others hear of it: the webhook belongs to the span of its call.
+    // The trace propagates: the webhook's parent is the span of its call.
     let span: String = trace[7].span.span_id.iter().map(|byte| format!("{byte:02x}")).collect();
     let told = webhook.header("traceparent").expect("it was told");
     assert!(told.starts_with("00-8000") && told.ends_with(&format!("-{span}-01")), "{told}");
@@ -120,7 +120,7 @@ fn a_trusted_clients_trace_goes_on_through_every_step_the_store_and_webhooks() {
 fn whose_word_counts_decides_what_is_kept() {
     let collector = Collector::start(0);
     let server = traced(&collector, 0);
-    // Alice's wish is none of the server's business, and nobody else asks for a trace.
+    // Alice's sampling request is ignored, and no one else requests a trace.
     assert_eq!(ask(&server, "alicetoken", "GET", MAPS, (1, 1), ""), 403);
     assert_eq!(ask(&server, "admintoken", "GET", MAPS, (2, 0), ""), 200);
     assert_eq!(ask(&server, "admintoken", "GET", "/version", (3, 1), ""), 200);
@@ -134,7 +134,7 @@ fn whose_word_counts_decides_what_is_kept() {
     assert_eq!(ask(&server, "alicetoken", "GET", MAPS, (4, 0), ""), 403);
     assert_eq!(ask(&server, "admintoken", "GET", MAPS, (5, 0), ""), 200);
     assert_eq!(ask(&server, "admintoken", "GET", MAPS, (6, 1), ""), 200);
-    // Hers is a new trace, with a link to what she has named.
+    // Her request starts a new trace, linked to the one she specified.
     let alice = collector.wait(is_of(4));
     assert!(alice.span.parent_span_id.is_empty());
     assert_eq!(alice.span.links[0].span_id, [0, 0, 0, 0, 0, 0, 0, 0xff]);

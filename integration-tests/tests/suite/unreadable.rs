@@ -1,4 +1,4 @@
-//! Stored objects that cannot be decrypted or decoded: what is said of them, and how they are deleted all the same.
+//! Stored objects that cannot be decrypted or decoded: how they are reported, and how they can still be deleted.
 
 use std::{fs, path::Path};
 
@@ -11,7 +11,7 @@ const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 const GATE: &str = "--feature-gates=AllowUnsafeMalformedObjectDeletion=true";
 const ALONE: &str = "is exclusively used to delete corrupt object(s), try again by removing this option";
 
-/// Secrets are encrypted with a key that is this letter over and over.
+/// Configures Secret encryption with a key that repeats this letter.
 fn configure(file: &Path, letter: char) {
     let secret = STANDARD.encode(letter.to_string().repeat(32));
     let text = format!(
@@ -21,7 +21,7 @@ fn configure(file: &Path, letter: char) {
     fs::write(file, text).expect("written");
 }
 
-/// A server that has lost the key of so many secrets, `lost0` and so on; `well` can be read.
+/// Starts a server that has lost the key for `count` Secrets, named `lost0` and so on. `well` remains readable.
 fn with_lost(count: usize, gate: bool) -> Server {
     let mut server = Server::prepare();
     let file = server.dir().join("encryption.yaml");
@@ -41,7 +41,7 @@ fn with_lost(count: usize, gate: bool) -> Server {
     server
 }
 
-/// A deletion by bob.
+/// Sends a delete request as bob.
 fn delete_as_bob(server: &Server, path: &str, options: &Value) -> Reply {
     let body = options.to_string();
     let request = format!(
@@ -124,7 +124,7 @@ fn with_it_lists_name_what_they_cannot_read_and_who_may_deletes_it() {
         check(&path, &beside, 422, &format!("cannot be set together with .{name}"));
     }
     check(SECRETS, &unsafely, 422, "is not allowed with DELETECOLLECTION, try again after removing the option");
-    // Whoever may delete may not do this for that reason alone.
+    // Delete permission alone is not sufficient.
     permit_bob(&server, "some", &["get", "list", "delete"]);
     let refused = message(&delete_as_bob(&server, &path, &unsafely));
     let text = "secrets \"lost0\" is forbidden: not permitted to do \"unsafe-delete-ignore-read-errors\", reason: ";

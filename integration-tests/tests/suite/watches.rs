@@ -1,4 +1,4 @@
-//! Watches by the older paths, and the form of their events.
+//! Watches on the legacy paths, and their event format.
 
 use integration_tests::{Server, Watch, WebSocket};
 use serde_json::Value;
@@ -36,7 +36,7 @@ fn events_are_messages_of_websockets() {
     let (kind, event) = socket.frame().expect("an event");
     assert_eq!((kind, &event[..7]), (2, &b"\n\x05ADDED"[..]));
 
-    // What is wrong with the watch is told as ever; who comes from nowhere, or wants too much, is refused.
+    // Watch errors are reported as usual; requests that lack an origin or ask for too much are rejected.
     let wrong = WebSocket::open_as(server.port(), "GET /api/v1/namespaces?watch=1&fieldSelector=x", ORIGIN);
     assert_eq!(wrong.err().map(|(status, _)| status), Some(400));
     let list = WebSocket::open_as(server.port(), "GET /api/v1/namespaces?fieldSelector=metadata.name%3Dx", ORIGIN);

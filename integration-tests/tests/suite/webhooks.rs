@@ -1,4 +1,4 @@
-//! Admission webhooks: what they change and refuse, and what becomes of a write when they fail.
+//! Admission webhooks: mutation, rejection, and how their failures affect a write.
 
 use std::{
     sync::{Arc, Mutex},
@@ -22,7 +22,7 @@ fn patched(review: &Value, operations: &Value) -> Answer {
     response(review, json!({"allowed": true, "patchType": "JSONPatch", "patch": patch}))
 }
 
-/// A webhook of config maps in a configuration; `more` overrides members.
+/// Builds a webhook configuration entry for ConfigMaps. `more` overrides members.
 fn hook(webhook: &Webhook, name: &str, more: Value) -> Value {
     let mut hook = json!({
         "name": name, "admissionReviewVersions": ["v1"], "sideEffects": "None",
@@ -31,7 +31,7 @@ fn hook(webhook: &Webhook, name: &str, more: Value) -> Value {
             "operations": ["CREATE", "UPDATE", "DELETE"], "apiGroups": [""], "apiVersions": ["v1"],
             "resources": ["configmaps"],
         }],
-        // Not the config maps that the server keeps itself.
+        // Exclude the config maps that the server itself maintains.
         "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
     });
     for (key, value) in more.as_object().expect("an object") {
@@ -85,7 +85,7 @@ fn webhooks_change_what_is_written_one_after_the_other_and_see_what_it_is() {
     configure(&server, "mutating", "both", &hooks);
     let made = create(&server, "a");
     assert_eq!(made.status, 201, "{}", made.text());
-    // The second has changed it after the first, which is called again.
+    // The second webhook mutated the object after the first, which is reinvoked.
     assert_eq!(made.json()["data"], json!({"a": "b", "count": "2", "second": "1"}));
     let requests = seen.lock().expect("not poisoned").clone();
     assert_eq!((requests.len(), second.calls()), (2, 1));
@@ -108,7 +108,7 @@ fn webhooks_change_what_is_written_one_after_the_other_and_see_what_it_is() {
     assert!(metrics.contains(counted), "{metrics}");
 }
 
-/// The time of a webhook is its own: the server's objectives are without it.
+/// Webhook latency is excluded from the server's SLO metrics.
 #[test]
 fn what_webhooks_take_is_no_time_of_the_server() {
     const TAKES: Duration = Duration::from_secs(1);
@@ -174,7 +174,7 @@ fn webhooks_refuse_and_warn() {
     let warnings: Vec<_> = warned.headers.iter().filter(|(name, _)| name == "warning").collect();
     assert!(matches!(warnings[..], [(_, text)] if text == "299 - \"mind the gap\""), "{warnings:?}");
     assert_eq!(server.request("DELETE", &format!("{MAPS}/warned"), None).status, 200);
-    // Neither configurations nor other kinds are asked about.
+    // The webhook is not called for configurations or other kinds.
     let calls = webhook.calls();
     let secret = json!({"metadata": {"name": "s"}});
     assert_eq!(server.request("POST", "/api/v1/namespaces/default/secrets", Some(&secret)).status, 201);
@@ -400,7 +400,7 @@ fn reviews_and_what_is_posted_to_objects_are_admitted_like_new_objects() {
     refused(&answer, 400, "admission webhook \"reviews.example.com\" denied the request: no");
     seen.lock().expect("not poisoned").clear();
 
-    // The options of an eviction say that it is a dry run, if the request does and they are there.
+    // An eviction's options, if present, inherit dry run from the request.
     let evict = |query: &str, options: Value| {
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "gone"}, "deleteOptions": options});
         let answer =

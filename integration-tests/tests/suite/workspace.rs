@@ -1,4 +1,4 @@
-//! The shape of the workspace: dependencies point one way, and building needs no protoc.
+//! Workspace structure: dependencies point one way, and the build needs no protoc.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::Value;
 
-/// The crates, from the bottom up. Each depends on crates of lower layers alone.
+/// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 11] = [
     &["histograms", "profiles"],
     &["apimachinery", "flowcontrol", "traces"],
@@ -47,7 +47,7 @@ fn crates_depend_only_downwards() {
     }
 }
 
-/// Modules of each crate, from its top folder down, import each other in one direction alone.
+/// Checks that module imports are acyclic in each crate, from its top directory down.
 #[test]
 fn modules_form_layers() {
     let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
@@ -59,7 +59,7 @@ fn modules_form_layers() {
     assert_layered(&root.join("kube-core/src/groups"), "groups::");
 }
 
-/// Fails if the modules of a directory, which the code names after `prefix`, import each other in a cycle.
+/// Fails if a directory's modules, referenced through `prefix`, have an import cycle.
 fn assert_layered(source: &Path, prefix: &str) {
     let imports = imports_in(source, prefix);
     for module in imports.keys() {
@@ -68,7 +68,7 @@ fn assert_layered(source: &Path, prefix: &str) {
     }
 }
 
-/// Of each module at the top of a crate those others that its files name.
+/// Maps each top-level module to the other modules its files reference.
 fn imports_in(source: &Path, prefix: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut files = Vec::new();
     collect(source, &mut files);
@@ -106,7 +106,7 @@ fn collect(folder: &Path, files: &mut Vec<PathBuf>) {
     }
 }
 
-/// The names that follow a prefix of paths: one, or those at the top of a list in braces.
+/// Returns the names that follow a path prefix: a single name, or the top-level names of a braced list.
 fn named_after(code: &str, prefix: &str) -> Vec<String> {
     let mut names = Vec::new();
     for (at, _) in code.match_indices(prefix) {
@@ -140,7 +140,7 @@ fn named_after(code: &str, prefix: &str) -> Vec<String> {
     names
 }
 
-/// A way from a module over others back to itself; empty if there is none.
+/// Returns an import cycle through a module, or an empty path if there is none.
 fn path_back(imports: &BTreeMap<String, BTreeSet<String>>, module: &str) -> Vec<String> {
     let mut open = vec![vec![module.to_owned()]];
     let mut seen = BTreeSet::new();

@@ -1,4 +1,4 @@
-//! Writes at the limits: objects that are too large for their managers, patches that are small and ask for much.
+//! Writes at the limits: objects too large with their managed fields, and small but expensive patches.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +25,7 @@ fn an_object_that_is_too_large_with_its_managers_is_stored_without() {
     let grown = patch(&server, "grown", "merge-patch+json", json!({"data": data(62_000)}).to_string().as_bytes());
     assert_eq!((grown.status, managers(&grown)), (200, Value::Null));
     assert_eq!(grown.json()["data"].as_object().map(serde_json::Map::len), Some(62_000));
-    // Who applies needs them.
+    // Apply requires managed fields.
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "new"}, "data": data(62_000)});
     assert_eq!(patch(&server, "new", "apply-patch+yaml", applied.to_string().as_bytes()).status, 413);
 }

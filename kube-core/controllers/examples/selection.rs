@@ -1,4 +1,5 @@
-//! Which controllers `--controllers` starts: `cargo run -p controllers --example selection -- '*' -namespace-controller`.
+//! Shows which controllers `--controllers` starts: `cargo run -p controllers --example selection -- '*'
+//! -namespace-controller`.
 
 use std::{env, process::ExitCode};
 

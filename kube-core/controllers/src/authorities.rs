@@ -12,29 +12,29 @@ pub(crate) const LEGACY: &str = "kubernetes.io/legacy-unknown";
 /// The PEM files of a CA.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorityFiles {
-    /// Its certificate.
+    /// The CA certificate file.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The CA key file.
     pub key: PathBuf,
 }
 
 /// An error loading a signing CA, identifying the invalid file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthorityError {
-    /// The certificate.
+    /// The certificate cannot be loaded.
     #[error("error reading CA cert file {:?}: {why}", path.display().to_string())]
     Certificate {
-        /// Its file.
+        /// The certificate file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The error message.
         why: String,
     },
-    /// The key.
+    /// The key cannot be loaded.
     #[error("error reading CA key file {:?}: {why}", path.display().to_string())]
     Key {
-        /// Its file.
+        /// The key file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The error message.
         why: String,
     },
 }
@@ -42,20 +42,20 @@ pub enum AuthorityError {
 /// The CA for each signer, and the maximum certificate duration. Signers without a CA are disabled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorities {
-    /// kubernetes.io/kube-apiserver-client.
+    /// The CA for kubernetes.io/kube-apiserver-client.
     pub api_server_client: Option<AuthorityFiles>,
-    /// kubernetes.io/kube-apiserver-client-kubelet.
+    /// The CA for kubernetes.io/kube-apiserver-client-kubelet.
     pub kubelet_client: Option<AuthorityFiles>,
-    /// kubernetes.io/kubelet-serving.
+    /// The CA for kubernetes.io/kubelet-serving.
     pub kubelet_serving: Option<AuthorityFiles>,
-    /// kubernetes.io/legacy-unknown.
+    /// The CA for kubernetes.io/legacy-unknown.
     pub legacy: Option<AuthorityFiles>,
-    /// How long certificates last that do not ask for less.
+    /// The certificate lifetime, unless a request asks for less.
     pub duration: Duration,
 }
 
 impl Authorities {
-    /// One authority for all signers.
+    /// Uses one CA for all signers.
     pub fn one(files: AuthorityFiles, duration: Duration) -> Self {
         Authorities {
             api_server_client: Some(files.clone()),
@@ -75,22 +75,22 @@ impl Authorities {
         ]
     }
 
-    /// The authority of a signer.
+    /// Returns the CA for a signer.
     pub(crate) fn of(&self, signer: &str) -> Option<&AuthorityFiles> {
         self.each().into_iter().find(|(name, _)| *name == signer)?.1.as_ref()
     }
 
-    /// Checks that each authority is one.
+    /// Checks that every CA can be loaded.
     ///
     /// # Errors
-    /// What is wrong with which file.
+    /// Reports which file is invalid, and why.
     pub fn check(&self) -> Result<(), AuthorityError> {
         self.each().into_iter().filter_map(|(_, files)| files.as_ref()).try_for_each(|files| files.read().map(drop))
     }
 }
 
 impl AuthorityFiles {
-    /// Reads it as it is now: who renews it needs not tell anybody.
+    /// Reads the current files, so that rotation needs no notification.
     pub(crate) fn read(&self) -> Result<Issuer, AuthorityError> {
         let of_certificate = |why: String| AuthorityError::Certificate { path: self.certificate.clone(), why };
         let of_key = |why: String| AuthorityError::Key { path: self.key.clone(), why };

@@ -23,7 +23,7 @@ const SECRETS: GrRef<'static> = GrRef::new("", "secrets");
 const NAMESPACE: &str = "kube-system";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// Deletes them in time.
+/// Deletes bootstrap tokens as they expire.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "token_cleaner", resource: SECRETS, workers: 1, concerns: is_token };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
@@ -48,7 +48,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     }
 }
 
-/// Seconds until a token expires; none if it never does. A time that nobody can read is over.
+/// Returns the seconds until a token expires, or `None` if it never does. An unparsable time counts as expired.
 fn seconds_left(secret: &Value, now: i64) -> Option<i64> {
     let expiration = secret.str_at(&["data", "expiration"]).filter(|text| !text.is_empty())?;
     let text = STANDARD.decode(expiration).ok().and_then(|text| String::from_utf8(text).ok());

@@ -27,24 +27,26 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync;
 pub(crate) use watch::Watch;
 
-/// Fields are managed under kube-controller-manager's name, so that both take over from each other without conflicts.
+/// The user agent. Fields are managed under kube-controller-manager's name, so that either can take over without
+/// conflicts.
 const AGENT: &str = concat!("kube-controller-manager/v", env!("CARGO_PKG_VERSION"), " (in kube-apiserver)");
 const JSON: &str = "application/json";
 const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
-/// What other servers may have or not; whole objects hold their metadata, too.
+/// An Accept header for aggregated servers, which may not support metadata-only responses. Full objects include the
+/// metadata too.
 const METADATA_OR_ALL: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 const METADATA_LIST_OR_ALL: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
-/// Objects on a page of a list of another server.
+/// Page size for lists from aggregated servers.
 const PAGE: usize = 500;
-/// How often a request is sent that the server has asked to send later (client-go: the same).
+/// Maximum attempts for a request that the server asks to retry later (same as client-go).
 const MAX_ATTEMPTS: usize = 10;
-/// No pause between attempts is longer, whatever is asked for.
+/// Maximum delay between attempts, whatever the server asks for.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// What paths leave as it is.
+/// The percent-encoding set for path segments.
 const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b':');
 
-/// A name as a part of a path.
+/// Escapes a name as a path segment.
 pub(crate) fn segment(name: &str) -> impl std::fmt::Display + '_ {
     utf8_percent_encode(name, SEGMENT)
 }
@@ -60,7 +62,7 @@ impl Default for PipelineSlot {
 }
 
 impl PipelineSlot {
-    /// Lets requests in.
+    /// Makes the pipeline available to requests.
     pub fn open(&self, pipeline: &Arc<Pipeline>) {
         self.0.send_replace(Some(Arc::downgrade(pipeline)));
     }
@@ -72,26 +74,26 @@ impl PipelineSlot {
     }
 }
 
-/// Who asks.
+/// A client that sends requests as one user.
 #[derive(Clone)]
 pub(crate) struct Client {
     pipeline_slot: PipelineSlot,
     user: Arc<User>,
 }
 
-/// How a deletion is asked for.
+/// Options for a delete request.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deletion<'a> {
-    /// Background, Foreground or Orphan; empty: the kind's default.
+    /// Background, Foreground or Orphan, or empty for the kind's default.
     pub(crate) propagation: &'a str,
-    /// Only the object with this uid; empty: any.
+    /// The UID precondition, or empty for none.
     pub(crate) uid: &'a str,
-    /// Only the object at this resourceVersion; empty: any.
+    /// The resourceVersion precondition, or empty for none.
     pub(crate) version: &'a str,
 }
 
 impl Client {
-    /// The client of the controller whose service account in kube-system has this name.
+    /// Creates a client for the controller with this service account in kube-system.
     pub(crate) fn of_controller(pipeline_slot: PipelineSlot, account: &str) -> Self {
         let user = User {
             name: Str::from(format!("system:serviceaccount:kube-system:{account}")),
@@ -103,12 +105,13 @@ impl Client {
         Client { pipeline_slot, user: Arc::new(user) }
     }
 
-    /// The client of the server itself.
+    /// Creates a client that acts as the server itself.
     pub(crate) fn of_server(pipeline_slot: PipelineSlot) -> Self {
         Client { pipeline_slot, user: Arc::new(User::loopback()) }
     }
 
-    /// Sends a request; what is to be sent again later is, a few times. The answer is a success, and its body may be still to come.
+    /// Sends a request, retrying a few times if asked to. Returns a successful response whose body may still be
+    /// streaming.
     async fn begin(
         &self,
         method: Method,
@@ -141,7 +144,7 @@ impl Client {
         }
     }
 
-    /// Sends a request, as often as it takes, and reads the answer.
+    /// Sends a request with retries and reads the response.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -157,28 +160,28 @@ impl Client {
         decoded(&self.send(method, path, (JSON, JSON), body).await?)
     }
 
-    /// Reads what is at a path; `accept` may be a form of its own.
+    /// Gets a path. `accept` may select a special representation.
     pub(crate) async fn get(&self, path: &str, accept: &'static str) -> Result<Value, Status> {
         decoded(&self.send(Method::GET, path, (accept, JSON), Bytes::new()).await?)
     }
 
-    /// The metadata of the objects in a collection.
+    /// Lists the metadata of the objects in a collection.
     pub(crate) async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
         let list = self.get(path, METADATA_LIST).await?;
         Ok(list.get("items").and_then(Value::as_array).unwrap_or_default().to_vec())
     }
 
-    /// The metadata of an object that another server may have.
+    /// Gets the metadata of an object that may be on an aggregated server.
     pub(crate) async fn get_remote(&self, path: &str) -> Result<Value, Status> {
         self.get(path, METADATA_OR_ALL).await
     }
 
-    /// A page of the objects in a collection that another server has; an empty token: the first one.
+    /// Lists one page of a collection on an aggregated server. An empty token selects the first page.
     pub(crate) async fn list_remote(&self, path: &str, token: &str) -> Result<Value, Status> {
         self.get(&format!("{path}?limit={PAGE}&continue={}", segment(token)), METADATA_LIST_OR_ALL).await
     }
 
-    /// What happens to the objects in a collection that another server has, from a resourceVersion on.
+    /// Watches a collection on an aggregated server from a resourceVersion.
     pub(crate) async fn watch_remote(&self, path: &str, version: &str, time: Duration) -> Result<Watch, Status> {
         let path = format!(
             "{path}?watch=true&allowWatchBookmarks=true&timeoutSeconds={}&resourceVersion={}",
@@ -189,17 +192,17 @@ impl Client {
         Ok(Watch::new(response.into_body()))
     }
 
-    /// Makes an object in a collection.
+    /// Creates an object in a collection.
     pub(crate) async fn create(&self, collection: &str, object: &Value) -> Result<Value, Status> {
         self.exchange(Method::POST, collection, Some(object)).await
     }
 
-    /// Writes an object, or a subresource of it.
+    /// Updates an object or one of its subresources.
     pub(crate) async fn update(&self, path: &str, object: &Value) -> Result<Value, Status> {
         self.exchange(Method::PUT, path, Some(object)).await
     }
 
-    /// Changes an object by a JSON merge patch.
+    /// Applies a JSON merge patch to an object.
     pub(crate) async fn merge(&self, path: &str, patch: &Value) -> Result<Value, Status> {
         let body = json::encode(patch).into();
         decoded(&self.send(Method::PATCH, path, (JSON, "application/merge-patch+json"), body).await?)
@@ -211,7 +214,7 @@ impl Client {
         self.send(Method::DELETE, path, (JSON, JSON), body).await.map(|_| ())
     }
 
-    /// Deletes the objects of a collection.
+    /// Deletes all objects in a collection.
     pub(crate) async fn delete_collection(&self, path: &str, deletion: Deletion<'_>) -> Result<(), Status> {
         let body = json::encode(&deletion.options()).into();
         self.send(Method::DELETE, path, (METADATA_LIST, JSON), body).await.map(|_| ())
@@ -238,14 +241,14 @@ fn decoded(body: &Bytes) -> Result<Value, Status> {
     json::decode(body).map_err(|error| Status::internal_error(format!("an answer that is no JSON: {error}")))
 }
 
-/// An answer whose body was waited for.
+/// Reads a response's entire body.
 async fn whole(response: http::Response<Body>) -> Result<http::Response<Bytes>, Status> {
     let (parts, body) = response.into_parts();
     let body = body.collect().await.map_err(|error| Status::internal_error(error.to_string()))?;
     Ok(http::Response::from_parts(parts, body.to_bytes()))
 }
 
-/// What a refusal says; if it is no Status, what its code means.
+/// Returns the Status of an error response, derived from its code if the body is not a Status.
 fn failure(response: &http::Response<Bytes>) -> Status {
     let status = json::decode(response.body()).ok().and_then(|body| Status::from_value(&body));
     status.unwrap_or_else(|| {

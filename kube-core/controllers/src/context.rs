@@ -14,44 +14,44 @@ use crate::{
     workqueue,
 };
 
-/// What controllers are made of.
+/// The dependencies of a controller.
 pub(crate) struct ControllerContext {
     pub(crate) pipeline_slot: PipelineSlot,
-    /// The account in kube-system that requests are made as.
+    /// The service account in kube-system that requests are sent as.
     pub(crate) account: &'static str,
     pub(crate) kinds: Arc<Kinds>,
-    /// What reads built-in kinds.
+    /// The listers for built-in kinds.
     pub(crate) listers: Arc<Listers>,
-    /// The definitions of custom resources.
+    /// The CRD lister.
     pub(crate) definitions: Arc<Lister>,
     pub(crate) metrics: workqueue::Metrics,
-    /// What only some controllers count.
+    /// Controller-specific metric families.
     pub(crate) families: Families,
-    /// Whether nobody else writes to the store: what was decided in this process is known to all of them.
+    /// Whether this process is the store's only writer, so that all writers know its decisions.
     pub(crate) single: bool,
-    /// PEM: what clients in pods trust this server by.
+    /// The PEM CA bundle that clients in pods use to trust this server.
     pub(crate) root_ca: Str,
-    /// Who signs requests for certificates.
+    /// The CAs that sign certificate requests.
     pub(crate) authorities: Arc<Authorities>,
 }
 
 impl ControllerContext {
-    /// The way in for this controller.
+    /// Returns this controller's client.
     pub(crate) fn client(&self) -> Client {
         Client::of_controller(self.pipeline_slot.clone(), self.account)
     }
 
-    /// Who writes events for this controller.
+    /// Returns an event recorder for this controller.
     pub(crate) fn events(&self, component: &'static str) -> Events {
         Events::new(self.client(), component)
     }
 
-    /// The features that are on.
+    /// Returns the enabled features.
     pub(crate) fn features(&self) -> &Features {
         &self.definitions.settings().features
     }
 
-    /// What reads a built-in kind that is always served.
+    /// Returns the lister for a built-in kind that is always served.
     pub(crate) fn lister(&self, group: &'static str, plural: &'static str) -> &Arc<Lister> {
         self.listers.of(group, plural)
     }

@@ -11,14 +11,14 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{client::Client, kinds::collection};
 
-/// So many different events are remembered.
+/// Maximum number of distinct events remembered.
 const REMEMBERED: usize = 4096;
-/// An object has so many events at once (client-go: the same),
+/// Maximum burst of events per object (same as client-go).
 const BURST: u32 = 25;
-/// and one more in so many seconds.
+/// Seconds until an object is allowed one more event.
 const REFILL_SECONDS: u64 = 300;
 
-/// An object that events are about.
+/// The object an event refers to.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct About<'a> {
     pub(crate) api_version: &'a str,
@@ -28,7 +28,7 @@ pub(crate) struct About<'a> {
     pub(crate) uid: &'a str,
 }
 
-/// Who writes events.
+/// An event recorder.
 #[derive(Clone)]
 pub(crate) struct Events {
     client: Client,
@@ -38,14 +38,14 @@ pub(crate) struct Events {
 
 #[derive(Default)]
 struct Seen {
-    /// The name of an event and how often it was made, by uid, reason and message.
+    /// Each event's name and count, by UID, reason and message.
     made: HashMap<(String, String, String), (String, i64)>,
-    /// How many more an object may have, and since when, by uid.
+    /// Each object's remaining event allowance and last refill time, by UID.
     left: HashMap<String, (u32, Instant)>,
 }
 
 impl Seen {
-    /// Whether an object may have another event.
+    /// Returns whether the rate limit allows another event for an object.
     fn allows(&mut self, uid: &str) -> bool {
         if self.left.len() >= REMEMBERED {
             self.left.clear();
@@ -70,7 +70,7 @@ impl Events {
         Events { client, component, seen: Arc::default() }
     }
 
-    /// Makes an event of the type Warning or Normal.
+    /// Records a Warning or Normal event.
     pub(crate) async fn make(&self, about: &About<'_>, kind: &str, reason: &str, message: &str) {
         let namespace = if about.namespace.is_empty() { "default" } else { about.namespace };
         let events = collection(GvrRef::new("", "v1", "events"), namespace);
@@ -91,7 +91,7 @@ impl Events {
         } else {
             drop(seen);
         }
-        // The name tells events of one object apart by the time.
+        // The timestamp in the name distinguishes events for the same object.
         let nanos = i128::from(now.seconds()) * 1_000_000_000 + i128::from(now.nanos());
         let name = format!("{}.{nanos:x}", about.name);
         match self.client.create(&events, &self.event(about, (kind, reason, message), (namespace, &name), now)).await {
@@ -102,7 +102,7 @@ impl Events {
                 }
                 seen.made.insert(key, (name, 1));
             }
-            // A namespace that goes takes no events.
+            // A terminating namespace accepts no events.
             Err(status) => tracing::debug!(error = status.message, reason, message, "an event cannot be written"),
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use prometheus::Registry;
 
-/// The families of each controller, by their type. Clones are handles to the same ones.
+/// Each controller's metric families, keyed by type and shared between clones.
 #[derive(Clone)]
 pub(crate) struct Families {
     registry: Registry,
@@ -20,7 +20,7 @@ impl Families {
         Families { registry: registry.clone(), made: Arc::default() }
     }
 
-    /// Those of one type, made and registered when they are asked for first.
+    /// Returns the families of one type, creating and registering them on first use.
     pub(crate) fn get<T: Clone + Send + 'static>(&self, make: fn(&Registry) -> T) -> T {
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         let families = made.entry(TypeId::of::<T>()).or_insert_with(|| Box::new(make(&self.registry)));

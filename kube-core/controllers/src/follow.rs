@@ -5,10 +5,10 @@ use std::sync::Arc;
 use registry::Lister;
 use storage::cache::{Cache, CacheEntry, Everything, Follower, Object, Scope, Snapshot};
 
-/// So many changes are handed over before others get their turn.
+/// Number of changes delivered before yielding to other tasks.
 const BATCH: usize = 256;
 
-/// The changes of a cache since they were asked for last. States in between may be missed, objects are not.
+/// The changes in a cache since the last poll. Intermediate states may be missed, but objects are not.
 pub(crate) struct Changes {
     cache: Arc<Cache>,
     follower: Follower,
@@ -22,13 +22,13 @@ impl Changes {
         Changes { cache, follower, last: None }
     }
 
-    /// Waits for a change; whether there will be more.
+    /// Waits for a change. Returns whether more can follow.
     pub(crate) async fn wait(&mut self) -> bool {
         self.follower.next().await.is_some()
     }
 
-    /// What differs from the last time: what was there, and what is there now. Values that cannot be read are no objects, but
-    /// they are not gone either.
+    /// Returns the old and new entries that changed since the last call. Corrupt values count as neither objects nor
+    /// deletions.
     pub(crate) fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
         let latest = self.cache.latest();
         let mut changes = Vec::new();
@@ -41,7 +41,7 @@ impl Changes {
     }
 }
 
-/// Hands over every object, and then every change, until the cache stops. `synced` is called once all were handed over.
+/// Delivers every object, then every change, until the cache stops. Calls `synced` after the initial objects.
 pub(crate) async fn follow(
     lister: &Lister,
     mut each: impl FnMut(Option<&Arc<Object>>, Option<&Arc<Object>>),

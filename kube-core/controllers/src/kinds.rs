@@ -16,51 +16,51 @@ use registry::Lister;
 
 use crate::client::segment;
 
-/// One stored resource, whatever versions it is served in.
+/// One stored resource, across all its served versions.
 pub(crate) struct StoredKind {
-    /// Its group.
+    /// The API group.
     pub(crate) group: Str,
-    /// The version that requests use: the stored one if it is served.
+    /// The version used in requests: the storage version, if it is served.
     pub(crate) version: Str,
-    /// All versions that it is served in.
+    /// All served versions.
     pub(crate) versions: Vec<Str>,
     /// The plural name.
     pub(crate) plural: Str,
     /// The kind.
     pub(crate) kind: Str,
-    /// Whether its objects are in namespaces.
+    /// Whether the resource is namespaced.
     pub(crate) namespaced: bool,
-    /// What may be done with it.
+    /// The supported verbs.
     pub(crate) verbs: Verbs,
-    /// Whether its objects have a scale.
+    /// Whether the resource has a scale subresource.
     pub(crate) has_scale: bool,
-    /// Where its objects are.
+    /// The lister for its objects.
     pub(crate) lister: Arc<Lister>,
 }
 
 impl StoredKind {
-    /// `v1` or `apps/v1`.
+    /// Returns the apiVersion, such as `v1` or `apps/v1`.
     pub(crate) fn api_version(&self) -> Str {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version).into() }
     }
 
-    /// Its resource.
+    /// Returns the group and resource.
     pub(crate) fn group_resource(&self) -> GroupResource {
         GroupResource::new(self.group.clone(), self.plural.clone())
     }
 
-    /// The path of a collection; an empty namespace: of all of them.
+    /// Returns the collection path. An empty namespace means all namespaces.
     pub(crate) fn collection(&self, namespace: &str) -> String {
         collection(GvrRef::new(&self.group, &self.version, &self.plural), namespace)
     }
 
-    /// The path of an object.
+    /// Returns the path of an object.
     pub(crate) fn path(&self, namespace: &str, name: &str) -> String {
         format!("{}/{}", self.collection(namespace), segment(name))
     }
 }
 
-/// The path of a collection; an empty namespace: of all of them.
+/// Returns the collection path. An empty namespace means all namespaces.
 pub(crate) fn collection(of: GvrRef<'_>, namespace: &str) -> String {
     let GvrRef { group, version, resource } = of;
     let root = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
@@ -71,7 +71,7 @@ pub(crate) fn collection(of: GvrRef<'_>, namespace: &str) -> String {
     }
 }
 
-/// The kinds at one time.
+/// A snapshot of the kinds.
 #[derive(Default)]
 pub(crate) struct List {
     kinds: Vec<Arc<StoredKind>>,
@@ -114,24 +114,24 @@ impl List {
         list
     }
 
-    /// All of them.
+    /// Returns all kinds.
     pub(crate) fn all(&self) -> &[Arc<StoredKind>] {
         &self.kinds
     }
 
-    /// The kind that owner references mean by these; it must be served in that version.
+    /// Resolves an owner reference's apiVersion and kind. The kind must be served in that version.
     pub(crate) fn find(&self, api_version: &str, kind: &str) -> Option<&Arc<StoredKind>> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         let found = self.by_name.get(&GroupKind::new(group, kind))?;
         found.versions.iter().any(|served| served == version).then_some(found)
     }
 
-    /// The kind of a resource.
+    /// Returns the kind for a resource.
     pub(crate) fn resource(&self, of: GrRef<'_>) -> Option<&Arc<StoredKind>> {
         self.by_plural.get(&of.to_owned())
     }
 
-    /// Those whose objects in namespaces can be deleted, each place of objects once.
+    /// Returns the deletable namespaced kinds, one per storage prefix.
     pub(crate) fn in_namespaces(&self) -> Vec<Arc<StoredKind>> {
         let mut seen = std::collections::HashSet::new();
         let deletable = |kind: &&Arc<StoredKind>| kind.namespaced && kind.verbs.contains(Verb::Delete);
@@ -140,7 +140,7 @@ impl List {
     }
 }
 
-/// The tables that kinds are read from, and what was read last.
+/// The resource tables that kinds are read from, and the cached result.
 pub(crate) struct Kinds {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     last: Mutex<(Vec<Arc<ResourceTable>>, Arc<List>)>,
@@ -151,7 +151,7 @@ impl Kinds {
         Kinds { tables, last: Mutex::default() }
     }
 
-    /// The kinds now. Costs nothing while they stay the same.
+    /// Returns the current kinds, which are cached while they are unchanged.
     pub(crate) fn list(&self) -> Arc<List> {
         let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
@@ -163,7 +163,7 @@ impl Kinds {
         last.1.clone()
     }
 
-    /// A version that a resource is served in, stored or not.
+    /// Returns a served version of a resource, whether or not it is stored.
     pub(crate) fn version_of(&self, group: &str, plural: &str) -> Option<Str> {
         let is_it = |row: &registry::resource::Resource| row.group == group && row.plural == plural;
         self.tables.iter().find_map(|table| {
@@ -173,7 +173,8 @@ impl Kinds {
         })
     }
 
-    /// Whether any kind is of this group version: it is served here, not by another server.
+    /// Returns whether any kind has this group version, meaning that it is served locally rather than by an aggregated
+    /// server.
     pub(crate) fn has_version(&self, group: &str, version: &str) -> bool {
         self.tables.iter().any(|table| table.load().has_version(group, version))
     }

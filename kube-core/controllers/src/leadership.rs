@@ -19,56 +19,56 @@ use crate::client::{Client, PipelineSlot};
 
 const NAMESPACE: &str = "kube-system";
 const MANAGER: &str = "kube-controller-manager";
-/// Several servers on one store take turns by this lease.
+/// The lease for leader election among servers on one store.
 const OWN: &str = "kube-apiserver-controllers";
-/// kube-controller-manager's times: a lease is good for so long,
+/// The lease duration. This and the next two timings are kube-controller-manager's.
 const DURATION: Duration = Duration::from_secs(15);
-/// who cannot renew it for so long gives up,
+/// Time after which a leader that cannot renew steps down.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// and it is renewed so often.
+/// Interval between renewals.
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What this server's controllers are to do.
+/// The role of this server's controllers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It is not known yet.
+    /// Not yet known.
     Undecided,
-    /// They work.
+    /// This server's controllers run.
     Leads,
-    /// Others' work.
+    /// Another process's controllers run.
     StandsDown,
 }
 
-/// The decision, as it is now.
+/// A handle to the current role.
 #[derive(Clone)]
 pub(crate) struct Leadership(watch::Receiver<Role>);
 
 impl Leadership {
-    /// The role once it is known.
+    /// Waits until the role is known and returns it.
     pub(crate) async fn decided(&mut self) -> Role {
         self.0.wait_for(|role| *role != Role::Undecided).await.map_or(Role::Undecided, |role| *role)
     }
 
-    /// Returns when the role is this one.
+    /// Waits until the role is `wanted`.
     pub(crate) async fn until(&mut self, wanted: Role) {
         if self.0.wait_for(|role| *role == wanted).await.is_err() {
-            std::future::pending::<()>().await; // nobody decides any more: the server ends
+            std::future::pending::<()>().await; // the sender is gone: the server is shutting down
         }
     }
 }
 
-/// Who decides.
+/// The leader election.
 pub(crate) struct Election {
     pub(crate) leases: Arc<Lister>,
     pub(crate) pipeline_slot: PipelineSlot,
-    /// Whether there is no other server on this store, so that none needs a lease.
+    /// Whether this is the only server on the store, so that no lease is needed.
     pub(crate) single: bool,
-    /// Who this server is.
+    /// This server's identity.
     pub(crate) identity: Str,
 }
 
-/// The task that decides.
+/// Creates the leader election task.
 pub(crate) fn task(election: Election) -> (Task, Leadership) {
     let (role, leadership) = watch::channel(Role::Undecided);
     let election = Arc::new(election);
@@ -80,21 +80,21 @@ pub(crate) fn task(election: Election) -> (Task, Leadership) {
     (task.after("start-system-namespaces-controller").after("storage-readiness"), Leadership(leadership))
 }
 
-/// What is known of the leases.
+/// The observed state of the leases.
 #[derive(Default)]
 struct View {
     manager: Seen,
     own: Seen,
-    /// When this server renewed its lease last, if it holds it.
+    /// When this server last renewed its lease, if it holds it.
     renewed: Option<Instant>,
 }
 
-/// What is to be done next.
+/// The next action.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Wait for a change of a lease, or for this time.
+    /// Wait for a lease change, or until this time.
     Wait(Role, Option<Instant>),
-    /// Take the lease, or renew it.
+    /// Acquire or renew the lease.
     Acquire,
 }
 

@@ -16,10 +16,10 @@ use storage::cache::{CacheEntry, ReadAt};
 
 use crate::{client::Deletion, context::ControllerContext, objects::Key, ready::Ready};
 
-/// How long a token may not be used (`--legacy-service-account-token-clean-up-period`).
+/// Seconds a token may go unused (`--legacy-service-account-token-clean-up-period`).
 const PERIOD: i64 = 365 * DAY;
 const DAY: i64 = 24 * 3600;
-/// How often they are looked at.
+/// Interval between cleanup passes.
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const RETRY: Duration = Duration::from_secs(60);
 
@@ -30,7 +30,7 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const ACCOUNT: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
-/// Looks at them once a day.
+/// Checks the tokens once a day.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     ready.synced();
     loop {
@@ -45,28 +45,28 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
 }
 
-/// A day as labels have it.
+/// Formats a date as used in labels.
 fn day(seconds: i64) -> String {
     let mut text = Timestamp::new(seconds, 0).text(TimeForm::Seconds);
     text.truncate(10);
     text
 }
 
-/// Whether a text is a day.
+/// Returns whether a string is a valid date.
 fn is_day(text: &str) -> bool {
     text.len() == 10 && Timestamp::parse(&format!("{text}T00:00:00Z"), TimeForm::Seconds).is_ok()
 }
 
-/// What becomes of a token.
+/// The action to take on a token.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
     Keep,
-    /// It is marked as invalid from today on.
+    /// Mark it as invalid as of today.
     Mark,
     Delete,
 }
 
-/// Judges a secret by itself: whether it is a token that nobody has used for so long.
+/// Decides from the Secret alone whether it is a token unused for the whole period.
 fn judge(secret: &Value, now: i64) -> Verdict {
     let meta = Meta::of(secret);
     let created = meta.creation_timestamp().and_then(|text| Timestamp::parse(text, TimeForm::Seconds).ok());
@@ -90,7 +90,7 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
     let tracking = shared.lister("", "configmaps").get_value("kube-system", TRACKING).await?;
     let since = tracking.str_at(&["data", "since"]).filter(|since| is_day(since));
     let since = since.and_then(|day| Timestamp::parse(&format!("{day}T00:00:00Z"), TimeForm::Seconds).ok());
-    // Uses are noted from the day after on.
+    // Usage is tracked from the following day on.
     if since.is_none_or(|since| now < since.seconds() + DAY + PERIOD) {
         return Ok(());
     }
@@ -132,7 +132,7 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Whether the account names the secret as its own: then it was made by itself.
+/// Returns whether the service account lists the Secret, which means that it was auto-generated.
 async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> Result<bool, Status> {
     let meta = Meta::of(secret);
     let Some(name) = meta.annotation(ACCOUNT).filter(|name| !name.is_empty()) else { return Ok(false) };
@@ -145,7 +145,7 @@ async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> 
     Ok(is_named && (uid.is_empty() || uid == Meta::of(&account).uid()))
 }
 
-/// All secrets that pods of a namespace name, wherever they do: every `secretName`, and the names in references.
+/// Returns all Secrets referenced anywhere in a namespace's pods: every `secretName`, and the names in references.
 async fn secrets_of_pods(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
     let snapshot = lister.cache().read(ReadAt::Latest).await;

@@ -1,8 +1,8 @@
 //! The controllers that make the API self-contained: namespace deletion, garbage collection, and provisioning of the
 //! service account and root CA that pods need.
 //!
-//! Controllers that make pods or need nodes (deployments, jobs, scheduling) are kube-controller-manager's. While one holds its
-//! lease, all of these stand down.
+//! Controllers that create pods or need nodes (deployments, jobs, scheduling) are left to kube-controller-manager.
+//! While it holds its lease, all controllers here stand down.
 //!
 //! ```
 //! use controllers::Selection;
@@ -60,25 +60,25 @@ pub use selection::{Selection, UnknownController};
 
 /// The settings and dependencies of the controllers.
 pub struct ControllerOptions<'a> {
-    /// Which of them run.
+    /// The controllers to run.
     pub selection: &'a Selection,
-    /// Where their requests go in.
+    /// The entry point for their requests.
     pub pipeline_slot: PipelineSlot,
     /// The rows of all servers.
     pub tables: Vec<Arc<ArcSwap<ResourceTable>>>,
-    /// What reads built-in kinds.
+    /// The listers for built-in kinds.
     pub listers: Listers,
-    /// The definitions of custom resources.
+    /// The CRD lister.
     pub definitions: Arc<Lister>,
-    /// Where metrics are registered.
+    /// The metrics registry.
     pub metrics: &'a prometheus::Registry,
-    /// Whether no other server can be on this store.
+    /// Whether no other server can share this store.
     pub single: bool,
-    /// What this server is called in leases.
+    /// This server's identity in leases.
     pub identity: Str,
-    /// PEM: what pods trust this server by.
+    /// The PEM CA bundle that pods use to trust this server.
     pub root_ca: Str,
-    /// Who signs requests for certificates.
+    /// The CAs that sign certificate requests.
     pub authorities: Authorities,
 }
 

@@ -8,20 +8,20 @@ use crate::{
     ttl_after_finished, volume_protection,
 };
 
-/// The work of a controller, which goes on until it is dropped or its caches stop.
+/// A controller's future, which runs until it is dropped or its caches stop.
 pub(crate) type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A controller.
 pub(crate) struct Name {
-    /// Its name.
+    /// The controller's name.
     pub(crate) name: &'static str,
-    /// An older name; empty if there is none.
+    /// A legacy name, or empty.
     alias: &'static str,
     /// Its service account in kube-system.
     pub(crate) account: &'static str,
-    /// Whether `*` means it, too; others are named.
+    /// Whether `*` includes it. Otherwise it must be named explicitly.
     pub(crate) in_all: bool,
-    /// What it does. Called anew whenever it takes over.
+    /// The entry point, called again each time the controller takes over.
     pub(crate) work: fn(Arc<ControllerContext>, Ready) -> Work,
 }
 
@@ -31,7 +31,7 @@ impl Name {
     }
 }
 
-/// All of them. What is not here is kube-controller-manager's alone: what makes pods or needs nodes.
+/// All controllers. Those that create pods or need nodes exist only in kube-controller-manager.
 pub(crate) const NAMES: &[Name] = &[
     Name {
         name: "namespace-controller",

@@ -17,7 +17,7 @@ use crate::{
     workqueue::{Backoff, Outcome, Queue},
 };
 
-/// An object by namespace (empty for those of the cluster) and name.
+/// An object's namespace (empty if cluster-scoped) and name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
     pub(crate) namespace: Str,
@@ -29,26 +29,26 @@ impl Key {
         Key { namespace: object.namespace().unwrap_or_default().into(), name: object.name().into() }
     }
 
-    /// The object's path.
+    /// Returns the object's path.
     pub(crate) fn path(&self, of: GvrRef<'_>) -> String {
         let objects = collection(of, &self.namespace);
         format!("{objects}/{}", crate::client::segment(&self.name))
     }
 }
 
-/// A controller that looks at each object of one kind on its own.
+/// A controller that syncs each object of one kind independently.
 pub(crate) struct Each {
     /// The queue's name in metrics.
     pub(crate) queue: &'static str,
-    /// Of which resource.
+    /// The watched resource.
     pub(crate) resource: GrRef<'static>,
-    /// Objects that are looked at at once.
+    /// The number of objects synced concurrently.
     pub(crate) workers: usize,
-    /// Whether an object may need something.
+    /// Whether an object may need a sync.
     pub(crate) concerns: fn(&Object) -> bool,
 }
 
-/// Looks at objects as they are made and changed.
+/// Syncs objects as they are created and updated.
 pub(crate) async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
 where
     F: Fn(Arc<ControllerContext>, Key) -> Fut + Clone + Send + Sync + 'static,
@@ -68,7 +68,7 @@ where
     }
 }
 
-/// The object as it is now, in the storage version; none if it is gone.
+/// Returns the current object in the storage version, or `None` if it is gone.
 pub(crate) async fn read(
     shared: &ControllerContext,
     resource: GrRef<'static>,
@@ -81,7 +81,7 @@ pub(crate) async fn read(
     }
 }
 
-/// Writes an object as it was read, with a finalizer more or less. If it has changed, it is to be looked at again.
+/// Writes the object back with a finalizer added or removed. Requests a retry if it has changed since it was read.
 pub(crate) async fn set_finalizer(
     client: &Client,
     path: &str,
@@ -97,7 +97,7 @@ pub(crate) async fn set_finalizer(
     written(client.update(path, &changed).await)
 }
 
-/// What a write means: one that has come too late is made anew.
+/// Maps a write result to an outcome. Conflicts are retried.
 pub(crate) fn written(result: Result<Value, Status>) -> Result<Outcome, Status> {
     match result {
         Ok(_) => Ok(Outcome::Done),
@@ -107,7 +107,7 @@ pub(crate) fn written(result: Result<Value, Status>) -> Result<Outcome, Status> 
     }
 }
 
-/// Whether an object is being deleted and waits for this finalizer.
+/// Returns whether an object is terminating and blocked on this finalizer.
 pub(crate) fn waits_for(object: &Value, finalizer: &str) -> bool {
     let meta = Meta::of(object);
     meta.is_terminating() && meta.has_finalizer(finalizer)

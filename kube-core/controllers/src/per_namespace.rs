@@ -13,24 +13,24 @@ use crate::{
     workqueue::{Backoff, Outcome, Queue},
 };
 
-/// Namespaces that are looked at at once.
+/// The number of namespaces synced concurrently.
 const WORKERS: usize = 5;
 
-/// An object that every namespace has.
+/// An object that must exist in every namespace.
 pub(crate) struct Wanted {
     /// The queue's name in metrics.
     pub(crate) queue: &'static str,
-    /// The resource, of the core group.
+    /// The resource name in the core group.
     pub(crate) plural: &'static str,
     /// The object's name.
     pub(crate) name: &'static str,
     /// The object, without a namespace.
     pub(crate) object: Value,
-    /// What the object that is there is to become, if it is not as it should be.
+    /// Returns the corrected object if the existing one differs from the desired state.
     pub(crate) mend: fn(current: &Value, wanted: &Value) -> Option<Value>,
 }
 
-/// Keeps it in all namespaces.
+/// Maintains the object in every namespace.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, wanted: Wanted) {
     let queue: Queue<Str> = Queue::new(wanted.queue, Backoff::default(), &shared.metrics);
     let (namespaces, objects) = (shared.lister("", "namespaces").clone(), shared.lister("", wanted.plural).clone());
@@ -49,7 +49,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready, wanted: Wa
     let sync = move |namespace: Str| sync(shared.clone(), wanted.clone(), namespace);
     let work = async {
         if objects.cache().ready().await.is_ok() {
-            queue.work(WORKERS, sync).await; // what is there is known by then
+            queue.work(WORKERS, sync).await; // existing objects are cached by now
         }
     };
     tokio::select! {
@@ -86,7 +86,7 @@ async fn sync(shared: Arc<ControllerContext>, wanted: Arc<Wanted>, namespace: St
     }
 }
 
-/// Whether a write was refused since its namespace is going.
+/// Returns whether a write was rejected because its namespace is terminating.
 pub(crate) fn is_terminating(status: &Status) -> bool {
     let causes = status.details.as_ref().map(|details| details.causes.as_slice()).unwrap_or_default();
     causes.iter().any(|cause| cause.reason == "NamespaceTerminating")

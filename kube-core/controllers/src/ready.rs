@@ -2,7 +2,7 @@
 
 use generic_server::tasks::TaskContext;
 
-/// Tells readyz.
+/// A handle for reporting readiness to readyz.
 #[derive(Clone)]
 pub(crate) struct Ready(TaskContext);
 
@@ -11,7 +11,7 @@ impl Ready {
         Ready(context)
     }
 
-    /// It knows all that it looks after.
+    /// Reports that the controller's view of its objects has synced.
     pub(crate) fn synced(&self) {
         self.0.ready();
     }

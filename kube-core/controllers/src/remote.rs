@@ -13,7 +13,7 @@ use crate::{
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// A resource of another server.
+/// A resource served by another server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Resource {
     pub(crate) group: Str,
@@ -25,38 +25,38 @@ pub(crate) struct Resource {
 }
 
 impl Resource {
-    /// The path of a collection; an empty namespace: of all of them.
+    /// Returns the collection path. An empty namespace means all namespaces.
     pub(crate) fn collection(&self, namespace: &str) -> String {
         collection(GvrRef::new(&self.group, &self.version, &self.plural), namespace)
     }
 
-    /// The path of an object.
+    /// Returns an object's path.
     pub(crate) fn path(&self, namespace: &str, name: &str) -> String {
         format!("{}/{}", self.collection(namespace), segment(name))
     }
 
-    /// `apps/v1`.
+    /// Returns the API version, such as `apps/v1`.
     pub(crate) fn api_version(&self) -> Str {
         format!("{}/{}", self.group, self.version).into()
     }
 }
 
-/// What discovery says of other servers.
+/// Discovery results for other servers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Found {
-    /// Those with the verbs that were asked for, each in its preferred version.
+    /// Resources that support the requested verbs, each in its preferred version.
     pub(crate) resources: Vec<Resource>,
-    /// The group versions of servers that are down, each with whether it may have resources with these verbs.
+    /// Group versions of unavailable servers, and whether each may have resources with these verbs.
     pub(crate) stale: Vec<(Str, bool)>,
 }
 
 impl Found {
-    /// What could not be found out; none if all is known.
+    /// Describes the discovery failures, or returns `None` if discovery was complete.
     pub(crate) fn failure(&self) -> Option<String> {
         failure(self.stale.iter().map(|(version, _)| version))
     }
 
-    /// The same, but for what is known to have no such resources.
+    /// Like `failure`, but ignores group versions known to have no matching resources.
     pub(crate) fn unknown(&self) -> Option<String> {
         failure(self.stale.iter().filter(|(_, may_have)| *may_have).map(|(version, _)| version))
     }
@@ -74,7 +74,7 @@ fn failure<'a>(stale: impl Iterator<Item = &'a Str>) -> Option<String> {
     })
 }
 
-/// Asks for the resources of other servers that have these verbs.
+/// Discovers the resources of other servers that support these verbs.
 pub(crate) async fn discover(client: &Client, kinds: &Kinds, wanted: &[Verb]) -> Result<Found, Status> {
     let document = client.get("/apis", AGGREGATED).await?;
     Ok(read(&document, wanted, |group, version| kinds.has_version(group, version)))

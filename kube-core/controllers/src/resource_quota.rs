@@ -30,18 +30,18 @@ use crate::{
 };
 
 const QUOTAS: GrRef<'static> = GrRef::new("", "resourcequotas");
-/// Quotas that are counted at once (`--concurrent-resource-quota-syncs`).
+/// The number of quotas recounted concurrently (`--concurrent-resource-quota-syncs`).
 const WORKERS: usize = 5;
-/// How often a quota is counted in any case (`--resource-quota-sync-period`).
+/// The interval between unconditional recounts (`--resource-quota-sync-period`).
 const RESYNC: Duration = Duration::from_secs(300);
-/// When a quota is counted once more after its status was written: a write that was not charged yet, or charged and not stored,
-/// while it was counted, is seen then.
+/// The delay before a follow-up recount after a status write. It catches writes that were not yet charged, or charged
+/// but not yet stored, during the count.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Changes of objects are gathered for so long at least,
+/// The minimum time for which object changes are batched.
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
-/// and for so many times as long as it takes to count.
+/// The batching time as a multiple of the duration of a recount.
 const BACKOFF_FACTOR: u64 = 20;
-/// The resources whose objects are counted by rules of their own.
+/// Resources with dedicated quota evaluators.
 const RULED: [GrRef<'static>; 4] = [
     GrRef::new("", "pods"),
     GrRef::new("", "services"),
@@ -49,10 +49,10 @@ const RULED: [GrRef<'static>; 4] = [
     GrRef::new("resource.k8s.io", "resourceclaims"),
 ];
 
-/// The quotas that there are.
+/// The existing quotas.
 #[derive(Default)]
 struct Known {
-    /// By namespace and name: the resources whose objects each counts by name.
+    /// The resources named in each quota's object counts, by quota namespace and name.
     quotas: HashMap<Str, HashMap<Str, HashSet<GroupResource>>>,
 }
 
@@ -60,13 +60,13 @@ struct Controller {
     shared: Arc<ControllerContext>,
     queue: Queue<Key>,
     known: Mutex<Known>,
-    /// Other resources may have to be followed.
+    /// Signals that the set of resources to follow may have changed.
     changed: Notify,
-    /// Microseconds that a count takes.
+    /// The duration of a recount, in microseconds.
     cost: AtomicU64,
 }
 
-/// Keeps their status up to date.
+/// Keeps the status of resource quotas up to date.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("resourcequota_primary", Backoff::default(), &shared.metrics);
     let quotas = shared.lister(QUOTAS.group, QUOTAS.resource).clone();
@@ -98,7 +98,7 @@ impl Controller {
         let Some(key) = new.or(old).map(|quota| Key::of(quota)) else { return };
         let spec = |quota: &Arc<Object>| scan::field(quota.bytes(), &["spec"]).map(<[u8]>::to_vec);
         if old.and_then(spec) == new.and_then(spec) && old.is_some() {
-            return; // its status
+            return; // status-only change
         }
         {
             let mut known = self.known();
@@ -162,7 +162,7 @@ impl Controller {
         }
     }
 
-    /// Has the quotas of a namespace counted in which an object may use less than before.
+    /// Queues a recount of a namespace's quotas when an object's usage may have decreased.
     fn object_changed(&self, kind: &StoredKind, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(old) = old else { return };
         if new.is_some_and(|new| !may_use_less(kind, old, new)) {
@@ -199,7 +199,7 @@ impl Controller {
         }
     }
 
-    /// Counts what is there, beside the requests.
+    /// Counts the existing objects, off the request path.
     async fn count(&self, key: &Key, mut count: Recount) -> Result<Value, Status> {
         count.read_extended_resources(&self.shared.listers, &key.namespace).await?;
         let mut counted = Vec::new();
@@ -221,7 +221,7 @@ impl Controller {
                     if is_ruled(&kind) {
                         count.add(&kind.group, &kind.plural, &kind.lister.decode(object.bytes())?);
                     } else {
-                        count.add(&kind.group, &kind.plural, &Value::Null); // whatever it is, it is one
+                        count.add(&kind.group, &kind.plural, &Value::Null); // counts as one regardless of content
                     }
                 }
             }
@@ -237,13 +237,13 @@ fn is_ruled(kind: &StoredKind) -> bool {
     RULED.contains(&GrRef::new(&kind.group, &kind.plural))
 }
 
-/// The resources whose objects a quota counts by name.
+/// Returns the resources named in a quota's object counts.
 fn counted_by_name(quota: &Object) -> HashSet<GroupResource> {
     let hard = scan::field(quota.bytes(), &["spec", "hard"]).map(scan::names).unwrap_or_default();
     Recount::counted_by_name(hard.iter().map(|name| &**name)).into_iter().collect()
 }
 
-/// Whether a change may free something. Of pods: their end, or another size; of others, what they ask for.
+/// Returns whether a change may free quota: termination or a resize for pods, changed requests for other objects.
 fn may_use_less(kind: &StoredKind, old: &Object, new: &Object) -> bool {
     let differs = |path: &[&str]| scan::field(old.bytes(), path) != scan::field(new.bytes(), path);
     let paths: &[&[&str]] = match kind.plural.as_str() {

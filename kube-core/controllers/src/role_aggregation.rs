@@ -29,11 +29,11 @@ const RBAC: &str = "rbac.authorization.k8s.io";
 const MANAGER: &str = "clusterrole-aggregation-controller";
 const WORKERS: usize = 5;
 
-/// Keeps their rules up to date.
+/// Keeps the rules of aggregated cluster roles up to date.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Str> = Queue::new("ClusterRoleAggregator", Backoff::default(), &shared.metrics);
     let roles = shared.lister(RBAC, "clusterroles").clone();
-    // Any role may be one that is chosen: all that choose are looked at, each once.
+    // Any role may match a selector, so sync every aggregating role once.
     let choosing: Arc<Mutex<HashSet<Str>>> = Arc::default();
     let (added, known) = (queue.clone(), choosing.clone());
     let each = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
@@ -86,7 +86,7 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     client.send(Method::PATCH, &path, types, body).await.map(|_| Outcome::Done)
 }
 
-/// Rules, each once.
+/// Deduplicated rules.
 #[derive(Default)]
 struct Rules {
     all: Vec<Value>,

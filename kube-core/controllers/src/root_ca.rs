@@ -12,7 +12,7 @@ const TEXT: &str = "Contains a CA bundle that can be used to verify the kube-api
                     the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of \
                     Kubernetes clusters.";
 
-/// Publishes it.
+/// Publishes the root CA in every namespace.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let wanted = Wanted {
         queue: "root_ca_cert_publisher",
@@ -28,7 +28,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     per_namespace::run(shared, ready, wanted).await;
 }
 
-/// The data must be just this; the annotation must say something.
+/// Repairs the config map: the data must match exactly and the annotation must be non-empty.
 fn mend(current: &Value, wanted: &Value) -> Option<Value> {
     let described = current.str_at(&["metadata", "annotations", DESCRIPTION]).is_some_and(|text| !text.is_empty());
     if described && current.get("data") == wanted.get("data") {

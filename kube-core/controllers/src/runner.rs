@@ -11,7 +11,7 @@ use crate::{
     ready::Ready,
 };
 
-/// The task of a controller. One that stands down is ready, too.
+/// Builds a controller's task. A controller on standby also counts as ready.
 pub(crate) fn task(controller: &'static Name, shared: Arc<ControllerContext>, leadership: Leadership) -> Task {
     let run = move |context: TaskContext| {
         let (shared, mut leadership) = (shared.clone(), leadership.clone());

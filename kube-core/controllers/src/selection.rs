@@ -18,11 +18,11 @@ enum Item {
 }
 
 impl Selection {
-    /// Reads the flag's items: `*` and `-*` (all that upstream has on), `name`, `-name`. The first one that is about a controller decides, those
-    /// with a name before those without; none: it does not run.
+    /// Parses the flag's items: `*` and `-*` (all that upstream enables), `name`, `-name`. The first item matching a
+    /// controller wins, with names taking precedence over wildcards. Unmatched controllers are disabled.
     ///
     /// # Errors
-    /// All names that nobody has.
+    /// Returns all unknown controller names.
     pub fn parse<S: AsRef<str>>(items: &[S]) -> Result<Self, Vec<UnknownController>> {
         let (mut parsed, mut unknown) = (Vec::new(), Vec::new());
         for item in items {
@@ -40,7 +40,7 @@ impl Selection {
         if unknown.is_empty() { Ok(Selection(parsed)) } else { Err(unknown) }
     }
 
-    /// Whether a controller runs.
+    /// Returns whether a controller is enabled.
     pub fn has(&self, name: &str) -> bool {
         let named = self.0.iter().find_map(|item| match item {
             Item::One { name: known, on } if *known == name => Some(*on),
@@ -54,7 +54,7 @@ impl Selection {
         named.or(all).unwrap_or(false)
     }
 
-    /// Whether any controller runs.
+    /// Returns whether no controller is enabled.
     pub fn is_empty(&self) -> bool {
         !NAMES.iter().any(|known| self.has(known.name))
     }

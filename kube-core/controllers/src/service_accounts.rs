@@ -6,7 +6,7 @@ use apimachinery::object;
 
 use crate::{context::ControllerContext, per_namespace, per_namespace::Wanted, ready::Ready};
 
-/// Makes it where it is missing.
+/// Creates the default service account where it is missing.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let wanted = Wanted {
         queue: "serviceaccount",

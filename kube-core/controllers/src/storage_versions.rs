@@ -23,10 +23,10 @@ use crate::{
 const RESOURCE: GrRef<'static> = GrRef::new("internal.apiserver.k8s.io", "storageversions");
 const LEASES: (&str, &str) = ("coordination.k8s.io", "leases");
 const NAMESPACE: &str = "kube-system";
-/// The label of leases that servers have, and what it says.
+/// The label key and value of API server identity leases.
 const IDENTITY: (&str, &str) = ("apiserver.kubernetes.io/identity", "kube-apiserver");
 
-/// Keeps them; while StorageVersions are not served there is nothing to do.
+/// Removes stale StorageVersion entries. Idles if StorageVersions are not served.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let Some(kind) = shared.kinds.list().resource(RESOURCE).cloned() else {
         ready.synced();

@@ -20,7 +20,7 @@ use crate::{
 
 const JOBS: GrRef<'static> = GrRef::new("batch", "jobs");
 
-/// Deletes them in time.
+/// Deletes finished jobs when their TTL expires.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "ttl_jobs_to_delete", resource: JOBS, workers: 5, concerns: may_expire };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
@@ -45,7 +45,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     }
 }
 
-/// Seconds until a job is to go; none if it stays.
+/// Returns the seconds until a job expires, or `None` if it does not.
 fn seconds_left(job: &Value, now: i64) -> Option<i64> {
     if Meta::of(job).is_terminating() {
         return None;

@@ -27,14 +27,14 @@ const VOLUME_FINALIZER: &str = "kubernetes.io/pv-protection";
 const CLAIMS: GrRef<'static> = GrRef::new("", "persistentvolumeclaims");
 const VOLUMES: GrRef<'static> = GrRef::new("", "persistentvolumes");
 
-/// Lets volumes go that are not bound.
+/// Removes the protection finalizer from terminating volumes that are not bound.
 pub(crate) async fn volumes(shared: Arc<ControllerContext>, ready: Ready) {
     let concerns = |volume: &Object| needs_look(volume, VOLUME_FINALIZER);
     let of = Each { queue: "pvprotection", resource: VOLUMES, workers: 1, concerns };
     objects::each(&shared, ready, of, |shared, key| async move { sync_volume(&shared, &key).await }).await;
 }
 
-/// Whether it is in deletion, or lacks its finalizer.
+/// Returns whether the object is terminating or lacks its finalizer.
 fn needs_look(object: &Object, finalizer: &str) -> bool {
     let deleting = scan::metadata(object.bytes()).is_some_and(|meta| meta.deletion_timestamp.is_some());
     let finalizers = scan::field(object.bytes(), &["metadata", "finalizers"]).unwrap_or_default();
@@ -53,7 +53,7 @@ async fn sync_volume(shared: &ControllerContext, key: &Key) -> Result<Outcome, S
     protect(shared, &path, &volume, VOLUME_FINALIZER).await
 }
 
-/// Gives an object its finalizer if it has none and is not in deletion.
+/// Adds the finalizer if it is missing and the object is not terminating.
 async fn protect(shared: &ControllerContext, path: &str, object: &Value, finalizer: &str) -> Result<Outcome, Status> {
     let meta = Meta::of(object);
     if meta.is_terminating() || meta.has_finalizer(finalizer) {
@@ -62,11 +62,12 @@ async fn protect(shared: &ControllerContext, path: &str, object: &Value, finaliz
     objects::set_finalizer(&shared.client(), path, object, finalizer, true).await
 }
 
-/// Lets claims go that no pod has. The claims of a namespace are looked at together: its pods are read once for all.
+/// Allows deletion of claims that no pod uses. A namespace's claims are synced together, so its pods are read only
+/// once.
 pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Str> = Queue::new("pvcprotection", Backoff::default(), &shared.metrics);
     let (claims, pods) = (shared.lister(CLAIMS.group, CLAIMS.resource).clone(), shared.lister("", "pods").clone());
-    // Namespaces with claims that wait for pods.
+    // Namespaces with claims blocked by pods.
     let waiting: Arc<Mutex<HashSet<Str>>> = Arc::default();
     let added = queue.clone();
     let of_claim = move |_: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
@@ -113,7 +114,7 @@ async fn sync_claims(
         let (key, value) = (Key::of(claim), lister.decode(claim.bytes())?);
         let path = key.path(CLAIMS.in_version("v1"));
         let written = if objects::waits_for(&value, CLAIM_FINALIZER) {
-            // Noted before the pods are read, so that none that goes meanwhile is missed.
+            // Record this before reading the pods, so that no concurrent pod deletion is missed.
             waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
             let used = match &mut used {
                 Some(used) => used,
@@ -137,7 +138,7 @@ async fn sync_claims(
     Ok(outcome)
 }
 
-/// The claims that scheduled pods of a namespace have. No kubelet starts a pod with a claim that is in deletion.
+/// Returns the claims used by a namespace's scheduled pods. Kubelets never start a pod with a terminating claim.
 async fn used_claims(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
     let read = lister.cache().read(ReadAt::Latest).await;

@@ -13,7 +13,7 @@ use super::{aggregated, writes_pod};
 
 const LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
-/// The plugin.
+/// The AlwaysPullImages plugin.
 pub(super) struct AlwaysPullImages;
 
 #[async_trait]
@@ -34,12 +34,12 @@ impl Admission for AlwaysPullImages {
             return Ok(());
         }
         let found: Vec<String> = faults(pod).iter().map(|fault| a.forbidden(pod, fault).message).collect();
-        // Upstream does not call several refusals a refusal, and one neither.
+        // Upstream does not report aggregated errors as Forbidden, even if there is only one.
         if found.is_empty() { Ok(()) } else { Err(Status::new(500, "", aggregated(found))) }
     }
 }
 
-/// Whether a write may bring images.
+/// Returns whether a write may introduce new images.
 fn concerns(a: &Attributes<'_>, pod: &Value) -> bool {
     let brings = |old: &Value| {
         let old: HashSet<&str> = images(old).collect();
@@ -80,7 +80,7 @@ fn pull_always(pod: &mut Value) {
     }
 }
 
-/// The images that are not always pulled.
+/// Returns an error for each image that is not always pulled.
 fn faults(pod: &Value) -> Vec<FieldError> {
     let not_always = |path: String, value: &Value, member: &[&str]| {
         let policy = value.str_at(member).unwrap_or_default();

@@ -11,7 +11,7 @@ use super::{resource_of, writes_pod};
 
 const HOST: &str = "kubernetes.io/hostname";
 
-/// The plugin.
+/// The LimitPodHardAntiAffinityTopology plugin.
 pub(super) struct LimitAntiAffinity;
 
 #[async_trait]

@@ -16,7 +16,7 @@ use crate::groups::{
 
 const GROUP: &str = "certificates.k8s.io";
 
-/// Whether a write is one of a signing request through this subresource.
+/// Returns whether a write targets this subresource of a certificate signing request.
 fn writes(a: &Attributes<'_>, operation: Operation, subresource: &str) -> bool {
     a.operation == operation
         && a.subresource == subresource
@@ -28,7 +28,7 @@ fn signer(request: &Value) -> &str {
     request.str_at(&["spec", "signerName"]).unwrap_or_default()
 }
 
-/// CertificateApproval: approving takes a permission for the signer.
+/// CertificateApproval: approving requires permission for the signer.
 pub(super) struct Approval(pub(super) Arc<dyn Authorizer>);
 
 #[async_trait]
@@ -47,7 +47,7 @@ impl Admission for Approval {
     }
 }
 
-/// CertificateSigning: so does issuing a certificate.
+/// CertificateSigning: issuing a certificate requires permission for the signer.
 pub(super) struct Signing(pub(super) Arc<dyn Authorizer>);
 
 #[async_trait]
@@ -67,7 +67,7 @@ impl Admission for Signing {
     }
 }
 
-/// CertificateSubjectRestriction: nobody becomes a master of the cluster by a certificate.
+/// CertificateSubjectRestriction: prevents obtaining `system:masters` through a certificate.
 pub(super) struct SubjectRestriction;
 
 const API_CLIENT: &str = "kubernetes.io/kube-apiserver-client";
@@ -93,7 +93,7 @@ impl Admission for SubjectRestriction {
     }
 }
 
-/// ClusterTrustBundleAttest: the bundle of a signer is written by who may attest for the signer.
+/// ClusterTrustBundleAttest: writing a signer's bundle requires permission to attest for that signer.
 pub(super) struct Attesting(pub(super) Arc<dyn Authorizer>);
 
 #[async_trait]
@@ -108,7 +108,7 @@ impl Admission for Attesting {
         if !writes || !a.is_of(GROUP, "clustertrustbundles") || signer.is_empty() {
             return Ok(());
         }
-        // Owners and finalizers are the garbage collector's business.
+        // The garbage collector must be able to change owners and finalizers.
         let is_collected =
             a.operation == Operation::Update && a.old.is_some_and(|old| same_but_for_owners(bundle, old));
         if is_collected || may(&*self.0, a.user, "attest", signer).await {

@@ -12,7 +12,7 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-/// The plugin.
+/// The PersistentVolumeClaimResize plugin.
 pub(super) struct ClaimResize {
     pub(super) classes: Arc<Lister>,
 }
@@ -57,13 +57,13 @@ impl ClaimResize {
     }
 }
 
-/// The storage that a claim asks for.
+/// Returns a claim's storage request.
 fn asked(claim: &Value) -> Quantity {
     let amount = claim.at(&["spec", "resources", "requests", "storage"]);
     amount.and_then(|amount| Quantity::from_value(amount).ok()).unwrap_or_default()
 }
 
-/// The class of a claim: an annotation names it first.
+/// Returns a claim's storage class. The annotation takes precedence.
 fn class_of(claim: &Value) -> &str {
     let annotated = claim.str_at(&["metadata", "annotations", "volume.beta.kubernetes.io/storage-class"]);
     annotated.or_else(|| claim.str_at(&["spec", "storageClassName"])).unwrap_or_default()

@@ -12,7 +12,7 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-/// The plugin.
+/// The NodeDeclaredFeatureValidator plugin.
 pub(super) struct DeclaredFeatures(pub(super) Arc<Lister>);
 
 #[async_trait]
@@ -46,7 +46,7 @@ impl Admission for DeclaredFeatures {
     }
 }
 
-/// What a node must know for this change.
+/// Returns the node features that this change requires.
 fn needed(new: &Value, old: &Value) -> Vec<&'static str> {
     let mut needed = Vec::new();
     let resources = |of: &Value| of.get("resources").cloned().unwrap_or_default();

@@ -9,25 +9,25 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-/// A plugin for one kind of object and its classes.
+/// A plugin that assigns the default class to one kind of object.
 pub(super) struct DefaultClass {
     pub(super) classes: Arc<Lister>,
     pub(super) kind: &'static ClassOf,
 }
 
-/// Whose class it is, and how it is named.
+/// A resource and how its objects refer to their class.
 pub(super) struct ClassOf {
     group: &'static str,
     plural: &'static str,
     /// The member that names the class.
     member: &'static str,
-    /// The annotation that names one, too.
+    /// The annotation that can also name the class.
     annotation: &'static str,
-    /// Annotations of a class that is the default.
+    /// Annotations that mark a class as the default.
     marks: &'static [&'static str],
 }
 
-/// Claims to storage.
+/// Storage classes of persistent volume claims.
 pub(super) const STORAGE: ClassOf = ClassOf {
     group: "",
     plural: "persistentvolumeclaims",
@@ -36,7 +36,7 @@ pub(super) const STORAGE: ClassOf = ClassOf {
     marks: &["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"],
 };
 
-/// Ingresses.
+/// Ingress classes.
 pub(super) const INGRESS: ClassOf = ClassOf {
     group: "networking.k8s.io",
     plural: "ingresses",
@@ -71,7 +71,7 @@ impl Admission for DefaultClass {
 }
 
 impl DefaultClass {
-    /// The default class: of several the newest, of those the first by name.
+    /// Returns the default class. If there are several, the newest wins, then the first by name.
     fn default(&self) -> Option<Str> {
         let snapshot = self.classes.cache().latest();
         let mut found: Option<(String, Str)> = None;

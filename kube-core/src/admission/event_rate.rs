@@ -15,10 +15,10 @@ use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::{PluginConfigError, aggregated};
 
-/// How many keys a limit remembers unless it says.
+/// The default number of keys tracked per limit.
 const CACHE_SIZE: usize = 4096;
 
-/// By what events are counted.
+/// The dimension by which events are rate limited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Server,
@@ -44,10 +44,10 @@ pub struct EventLimit {
 }
 
 impl EventLimit {
-    /// Reads the limits.
+    /// Parses the configured limits.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// The limits are invalid.
     pub(super) fn all_of(config: &Value) -> Result<Vec<Self>, PluginConfigError> {
         let kind = ("eventratelimit.admission.k8s.io/v1alpha1", "Configuration");
         super::expect_kind(config, &[kind], "eventratelimit.admission.k8s.io/v1alpha1 Configuration")?;
@@ -88,7 +88,7 @@ impl EventLimit {
     }
 }
 
-/// The plugin.
+/// The EventRateLimit plugin.
 pub(super) struct EventRate(Vec<(EventLimit, Mutex<Buckets>)>);
 
 impl EventRate {
@@ -110,7 +110,7 @@ impl Admission for EventRate {
         }
         let now = Instant::now();
         let mut reached = Vec::new();
-        // Each limit counts the event, whether or not another one refuses it.
+        // Every limit counts the event, even if another limit rejects it.
         for (limit, buckets) in &self.0 {
             let key = key(limit.kind, a, event);
             let mut buckets = buckets.lock().unwrap_or_else(PoisonError::into_inner);
@@ -136,11 +136,11 @@ fn key(kind: Kind, a: &Attributes<'_>, event: &Value) -> String {
     }
 }
 
-/// Token buckets by key; the one that was not used for the longest time makes room.
+/// Token buckets by key, with LRU eviction.
 #[derive(Debug, Default)]
 struct Buckets {
     by_key: HashMap<String, Bucket>,
-    /// Keys by when they were last used.
+    /// Keys ordered by last use.
     used: BTreeMap<u64, String>,
     clock: u64,
 }

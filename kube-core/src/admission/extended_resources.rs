@@ -9,7 +9,7 @@ use registry::admission::{Admission, Attributes, Steps};
 use super::writes_pod;
 use crate::validation::is_extended_resource;
 
-/// The plugin.
+/// The ExtendedResourceToleration plugin.
 pub(super) struct ExtendedResources;
 
 #[async_trait]
@@ -43,7 +43,7 @@ fn tolerate(pod: &mut Value) {
     let mut missing = names.clone();
     for toleration in &mut tolerations {
         let text = |member: &str| toleration.str_at(&[member]).unwrap_or_default();
-        // The same toleration, but for its seconds.
+        // Match the toleration regardless of its seconds.
         if (text("operator"), text("effect"), text("value")) == ("Exists", "NoSchedule", "")
             && names.contains(text("key"))
         {

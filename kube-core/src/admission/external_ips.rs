@@ -4,7 +4,7 @@ use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
-/// The plugin.
+/// The DenyServiceExternalIPs plugin.
 pub(super) struct DenyExternalIps;
 
 #[async_trait]

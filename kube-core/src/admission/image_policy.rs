@@ -19,19 +19,19 @@ use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::PluginConfigError;
 
-/// How long one attempt may take.
+/// The timeout per attempt.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest answer that is read, in bytes.
+/// The maximum response size, in bytes.
 const MAX_ANSWER: usize = 1 << 20;
-/// So many answers are kept.
+/// The maximum number of cached responses.
 const MAX_ANSWERS: usize = 1024;
 
 const GROUP: &str = "imagepolicy.k8s.io";
 const VERSION: &str = "v1alpha1";
 const KIND: &str = "ImageReview";
-/// What the keys of audit annotations begin with.
+/// The prefix of audit annotation keys.
 const AUDIT_PREFIX: &str = "imagepolicywebhook.image-policy.k8s.io/";
-/// What marks the annotations that the webhook sees.
+/// The key substring that marks annotations sent to the webhook.
 const ANNOTATIONS: &str = ".image-policy.k8s.io/";
 
 /// The image policy webhook and the cache TTLs for its responses.
@@ -41,7 +41,7 @@ pub struct ImagePolicySettings {
     allow_ttl: Duration,
     deny_ttl: Duration,
     backoff: Duration,
-    /// Whether images may run that nobody says anything of.
+    /// Whether to allow images when the webhook call fails.
     default_allow: bool,
 }
 
@@ -55,7 +55,7 @@ impl ImagePolicySettings {
     /// Reads the configuration, and the kubeconfig file that it names.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// The configuration or its kubeconfig file is invalid.
     pub(super) fn read(config: &Value) -> Result<Self, PluginConfigError> {
         let policy = config.get("imagePolicy").unwrap_or(&Value::Null);
         const MINUTE: Duration = Duration::from_secs(60);
@@ -82,7 +82,7 @@ fn of_type(member: &str, expected: &'static str) -> PluginConfigError {
     PluginConfigError::Type { member: format!("imagePolicy.{member}"), expected }
 }
 
-/// A number of `unit`s: 0 for what is usual, -1 for nothing.
+/// Parses a duration in `unit`s, where 0 means the default and -1 means none.
 fn duration(
     policy: &Value,
     member: &str,
@@ -109,18 +109,18 @@ fn duration(
     })
 }
 
-/// The plugin.
+/// The ImagePolicyWebhook plugin.
 pub(super) struct ImagePolicy {
     settings: ImagePolicySettings,
     answers: ExpiringCache<Answer>,
 }
 
-/// What the webhook said of images.
+/// The webhook's decision on a set of images.
 #[derive(Clone, Debug, PartialEq)]
 struct Answer {
     allowed: bool,
     reason: Str,
-    /// For those who read the audit log.
+    /// Annotations for the audit log.
     annotations: Arc<[(Str, Str)]>,
 }
 
@@ -187,7 +187,7 @@ impl Admission for ImagePolicy {
     }
 }
 
-/// What the webhook is asked about a pod.
+/// Builds the review spec for a pod.
 fn spec_of(pod: &Value, subresource: &str, namespace: &str) -> Value {
     let lists: &[&str] =
         if subresource.is_empty() { &["containers", "initContainers"] } else { &["ephemeralContainers"] };
@@ -219,7 +219,7 @@ fn spec_of(pod: &Value, subresource: &str, namespace: &str) -> Value {
     spec
 }
 
-/// The status of a review that was answered.
+/// Parses the status of a review response.
 fn read(body: &[u8]) -> Result<Answer, AnswerError> {
     let asked = ReviewKind { group: GROUP, version: VERSION, kind: KIND };
     let review = read_review_by(body, asked, KnownKinds::All("pkg/api/legacyscheme/scheme.go:30"))?;

@@ -63,27 +63,27 @@ pub struct PluginSettings {
     pub not_ready_toleration_seconds: i64,
     /// How long pods stay on a node that cannot be reached, in seconds.
     pub unreachable_toleration_seconds: i64,
-    /// What pods and others may use only where a quota covers it.
+    /// Resources that may only be consumed under a covering quota.
     pub limited_resources: Vec<LimitedResource>,
-    /// What is asked of pods where their namespace says nothing.
+    /// Pod security defaults for namespaces that specify none.
     pub pod_security: PodSecuritySettings,
-    /// On which nodes the pods of namespaces run.
+    /// The node selectors for each namespace's pods.
     pub node_selectors: NodeSelectorSettings,
-    /// What pods tolerate where their namespace says nothing.
+    /// Toleration defaults for namespaces that specify none.
     pub tolerations: TolerationSettings,
-    /// How fast events may come; EventRateLimit needs some.
+    /// Event rate limits, required by EventRateLimit.
     pub event_limits: Option<Vec<EventLimit>>,
-    /// Who says which images may run; ImagePolicyWebhook needs somebody.
+    /// The image policy backend, required by ImagePolicyWebhook.
     pub image_policy: Option<ImagePolicySettings>,
-    /// Which features are on.
+    /// The feature gates.
     pub features: Features,
 }
 
 impl PluginSettings {
-    /// Takes up what the file of `--admission-control-config-file` says to a plugin. Answers whether the plugin has a use for it.
+    /// Applies a plugin's section of `--admission-control-config-file`. Returns whether the plugin uses it.
     ///
     /// # Errors
-    /// What is wrong with the configuration.
+    /// The configuration is invalid.
     pub fn configure(&mut self, plugin: &str, config: &Value) -> Result<bool, PluginConfigError> {
         match plugin {
             "EventRateLimit" => self.event_limits = Some(EventLimit::all_of(config)?),
@@ -100,19 +100,19 @@ impl PluginSettings {
 
 /// The dependencies of the admission plugins.
 pub struct Surroundings<'a> {
-    /// What the plugins read.
+    /// The listers that plugins read from.
     pub listers: &'a Listers,
-    /// The chain that they will be part of, for what they write themselves.
+    /// The admission chain that the plugins will belong to, used for their own writes.
     pub chain: OwnChain,
-    /// Who says what users may do.
+    /// The authorizer for permission checks.
     pub authorizer: &'a Arc<dyn Authorizer>,
-    /// All resources that are served.
+    /// All served resources.
     pub tables: &'a RestMapper,
-    /// What the plugins are set up with.
+    /// The plugin configuration.
     pub settings: &'a PluginSettings,
 }
 
-/// Plugins that are about features, and the gates of those.
+/// Feature-gated plugins and their gates.
 const GATED: [(&str, &[&str]); 7] = [
     ("ClusterTrustBundleAttest", &["ClusterTrustBundle"]),
     ("PodGroupProtection", &["GenericWorkload"]),
@@ -159,7 +159,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
         "DenyServiceExternalIPs" => Arc::new(external_ips::DenyExternalIps),
         "ClusterTrustBundleAttest" => Arc::new(certificates::Attesting((*authorizer).clone())),
         "PodGroupProtection" => Arc::new(pod_groups::Protection),
-        // Where they are not served there are none of either.
+        // Neither workloads nor pod groups can exist if they are not served.
         "PodGroupWorkloadExists" => match served("scheduling.k8s.io", "workloads") {
             Some(workloads) => Arc::new(pod_groups::WorkloadExists(workloads)),
             None => Arc::new(AlwaysAdmit),
@@ -210,23 +210,22 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
     })
 }
 
-/// Whether a write makes an object of this core resource.
+/// Returns whether a write creates an object of this core resource.
 fn creates(a: &Attributes<'_>, plural: &str) -> bool {
     a.operation == Operation::Create && a.subresource.is_empty() && a.row.group.is_empty() && a.row.plural == plural
 }
 
-/// Whether a write is one of a pod itself: a new one, or a changed one.
+/// Returns whether a write creates or updates a pod, excluding subresources.
 fn writes_pod(a: &Attributes<'_>) -> bool {
     matches!(a.operation, Operation::Create | Operation::Update) && a.subresource.is_empty() && a.is_of("", "pods")
 }
 
-/// The resource that is written, as errors name it.
+/// Returns the target resource as named in errors.
 fn resource_of(a: &Attributes<'_>) -> GroupResource {
     GroupResource::new(a.row.group.clone(), a.row.plural.clone())
 }
 
-/// The latest state of an object. One that is not there is called by its kind, in small letters: upstream's plugins look it
-/// up so.
+/// Returns an object's latest state. A NotFound error names the lowercase kind, as in upstream's plugins.
 async fn found(lister: &Lister, namespace: &str, name: &str) -> Result<Value, Status> {
     lister.get_value(namespace, name).await.map_err(|status| match status.code {
         404 => {
@@ -237,7 +236,7 @@ async fn found(lister: &Lister, namespace: &str, name: &str) -> Result<Value, St
     })
 }
 
-/// Checks that a configuration is of one of these kinds (apiVersion and kind); `expected` says what it should be.
+/// Checks that a configuration has one of these apiVersion and kind pairs. `expected` describes them in the error.
 fn expect_kind(config: &Value, known: &[(&str, &str)], expected: &'static str) -> Result<(), PluginConfigError> {
     let text = |member: &str| config.str_at(&[member]).unwrap_or_default();
     let (api_version, kind) = (text("apiVersion"), text("kind"));
@@ -249,12 +248,12 @@ fn expect_kind(config: &Value, known: &[(&str, &str)], expected: &'static str) -
     }
 }
 
-/// Whether a pod stands for one that a kubelet runs from a file.
+/// Returns whether a pod mirrors a kubelet's static pod.
 fn is_mirror(pod: &Value) -> bool {
     pod.at(&["metadata", "annotations", "kubernetes.io/config.mirror"]).is_some()
 }
 
-/// Several findings as one refusal, in upstream's form: each is told once, and one needs no brackets.
+/// Aggregates errors into one message in upstream's format: deduplicated, and bracketed only if there are several.
 fn aggregated(mut findings: Vec<String>) -> String {
     let mut told = HashSet::with_capacity(findings.len());
     findings.retain(|finding| told.insert(finding.clone()));

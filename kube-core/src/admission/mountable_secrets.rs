@@ -7,7 +7,7 @@ use apimachinery::{Value, meta::Meta};
 
 const ANNOTATION: &str = "kubernetes.io/enforce-mountable-secrets";
 
-/// Whether the account lists all secrets of a new pod.
+/// Checks that the service account lists every secret used by a new pod.
 pub(super) fn check_pod(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(listed) = Listed::of(account) else { return Ok(()) };
     for volume in items(pod, &["spec", "volumes"]) {
@@ -30,7 +30,7 @@ pub(super) fn check_pod(account: &Value, pod: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the account lists all secrets of a pod's ephemeral containers.
+/// Checks that the service account lists every secret used by a pod's ephemeral containers.
 pub(super) fn check_ephemeral(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(listed) = Listed::of(account) else { return Ok(()) };
     listed.check_containers(pod, "ephemeralContainers", "ephemeral container")
@@ -43,9 +43,9 @@ struct Listed<'a> {
 }
 
 impl<'a> Listed<'a> {
-    /// `None` if pods may use others too.
+    /// Returns `None` if pods may also use unlisted secrets.
     fn of(account: &'a Value) -> Option<Self> {
-        // What strconv.ParseBool takes for true.
+        // These are the values that strconv.ParseBool accepts as true.
         let enforced = account.at(&["metadata", "annotations", ANNOTATION]).and_then(Value::as_str);
         if !matches!(enforced?, "1" | "t" | "T" | "true" | "TRUE" | "True") {
             return None;

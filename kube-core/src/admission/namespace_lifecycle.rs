@@ -22,7 +22,7 @@ use storage::cache::{Object, ReadAt};
 /// The namespaces that the server itself needs.
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
 
-/// How long a namespace counts as just deleted, and how many do (upstream: the same).
+/// How long recently deleted namespaces are tracked, and how many (same as upstream).
 const DELETED_FOR: Duration = Duration::from_secs(30);
 const MAX_DELETED: usize = 100;
 
@@ -32,7 +32,7 @@ pub struct NamespaceLifecycle {
     deleted: JustDeleted,
 }
 
-/// The namespaces whose deletion this server has begun a moment ago, the latest at the end: a cache may not know it yet.
+/// Namespaces that this server recently started deleting, newest last. The cache may not reflect this yet.
 #[derive(Default)]
 struct JustDeleted(Mutex<VecDeque<(Instant, Str)>>);
 
@@ -53,12 +53,13 @@ impl JustDeleted {
 }
 
 impl NamespaceLifecycle {
-    /// The plugin, for these namespaces.
+    /// Creates the plugin from a namespace lister.
     pub fn new(namespaces: Arc<Lister>) -> Self {
         NamespaceLifecycle { namespaces, deleted: JustDeleted::default() }
     }
 
-    /// The namespace, as the cache has it; as the store has it, where what the cache has is a reason to refuse, or in doubt.
+    /// Returns the cached namespace, falling back to the store if the cached state is in doubt or would cause a
+    /// rejection.
     async fn namespace(&self, name: &str) -> Result<Option<Arc<Object>>, Status> {
         let (entry, is_latest) = self.namespaces.cache().peek(&self.namespaces.key("", name));
         let known = entry.and_then(|entry| entry.object().cloned());
@@ -94,7 +95,7 @@ impl Admission for NamespaceLifecycle {
             }
             return Ok(());
         }
-        // Reviews of local access may name namespaces that do not exist; deletions and updates touch what is there already.
+        // Local access reviews may name nonexistent namespaces. Deletes and updates only affect existing objects.
         if a.namespace.is_empty() || a.operation != Operation::Create || a.row.group == "authorization.k8s.io" {
             return Ok(());
         }

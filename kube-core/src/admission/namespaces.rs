@@ -9,13 +9,13 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-/// NamespaceAutoProvision: they are made.
+/// NamespaceAutoProvision: creates missing namespaces.
 pub(super) struct AutoProvision(pub(super) Arc<Registry>);
 
-/// NamespaceExists: they are refused.
+/// NamespaceExists: rejects writes to missing namespaces.
 pub(super) struct Exists(pub(super) Arc<Lister>);
 
-/// Whether a write is one within a namespace.
+/// Returns whether a write targets a namespaced object.
 fn is_within(a: &Attributes<'_>) -> bool {
     !a.namespace.is_empty() && !a.is_of("", "namespaces")
 }
@@ -40,7 +40,7 @@ impl Admission for AutoProvision {
         };
         match self.0.create_as_server(namespace).await {
             Ok(_) => Ok(()),
-            Err(status) if status.code == 409 => Ok(()), // somebody else has made it
+            Err(status) if status.code == 409 => Ok(()), // concurrently created
             Err(status) => Err(a.forbidden(object, status.message)),
         }
     }

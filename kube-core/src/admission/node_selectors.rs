@@ -16,7 +16,7 @@ use registry::{
 use super::{PluginConfigError, creates, resource_of};
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
-/// The member of the configuration that is for namespaces without the annotation.
+/// The configuration key for namespaces without the annotation.
 const DEFAULT: &str = "clusterDefaultNodeSelector";
 
 type Labels = BTreeMap<Str, Str>;
@@ -27,7 +27,7 @@ pub type NodeSelectorSettings = BTreeMap<Str, Str>;
 /// Reads the configuration.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The configuration is invalid.
 pub(super) fn read(config: &Value) -> Result<NodeSelectorSettings, PluginConfigError> {
     let Some(selectors) = config.get("podNodeSelectorPluginConfig").filter(|selectors| !selectors.is_null()) else {
         return Ok(NodeSelectorSettings::new());
@@ -38,7 +38,7 @@ pub(super) fn read(config: &Value) -> Result<NodeSelectorSettings, PluginConfigE
     selectors.iter().map(|(name, value)| text(name, value).ok_or_else(wrong)).collect()
 }
 
-/// The plugin.
+/// The PodNodeSelector plugin.
 pub(super) struct NodeSelectors {
     pub(super) namespaces: Arc<Lister>,
     pub(super) settings: NodeSelectorSettings,
@@ -73,7 +73,7 @@ impl Admission for NodeSelectors {
 }
 
 impl NodeSelectors {
-    /// What the namespace wants, or what all want that say nothing.
+    /// Returns the namespace's node selector, or else the cluster default.
     async fn of_namespace(&self, a: &Attributes<'_>) -> Result<Labels, Status> {
         let namespace = self.namespaces.get_value("", a.namespace).await.map_err(|status| match status.code {
             404 => Status::internal_error(format!("namespace {} does not exist", a.namespace)),
@@ -108,7 +108,7 @@ fn selector(pod: &Value) -> impl Iterator<Item = (&Str, &str)> {
     selector.into_iter().flat_map(|labels| labels.iter()).map(|(key, value)| (key, value.as_str().unwrap_or_default()))
 }
 
-/// `key=value,key=value`; nothing else is known here.
+/// Parses `key=value,key=value`, the only supported syntax.
 fn labels(text: &str) -> Result<Labels, String> {
     if text.is_empty() {
         return Ok(Labels::new());

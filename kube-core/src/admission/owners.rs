@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use auth::Authorizer;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
-/// The plugin.
+/// The OwnerReferencesPermissionEnforcement plugin.
 pub(super) struct Owners {
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) tables: RestMapper,
@@ -27,7 +27,7 @@ impl Admission for Owners {
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let writes = matches!(a.operation, Operation::Create | Operation::Update);
-        // Old kubelets send a pod's status with broken metadata, which is not taken from there.
+        // Older kubelets send pod status updates with broken metadata, which the subresource ignores.
         let is_pod_status = a.is_of("", "pods") && a.subresource == "status";
         let (new, old) = (owners(object), a.old.map(owners).unwrap_or_default());
         let changed = new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !new.semantic_eq(old));
@@ -46,7 +46,7 @@ impl Admission for Owners {
             self.must(a, &info).await.map_err(|reason| a.forbidden(object, format!("{why}: {reason}")))?;
         }
         let blocking = newly_blocking(new, old);
-        // Who may finalize anything needs not be asked about each; kinds need not be found then.
+        // A user who may finalize everything needs no per-owner check, so kinds need not be resolved.
         let anything = RequestInfo {
             subresource: "finalizers".into(),
             name: "*".into(),
@@ -64,7 +64,7 @@ impl Admission for Owners {
 
 impl Owners {
     /// # Errors
-    /// The reason why not, as upstream shows it: with the authorizer's error, which is none.
+    /// Returns the denial reason in upstream's format, which appends the authorizer's error even if nil.
     async fn must(&self, a: &Attributes<'_>, info: &RequestInfo) -> Result<(), String> {
         let decision = self.authorizer.authorize(&auth::Attributes { user: a.user, info }).await;
         if decision.is_allowed() {
@@ -92,7 +92,7 @@ impl Owners {
         })?;
         let row = &entry.row;
         let info = RequestInfo {
-            // An owner with a namespace is in the namespace of what it owns.
+            // A namespaced owner is in the same namespace as its dependent.
             namespace: if row.namespaced { a.namespace.into() } else { Str::default() },
             subresource: "finalizers".into(),
             name: text("name").into(),
@@ -111,7 +111,7 @@ fn blocks(owner: &Value) -> bool {
     owner.get("blockOwnerDeletion").and_then(Value::as_bool).unwrap_or_default()
 }
 
-/// The owners whose deletion waits for the object, and did not before.
+/// Returns the owners whose deletion the object newly blocks.
 fn newly_blocking<'a>(new: &'a [Value], old: &[Value]) -> Vec<&'a Value> {
     let uid = |owner: &Value| owner.str_at(&["uid"]).unwrap_or_default().to_owned();
     let before: HashMap<String, bool> = old.iter().map(|owner| (uid(owner), blocks(owner))).collect();

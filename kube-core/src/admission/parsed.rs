@@ -9,10 +9,10 @@ use apimachinery::{Value, meta::status::Status};
 use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
 
-/// What was read, by key, with the revision that was.
+/// Parsed objects by key, each with its revision.
 type Kept<T> = HashMap<Arc<str>, (u64, Arc<T>)>;
 
-/// What plugins know of a kind's objects.
+/// A cache of one kind's objects, parsed for use by plugins.
 pub(super) struct Parsed<T> {
     lister: Arc<Lister>,
     read: fn(&Value) -> T,
@@ -20,34 +20,34 @@ pub(super) struct Parsed<T> {
 }
 
 impl<T> Parsed<T> {
-    /// Reads the objects of a lister, in the storage version.
+    /// Creates a cache over a lister's objects, in the storage version.
     pub(super) fn new(lister: Arc<Lister>, read: fn(&Value) -> T) -> Self {
         Parsed { lister, read, kept: Mutex::default() }
     }
 
-    /// Everything in a namespace, by name, and whether that is certainly all: another server may have written since. Waits
-    /// for a cache that is not filled yet.
+    /// Returns a namespace's objects in name order and whether they are known to be current, since another server may
+    /// have written. Waits for the cache to sync.
     ///
     /// # Errors
-    /// 503 and the like while the cache is not filled.
+    /// 503 or similar until the cache has synced.
     pub(super) async fn known(&self, namespace: &str) -> Result<(Vec<Arc<T>>, bool), Status> {
         self.lister.ready().await?;
         let (snapshot, is_latest) = self.lister.cache().peek_all();
         Ok((self.all_of(namespace, &snapshot)?, is_latest))
     }
 
-    /// Everything in a namespace that is known.
+    /// Returns all cached objects in a namespace.
     ///
     /// # Errors
-    /// 503 and the like while the cache is not filled.
+    /// 503 or similar until the cache has synced.
     pub(super) async fn in_namespace(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
         Ok(self.known(namespace).await?.0)
     }
 
-    /// One object, if it is there.
+    /// Returns one object, if it exists.
     ///
     /// # Errors
-    /// 503 and the like while the cache is not filled, 500 if what is stored cannot be read.
+    /// 503 or similar until the cache has synced, or 500 if the stored object cannot be decoded.
     pub(super) async fn get(&self, namespace: &str, name: &str) -> Result<Option<Arc<T>>, Status> {
         match self.lister.find(namespace, name).await? {
             Some(object) => self.read(&object, &self.lister.cache().latest()).map(Some),
@@ -55,10 +55,10 @@ impl<T> Parsed<T> {
         }
     }
 
-    /// The same as of now, whatever other servers have written in between.
+    /// Returns a namespace's current objects, including writes by other servers.
     ///
     /// # Errors
-    /// 503 and the like if the store cannot be asked.
+    /// 503 or similar if the store is unavailable.
     pub(super) async fn fresh(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
         let read = self.lister.cache().read(ReadAt::Latest).await;
         let snapshot = read.map_err(|error| Status::service_unavailable(error.to_string()))?;
@@ -82,7 +82,7 @@ impl<T> Parsed<T> {
         }
         let parsed = Arc::new((self.read)(&self.lister.decode(object.bytes())?));
         if kept.len() > 2 * snapshot.len() + 16 {
-            kept.retain(|key, _| snapshot.get(key).is_some()); // what is gone is not asked for again
+            kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
         }
         kept.insert(object.key().clone(), (object.revision(), parsed.clone()));
         Ok(parsed)

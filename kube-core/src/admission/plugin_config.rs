@@ -6,46 +6,46 @@ use outbound::KubeconfigError;
 /// An invalid plugin configuration. Messages match upstream's where an equivalent exists.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum PluginConfigError {
-    /// It is of another kind.
+    /// The configuration has the wrong kind.
     #[error("{api_version} {kind} is no {expected}")]
     OtherKind {
-        /// What it says that it is.
+        /// The declared API version.
         api_version: String,
-        /// What it says that it is.
+        /// The declared kind.
         kind: String,
-        /// What it should be.
+        /// The expected kind.
         expected: &'static str,
     },
-    /// A member is of another type.
+    /// A member has the wrong type.
     #[error("{member} is no {expected}")]
     Type {
-        /// Its place.
+        /// The member's path.
         member: String,
-        /// What it should be.
+        /// The expected type.
         expected: &'static str,
     },
-    /// A member, or something in it, is of another type.
+    /// A member or one of its nested values has the wrong type.
     #[error("{member}: must be {expected}")]
     Shape {
-        /// Its place.
+        /// The member's path.
         member: &'static str,
-        /// What it should be.
+        /// The expected shape.
         expected: &'static str,
     },
-    /// Fields are invalid, in these ways.
+    /// Field validation errors.
     #[error("{}", super::aggregated(.0.iter().map(ToString::to_string).collect()))]
     Invalid(Vec<FieldError>),
-    /// A span of time is too short or too long.
+    /// A duration is out of range.
     #[error("valid value is between {min} and {max}, got {found}")]
     Duration {
-        /// The shortest that may be.
+        /// The minimum allowed.
         min: GoDuration,
-        /// The longest that may be.
+        /// The maximum allowed.
         max: GoDuration,
-        /// What is said.
+        /// The configured value.
         found: GoDuration,
     },
-    /// The kubeconfig file that it names is wrong.
+    /// The referenced kubeconfig file is invalid.
     #[error(transparent)]
     Kubeconfig(#[from] KubeconfigError),
 }

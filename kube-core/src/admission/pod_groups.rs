@@ -21,7 +21,7 @@ fn makes_group(a: &Attributes<'_>) -> bool {
     a.operation == Operation::Create && a.is_of(GROUP, "podgroups") && a.subresource.is_empty()
 }
 
-/// PodGroupProtection.
+/// The PodGroupProtection plugin.
 pub(super) struct Protection;
 
 #[async_trait]
@@ -44,7 +44,7 @@ impl Admission for Protection {
     }
 }
 
-/// PodGroupWorkloadExists.
+/// The PodGroupWorkloadExists plugin.
 pub(super) struct WorkloadExists(pub(super) Arc<Lister>);
 
 #[async_trait]
@@ -75,7 +75,7 @@ impl Admission for WorkloadExists {
     }
 }
 
-/// JobValidation.
+/// The JobValidation plugin.
 pub(super) struct Jobs(pub(super) Arc<Lister>);
 
 #[async_trait]
@@ -102,7 +102,7 @@ impl Admission for Jobs {
 }
 
 impl Jobs {
-    /// The group whose pods, the job's, are scheduled together: the one that its template names, or one that it controls.
+    /// Returns the job's gang-scheduled pod group: the one its template names, or one it controls.
     async fn gang_of(&self, job: &Value, namespace: &str) -> Option<String> {
         let named = job.str_at(&["spec", "template", "spec", "schedulingGroup", "podGroupName"]);
         if let Some(name) = named {

@@ -14,7 +14,7 @@ use registry::{
 
 use crate::groups::core::pods::requests;
 
-/// The plugin.
+/// The pod resize admission plugin.
 pub(super) struct PodResize {
     pub(super) nodes: Arc<Lister>,
 }
@@ -42,7 +42,7 @@ impl Admission for PodResize {
     }
 }
 
-/// Whether a node could hold the pod alone.
+/// Checks that the pod would fit on the node if it ran there alone.
 fn fits(pod: &Value, node: &Value) -> Result<(), String> {
     let meta = Meta::of(node);
     if let Some(os) = meta.label("kubernetes.io/os").filter(|os| *os != "linux") {

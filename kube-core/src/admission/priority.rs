@@ -12,7 +12,7 @@ use registry::{
 
 use super::creates;
 
-/// The classes that are always there: for what a cluster or a node cannot do without.
+/// The built-in priority classes for cluster-critical and node-critical pods.
 const SYSTEM: [(&str, i64, &str); 2] = [
     (
         "system-node-critical",
@@ -26,10 +26,10 @@ const SYSTEM: [(&str, i64, &str); 2] = [
     ),
 ];
 
-/// The plugin.
+/// The Priority plugin.
 pub(super) struct Priority {
     pub(super) classes: Arc<Lister>,
-    /// Whether groups of pods have a priority, too.
+    /// Whether pod groups also have a priority.
     pub(super) groups: bool,
 }
 
@@ -49,7 +49,7 @@ impl Admission for Priority {
         }
         let updates_pod = a.operation == Operation::Update && a.subresource.is_empty() && a.row.plural == "pods";
         if updates_pod && let Some(old) = a.old {
-            // What admission once set stays, also when a client leaves it out.
+            // Preserve values set by admission even if the client omits them.
             for member in ["priority", "preemptionPolicy"] {
                 if let (None, Some(value)) = (object.at(&["spec", member]), old.at(&["spec", member])) {
                     object.set(&["spec", member], value.clone());
@@ -113,7 +113,7 @@ impl Priority {
         Ok(())
     }
 
-    /// A group of pods has one priority, that of its class.
+    /// Resolves a pod group's priority from its class.
     async fn resolve_group(&self, a: &Attributes<'_>, group: &mut Value) -> Result<(), Status> {
         let (priority, _) = self.established(a, group).await?;
         if let Some(asked) = group.at(&["spec", "priority"]).and_then(Value::as_i64)
@@ -129,7 +129,7 @@ impl Priority {
         Ok(())
     }
 
-    /// The priority of what is scheduled, and its class; what names none is of the default one, if there is one.
+    /// Returns the object's priority and class. If it names no class, the default class is used, if any.
     async fn established(&self, a: &Attributes<'_>, object: &mut Value) -> Result<(i64, Option<Value>), Status> {
         let name = object.str_at(&["spec", "priorityClassName"]).unwrap_or("").to_owned();
         let class = if name.is_empty() {
@@ -150,7 +150,7 @@ impl Priority {
         found.map(|class| self.classes.decode(class.bytes())).transpose()
     }
 
-    /// The class of pods that name none: of several defaults the one of the lowest value.
+    /// Returns the default class. If there are several, the lowest value wins.
     fn default_class(&self) -> Result<Option<Value>, Status> {
         let snapshot = self.classes.cache().latest();
         let mut lowest: Option<Value> = None;
@@ -165,7 +165,7 @@ impl Priority {
     }
 }
 
-/// Makes the system's classes where they are missing.
+/// Creates any missing system priority classes.
 pub(crate) fn system_classes(classes: Arc<Registry>) -> Task {
     Task::new("scheduling/bootstrap-system-priority-classes", move |cx| {
         let classes = classes.clone();
@@ -181,7 +181,7 @@ pub(crate) fn system_classes(classes: Arc<Registry>) -> Task {
                 };
                 match classes.create_as_server(class).await {
                     Ok(_) => {}
-                    Err(status) if status.is_already_exists() => {} // another server was faster
+                    Err(status) if status.is_already_exists() => {} // another server won the race
                     Err(status) => return Err(status.into()),
                 }
             }

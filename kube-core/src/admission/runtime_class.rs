@@ -14,7 +14,7 @@ use registry::{
 
 use super::{creates, toleration_coverage::merged};
 
-/// The plugin.
+/// The RuntimeClass plugin.
 pub(super) struct RuntimeClass {
     pub(super) classes: Arc<Lister>,
 }
@@ -76,12 +76,12 @@ impl RuntimeClass {
     }
 }
 
-/// What each pod of the class costs.
+/// Returns the class's fixed per-pod overhead.
 fn fixed(class: &Value) -> Option<&Value> {
     class.get("overhead").filter(|overhead| !overhead.is_null()).map(|o| o.get("podFixed").unwrap_or(&Value::Null))
 }
 
-/// Whether two lists of resources hold the same amounts.
+/// Returns whether two resource lists hold equal quantities.
 fn same_amounts(a: &Value, b: &Value) -> bool {
     let entries = |v: &Value| v.as_object().cloned().unwrap_or_default();
     let (a, b) = (entries(a), entries(b));
@@ -89,7 +89,7 @@ fn same_amounts(a: &Value, b: &Value) -> bool {
     a.len() == b.len() && a.iter().all(|(name, v)| b.get(name).is_some_and(|w| quantity(v) == quantity(w)))
 }
 
-/// The class's nodes are the pod's, too.
+/// Merges the class's scheduling constraints into the pod.
 fn schedule(scheduling: &Value, pod: &mut Value) -> Result<(), String> {
     let mut selector = pod.at(&["spec", "nodeSelector"]).and_then(Value::as_object).cloned().unwrap_or_default();
     for (key, value) in scheduling.get("nodeSelector").and_then(Value::as_object).into_iter().flatten() {

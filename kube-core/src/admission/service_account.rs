@@ -17,18 +17,18 @@ use registry::{
 use super::{creates, is_mirror, mountable_secrets};
 use crate::node_authorizer::references_of;
 
-/// Where containers look for the token.
+/// The token's mount path in containers.
 const MOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// What the names of volumes with the token start with.
+/// The name prefix of token volumes.
 const VOLUME: &str = "kube-api-access-";
-/// An hour, and a little more by which tokens of this volume are told from others.
+/// One hour, plus a few seconds that distinguish this volume's tokens from others.
 const TOKEN_SECONDS: i64 = 60 * 60 + 7;
-/// The account of pods that name none. A controller makes it for each namespace: it may be there in a moment.
+/// The default service account. A controller creates it in each namespace, so it may appear after a short delay.
 const DEFAULT: &str = "default";
 const DEFAULT_ATTEMPTS: usize = 10;
 const DEFAULT_INTERVAL: Duration = Duration::from_millis(150);
 
-/// The plugin.
+/// The ServiceAccount plugin.
 pub(super) struct ServiceAccount {
     pub(super) accounts: Arc<Lister>,
 }
@@ -43,7 +43,7 @@ impl Admission for ServiceAccount {
         if !creates(a, "pods") {
             return Ok(());
         }
-        // A kubelet that finds another spec than it sent gives the pod up.
+        // A kubelet discards a mirror pod whose spec differs from the one it sent.
         if is_mirror(pod) {
             return check_mirror(a, pod);
         }
@@ -69,7 +69,7 @@ impl Admission for ServiceAccount {
         mountable_secrets::check_pod(&account, pod).map_err(|why| a.forbidden(pod, why))
     }
 
-    /// The same once more, when no other plugin changes the pod any further.
+    /// Repeats the checks after all plugins have mutated the pod.
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         if creates(a, "pods") {
             if is_mirror(pod) {
@@ -80,7 +80,7 @@ impl Admission for ServiceAccount {
         }
         if a.operation == Operation::Update && a.is_of("", "pods") && a.subresource == "ephemeralcontainers" {
             let account = self.account_of(a, pod).await?;
-            // Upstream does not call it a refusal.
+            // Upstream does not report this as Forbidden.
             return mountable_secrets::check_ephemeral(&account, pod).map_err(|why| Status::new(500, "", why));
         }
         Ok(())
@@ -88,7 +88,7 @@ impl Admission for ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// The account that a pod names.
+    /// Returns the pod's service account.
     async fn account_of(&self, a: &Attributes<'_>, pod: &Value) -> Result<Value, Status> {
         match pod.str_at(&["spec", "serviceAccountName"]).unwrap_or_default() {
             "" => {
@@ -126,7 +126,7 @@ fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
     value.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
-/// What a kubelet runs from a file has no account.
+/// Checks a mirror pod, which may not use a service account.
 fn check_mirror(a: &Attributes<'_>, pod: &Value) -> Result<(), Status> {
     if !pod.str_at(&["spec", "serviceAccountName"]).unwrap_or("").is_empty() {
         return Err(a.forbidden(pod, "a mirror pod may not reference service accounts"));
@@ -143,7 +143,7 @@ fn check_mirror(a: &Attributes<'_>, pod: &Value) -> Result<(), Status> {
     Ok(())
 }
 
-/// Mounts the token into every container that has nothing of its own there.
+/// Mounts the token into every container with no existing mount at that path.
 fn mount_token(pod: &mut Value) {
     let names = items(pod, &["spec", "volumes"]).iter().filter_map(|volume| volume.str_at(&["name"]));
     let own = names.into_iter().find(|name| name.starts_with(VOLUME)).map(str::to_owned);

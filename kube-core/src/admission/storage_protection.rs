@@ -9,9 +9,9 @@ use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::creates;
 
-/// The plugin.
+/// The StorageObjectInUseProtection plugin.
 pub(super) struct StorageProtection {
-    /// Classes of attributes are looked after, too (the gate VolumeAttributesClass).
+    /// Whether volume attributes classes are also protected (gate VolumeAttributesClass).
     pub(super) classes: bool,
 }
 

@@ -6,7 +6,7 @@ use registry::admission::{Admission, Attributes, Steps};
 
 use super::creates;
 
-/// The plugin.
+/// The TaintNodesByCondition plugin.
 pub(super) struct TaintNodes;
 
 #[async_trait]

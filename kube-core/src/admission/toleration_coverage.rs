@@ -4,30 +4,30 @@ use std::collections::{BTreeMap, HashMap};
 
 use apimachinery::Value;
 
-/// A list of tolerations that answers whether one of them covers another, without looking at each.
+/// An index of tolerations for testing whether any covers a given one without a linear scan.
 #[derive(Default)]
 pub(super) struct Coverage<'a> {
-    /// How many there are of each shape, by how long they tolerate.
+    /// Toleration counts by shape and duration.
     shapes: HashMap<Shape<'a>, BTreeMap<i64, usize>>,
-    /// How many are alike in everything.
+    /// Counts of identical tolerations.
     alike: HashMap<Identity<'a>, usize>,
 }
 
-/// Which of them are asked about.
+/// The tolerations that a query considers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Others {
-    /// All of them.
+    /// All tolerations.
     All,
-    /// Those that differ in something.
+    /// Only tolerations that differ from the queried one.
     Unlike,
 }
 
-/// What a toleration covers others by.
+/// The fields that determine what a toleration covers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Shape<'a> {
     key: &'a str,
     effect: &'a str,
-    /// One value; `None`: all.
+    /// A single value, or `None` for any.
     value: Option<&'a str>,
 }
 
@@ -49,7 +49,7 @@ fn identity(toleration: &Value) -> Identity<'_> {
     (text("key"), text("operator"), text("value"), text("effect"), seconds(toleration))
 }
 
-/// The shape of a toleration, and how long it tolerates; `None` if its operator is one that covers nothing.
+/// Returns a toleration's shape and duration, or `None` if its operator covers nothing.
 fn shape(toleration: &Value) -> Option<(Shape<'_>, i64)> {
     let (key, operator, value, effect, seconds) = identity(toleration);
     let value = match operator {
@@ -57,7 +57,7 @@ fn shape(toleration: &Value) -> Option<(Shape<'_>, i64)> {
         "Exists" => None,
         _ => return None,
     };
-    // How long counts for this effect alone.
+    // The duration only applies to this effect.
     let limit = seconds.filter(|_| effect == NO_EXECUTE).unwrap_or(FOREVER);
     Some((Shape { key, effect, value }, limit))
 }
@@ -70,7 +70,7 @@ impl<'a> Coverage<'a> {
         }
     }
 
-    /// Takes one out that was added.
+    /// Removes a previously added toleration.
     pub(super) fn remove(&mut self, toleration: &'a Value) {
         if let Some(count) = self.alike.get_mut(&identity(toleration)) {
             *count -= 1;
@@ -86,7 +86,7 @@ impl<'a> Coverage<'a> {
         }
     }
 
-    /// Whether one of those asked about covers `narrow`.
+    /// Returns whether any of the selected tolerations covers `narrow`.
     pub(super) fn covers(&self, narrow: &'a Value, others: Others) -> bool {
         let alike = self.alike.get(&identity(narrow)).copied().unwrap_or_default();
         if others == Others::All && alike > 0 {
@@ -102,7 +102,7 @@ impl<'a> Coverage<'a> {
                     return false;
                 };
                 match own {
-                    // Among those of its own shape are those that are alike.
+                    // The count for its own shape includes identical tolerations.
                     Some((own, limit)) if own == shape => *longest > limit || (*longest == limit && *count > alike),
                     _ => effect != NO_EXECUTE || *longest >= seconds(narrow).unwrap_or(FOREVER),
                 }
@@ -111,7 +111,7 @@ impl<'a> Coverage<'a> {
     }
 }
 
-/// Tolerations without those that others cover. Of equal ones the first is kept.
+/// Removes tolerations that others cover, keeping the first of any duplicates.
 pub(super) fn merged(all: Vec<Value>) -> Vec<Value> {
     let (mut kept, mut later) = (Coverage::default(), Coverage::default());
     all.iter().for_each(|toleration| later.add(toleration));
@@ -186,7 +186,7 @@ mod tests {
                 {"key":"a","operator":"Exists"},{"key":"b","operator":"Exists"}]"#,
             r#"[{"key":"b","operator":"Exists"},{"key":"a","operator":"Exists"}]"#,
         );
-        // Each covers the other: the last one stays.
+        // Each covers the other, so the last one is kept.
         check(
             r#"[{"key":"a","operator":"Exists","value":"1"},{"key":"a","operator":"Exists","value":"2"}]"#,
             r#"[{"key":"a","operator":"Exists","value":"2"}]"#,

@@ -35,7 +35,7 @@ impl TolerationSettings {
     /// Reads the configuration.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The configuration is invalid.
     pub(super) fn read(config: &Value) -> Result<Self, PluginConfigError> {
         let kind = ("podtolerationrestriction.admission.k8s.io/v1alpha1", "Configuration");
         super::expect_kind(config, &[kind], "podtolerationrestriction.admission.k8s.io/v1alpha1 Configuration")?;
@@ -48,7 +48,7 @@ impl TolerationSettings {
     }
 }
 
-/// The plugin.
+/// The PodTolerationRestriction plugin.
 pub(super) struct TolerationLimits {
     pub(super) namespaces: Arc<Lister>,
     pub(super) settings: TolerationSettings,
@@ -95,7 +95,7 @@ impl Admission for TolerationLimits {
         if allowed.is_empty() || tolerations(pod).iter().all(|t| coverage.covers(t, Others::All)) {
             return Ok(());
         }
-        // Upstream does not call it a refusal.
+        // Upstream does not report this as Forbidden.
         let why = format!(
             "pod tolerations (possibly merged with namespace default tolerations) conflict with its {whose} whitelist"
         );
@@ -104,7 +104,7 @@ impl Admission for TolerationLimits {
 }
 
 impl TolerationLimits {
-    /// What an annotation of the namespace lists; `None` if it has none.
+    /// Returns the tolerations in a namespace annotation, or `None` if it is absent.
     async fn of_namespace(&self, a: &Attributes<'_>, annotation: &str) -> Result<Option<Vec<Value>>, Status> {
         let namespace = self.namespaces.get_value("", a.namespace).await?;
         let Some(text) = Meta::of(&namespace).annotation(annotation) else { return Ok(None) };

@@ -6,7 +6,7 @@ use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::PluginSettings;
 
-/// The plugin.
+/// The DefaultTolerationSeconds plugin.
 pub(super) struct DefaultTolerations {
     not_ready_seconds: i64,
     unreachable_seconds: i64,

@@ -12,10 +12,10 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-/// The labels that are handed on.
+/// The node labels that are propagated.
 const TOPOLOGY: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
 
-/// The plugin.
+/// The PodTopologyLabels plugin.
 pub(super) struct TopologyLabels {
     pub(super) nodes: Arc<Lister>,
 }

@@ -17,33 +17,33 @@ use storage::cache::{ReadAt, Snapshot};
 
 use super::{bitmaps::AddressMap, range::Usable};
 
-/// Who gives addresses out, as the objects' label says.
+/// The label value that identifies this allocator.
 pub(super) const MANAGED_BY: &str = "ipallocator.k8s.io";
-/// The label that says so.
+/// The label key that identifies an address's allocator.
 pub(super) const MANAGED_BY_LABEL: &str = "ipaddress.kubernetes.io/managed-by";
 const FAMILY_LABEL: &str = "ipaddress.kubernetes.io/ip-family";
-/// How many taken addresses are passed over before others get to run.
+/// The number of allocated addresses to skip before yielding.
 const YIELD_AFTER: usize = 1024;
 
-/// Why an address could not be had.
+/// An address allocation error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AddressError {
-    /// None is left.
+    /// No free address remains.
     #[error("range is full")]
     Full,
-    /// Somebody has it.
+    /// The address is already allocated.
     #[error("provided IP is already allocated")]
     Taken,
-    /// It is in no range that is ready.
+    /// No ready range contains the address.
     #[error("the provided network does not match the current range")]
     NoRange,
-    /// It is not in the range (of a dry run).
+    /// The address is outside the range (in a dry run).
     #[error("the provided IP ({0}) is not in the valid range. The range of valid IPs is {1}")]
     Outside(IpAddr, String),
-    /// It is not known yet which are taken.
+    /// The allocation state is not known yet.
     #[error("cannot allocate resources of type serviceipallocations at this time")]
     Early,
-    /// It could not be written down.
+    /// The allocation could not be persisted.
     #[error("{}", .0.message)]
     Failed(Box<Status>),
 }
@@ -54,19 +54,19 @@ impl From<Status> for AddressError {
     }
 }
 
-/// Where it is written which addresses are taken.
+/// How address allocations are recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AllocationRecords {
-    /// An object for each.
+    /// One object per address.
     Objects,
-    /// Objects, and bitmaps for servers that know nothing of the objects.
+    /// Objects, plus bitmaps for servers that do not support the objects.
     Both,
-    /// Bitmaps.
+    /// Bitmaps only.
     Bitmaps,
 }
 
 impl AllocationRecords {
-    /// As the gates say.
+    /// Selects the mode from the feature gates.
     pub(super) fn by(features: &Features) -> Self {
         match (features.is_on("MultiCIDRServiceAllocator"), features.is_on("DisableAllocatorDualWrite")) {
             (false, _) => AllocationRecords::Bitmaps,
@@ -79,20 +79,20 @@ impl AllocationRecords {
 /// The service that an address belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
-    /// Its namespace.
+    /// The service's namespace.
     pub(crate) namespace: String,
-    /// Its name.
+    /// The service's name.
     pub(crate) name: String,
 }
 
 impl Owner {
-    /// The service itself.
+    /// Returns the owner that identifies this service.
     pub(crate) fn of(service: &Value) -> Self {
         let text = |key| service.str_at(&["metadata", key]).unwrap_or_default().to_owned();
         Owner { namespace: text("namespace"), name: text("name") }
     }
 
-    /// The service that an `IPAddress` says it belongs to; none if it is something else.
+    /// Returns an `IPAddress`'s parent service, or `None` if the parent is not a service.
     pub(super) fn named_by(address: &Value) -> Option<Self> {
         let part = |key| address.str_at(&["spec", "parentRef", key]).unwrap_or_default();
         let is_service = part("group").is_empty() && part("resource") == "services";
@@ -100,7 +100,7 @@ impl Owner {
     }
 }
 
-/// The addresses of services.
+/// The service IP allocator.
 pub(crate) struct Addresses {
     objects: Arc<Registry>,
     ranges: Arc<Lister>,
@@ -109,7 +109,7 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    /// `maps` are those of the configured ranges.
+    /// Creates the allocator. `maps` are the bitmaps of the configured ranges.
     pub(super) fn new(
         objects: Arc<Registry>,
         ranges: Arc<Lister>,
@@ -119,12 +119,12 @@ impl Addresses {
         Addresses { objects, ranges, kept, maps }
     }
 
-    /// Where it is written which addresses are taken.
+    /// Returns how allocations are recorded.
     pub(super) fn kept(&self) -> AllocationRecords {
         self.kept
     }
 
-    /// The bitmaps that are kept.
+    /// Returns the maintained bitmaps.
     pub(super) fn maps(&self) -> &[AddressMap] {
         &self.maps
     }
@@ -137,7 +137,7 @@ impl Addresses {
         &self.objects
     }
 
-    /// The networks of this family that addresses are given out of.
+    /// Returns this family's CIDRs that are available for allocation.
     fn ranges(&self, wanted: Family) -> Vec<Cidr> {
         let snapshot = self.ranges.cache().latest();
         let objects = snapshot.range(self.ranges.prefix(), None).filter_map(|entry| entry.object());
@@ -151,12 +151,12 @@ impl Addresses {
         cidrs
     }
 
-    /// Whether an address can be given out.
+    /// Returns whether an address is in an allocatable range.
     pub(super) fn covers(&self, ip: IpAddr) -> bool {
         self.ranges(family(ip)).iter().any(|cidr| Usable::of(*cidr).is_some_and(|usable| usable.contains(ip)))
     }
 
-    /// Takes this address for the service.
+    /// Allocates this address to the service.
     pub(crate) async fn take(&self, owner: &Owner, ip: IpAddr) -> Result<(), AddressError> {
         let map = self.map(family(ip));
         if self.kept == AllocationRecords::Bitmaps {
@@ -176,16 +176,16 @@ impl Addresses {
         noted
     }
 
-    /// Takes any address of this family for the service.
+    /// Allocates any free address of this family to the service.
     pub(crate) async fn take_next(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
         match (self.map(wanted), self.kept) {
             (Some(map), AllocationRecords::Bitmaps) => return map.take_next().await,
             (Some(map), _) => {
-                // A map without an address left, or one that cannot be changed, leaves the other ranges.
+                // If the bitmap is full or cannot be updated, fall back to the other ranges.
                 while let Ok(ip) = map.take_next().await {
                     let noted = if self.covers(ip) { self.note(owner, ip).await } else { Err(AddressError::NoRange) };
                     match noted {
-                        Err(AddressError::Taken) => {} // the map knows it now
+                        Err(AddressError::Taken) => {} // now marked in the bitmap
                         Err(error) => {
                             map.release(ip).await;
                             return Err(error);
@@ -199,11 +199,11 @@ impl Addresses {
         self.take_noted(owner, wanted).await
     }
 
-    /// Takes any address that has no object yet.
+    /// Allocates any address that has no object yet.
     async fn take_noted(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
         let (known, is_latest) = self.objects.cache().peek_all();
         match self.take_free(owner, wanted, &known).await {
-            // Addresses that were given back may still be in the cache.
+            // Released addresses may still be in the cache.
             Err(AddressError::Full) if !is_latest => {
                 let stored = self.objects.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
                 self.take_free(owner, wanted, &stored).await
@@ -212,7 +212,7 @@ impl Addresses {
         }
     }
 
-    /// Takes an address that is not among the `known` ones.
+    /// Allocates an address that is not in `known`.
     async fn take_free(&self, owner: &Owner, wanted: Family, known: &Snapshot) -> Result<IpAddr, AddressError> {
         let ranges = self.ranges(wanted);
         for usable in ranges.iter().filter_map(|cidr| Usable::of(*cidr)) {
@@ -225,7 +225,7 @@ impl Addresses {
                 }
                 match self.note(owner, ip).await {
                     Ok(()) => return Ok(ip),
-                    Err(AddressError::Taken) => {} // by another server, or since
+                    Err(AddressError::Taken) => {} // by another server, or since the check
                     Err(error) => return Err(error),
                 }
             }
@@ -233,7 +233,7 @@ impl Addresses {
         Err(AddressError::Full)
     }
 
-    /// Whether an address may be asked for; takes nothing.
+    /// Checks that an address may be requested, without allocating it.
     pub(crate) fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
         if self.kept == AllocationRecords::Bitmaps {
             return self.map(family(ip)).ok_or(AddressError::NoRange)?.look(ip);
@@ -247,7 +247,7 @@ impl Addresses {
         }
     }
 
-    /// What a dry run shows in place of an address.
+    /// Returns the placeholder address for a dry run.
     pub(crate) fn look_next(&self, wanted: Family) -> Result<IpAddr, AddressError> {
         if self.kept == AllocationRecords::Bitmaps {
             return self.map(wanted).map(AddressMap::network).ok_or(AddressError::Full);
@@ -255,7 +255,7 @@ impl Addresses {
         self.ranges(wanted).first().map(|cidr| cidr.network()).ok_or(AddressError::Full)
     }
 
-    /// Writes down whose the address is.
+    /// Records the address's owner.
     pub(super) async fn note(&self, owner: &Owner, ip: IpAddr) -> Result<(), AddressError> {
         let object = object! {
             "kind" => "IPAddress", "apiVersion" => "networking.k8s.io/v1",
@@ -274,7 +274,7 @@ impl Addresses {
         }
     }
 
-    /// Gives an address back that the service has; one that is somebody else's stays.
+    /// Releases the service's address. An address with another owner is left alone.
     pub(crate) async fn release(&self, owner: &Owner, ip: IpAddr) {
         if let Some(map) = self.map(family(ip)).filter(|map| map.contains(ip)) {
             map.release(ip).await;
@@ -284,7 +284,7 @@ impl Addresses {
         }
     }
 
-    /// Removes the object of an address that the service has.
+    /// Deletes an address's object if the service owns it.
     async fn remove(&self, owner: &Owner, ip: IpAddr) {
         let name = ip.to_string();
         let version = match self.objects.get_value("", &name).await {
@@ -298,12 +298,12 @@ impl Addresses {
                 return;
             }
         };
-        // By the time that it is deleted somebody else may have got it.
+        // The address may be reallocated before the delete takes effect.
         let options = DeleteOptions { resource_version: Some(version), ..DeleteOptions::default() };
         match self.objects.delete_as_server_if("", &name, &options).await {
             Ok(_) => {}
             Err(status) if status.is_not_found() => {}
-            // The repair finds it.
+            // The repair controller will clean it up.
             Err(status) => tracing::warn!(ip = name, error = status.message, "an address could not be given back"),
         }
     }
@@ -316,14 +316,14 @@ fn family_label(ip: IpAddr) -> &'static str {
     }
 }
 
-/// Whether the labels of an address are those that it was given out with.
+/// Returns whether an address still has the labels set at allocation.
 pub(super) fn is_labelled(address: &Value) -> bool {
     let label = |key| address.str_at(&["metadata", "labels", key]);
     let ip = address.str_at(&["metadata", "name"]).and_then(|name| name.parse().ok());
     label(MANAGED_BY_LABEL) == Some(MANAGED_BY) && label(FAMILY_LABEL) == ip.map(family_label)
 }
 
-/// Whether a range gives addresses out: it is not on its way out, and nobody has said that it is not ready.
+/// Returns whether a range is allocatable: neither terminating nor marked as not ready.
 fn is_ready(range: &Value) -> bool {
     let deleting = range.at(&["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null());
     let conditions = range.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
@@ -331,7 +331,7 @@ fn is_ready(range: &Value) -> bool {
     !deleting && ready.is_none_or(|c| c.str_at(&["status"]) == Some("True"))
 }
 
-/// Each `RandomState` has keys of its own, from the system's randomness.
+/// Returns a random number. Each `RandomState` has distinct keys, seeded from system randomness.
 pub(super) fn random() -> u64 {
     std::hash::RandomState::new().hash_one(0)
 }

@@ -11,21 +11,21 @@ use super::{
     range::{Usable, address, number},
 };
 
-/// Where the bitmap of the first range is, and that of the second.
+/// The storage names of the primary and secondary range bitmaps.
 const NAMES: [&str; 2] = ["serviceips", "secondaryserviceips"];
-/// An IPv6 network has more addresses than a bitmap has bits: so many of them are used, with the network's own.
+/// The number of addresses used from an IPv6 network, including the network address. A bitmap cannot cover them all.
 const MAX_ADDRESSES: u128 = 1 << 16;
 
-/// The addresses of a range and the map that says which are taken.
+/// An address range and its allocation bitmap.
 pub(super) struct AddressMap {
     range: Cidr,
     map: Map,
-    /// Whether a map that is missing is one without an address: there are objects that say which are taken.
+    /// Whether objects also record allocations, in which case a missing bitmap counts as empty.
     has_objects: bool,
 }
 
 impl AddressMap {
-    /// The maps of these ranges. None is built where only objects are kept: the ranges may then be of any size.
+    /// Builds the bitmaps for these ranges. Builds none in objects-only mode, where ranges may be of any size.
     pub(super) fn all(backing: &Backing, ranges: &[Cidr], kept: AllocationRecords) -> Vec<Self> {
         if kept == AllocationRecords::Objects {
             return Vec::new();
@@ -42,32 +42,32 @@ impl AddressMap {
         family(self.range.ip)
     }
 
-    /// The first address of the range, which nobody has.
+    /// Returns the network address, which is never allocated.
     pub(super) fn network(&self) -> IpAddr {
         self.range.network()
     }
 
-    /// Whether an address is of the network. Its ends are, and those that the map has no bit for.
+    /// Returns whether an address is in the network, including both ends and addresses beyond the bitmap.
     pub(super) fn contains(&self, ip: IpAddr) -> bool {
         self.family() == family(ip) && Cidr { ip, prefix: self.range.prefix }.network() == self.network()
     }
 
-    /// The map in the store.
+    /// Returns the stored bitmap.
     pub(super) fn map(&self) -> &Map {
         &self.map
     }
 
-    /// The range in text.
+    /// Returns the range as a string.
     pub(super) fn name(&self) -> String {
         name(self.range)
     }
 
-    /// What an address is in the map.
+    /// Returns the number that represents an address in the bitmap.
     pub(super) fn number(ip: IpAddr) -> u128 {
         number(ip)
     }
 
-    /// Whether an address is one that can be asked for.
+    /// Checks that an address may be requested.
     pub(super) fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
         let found = if self.contains(ip) { self.map.free().clone().take(number(ip)) } else { Err(Refused::Outside) };
         found.map_err(|refused| self.refused(ip, refused))
@@ -91,12 +91,12 @@ impl AddressMap {
         Ok(address(taken, self.family()))
     }
 
-    /// Only the repair knows what is taken if nothing says so.
+    /// Fails if no allocation record exists, since only the repair controller can then tell what is allocated.
     fn check(&self, is_there: bool) -> Result<(), AddressError> {
         if is_there || self.has_objects { Ok(()) } else { Err(AddressError::Early) }
     }
 
-    /// Gives an address back. What fails here, the repair finds.
+    /// Releases an address. The repair controller cleans up after failures.
     pub(super) async fn release(&self, ip: IpAddr) {
         let change = |bits: &mut Bits, _| {
             bits.release(number(ip));
@@ -119,7 +119,7 @@ fn name(range: Cidr) -> String {
     format!("{}/{}", range.network(), range.prefix)
 }
 
-/// The bitmap of a range, with nothing taken.
+/// Returns an empty bitmap for a range.
 fn free(range: Cidr) -> Bits {
     let (first, size, aside) = Usable::of(range).map_or((0, 0, 0), |usable| {
         let size = if family(range.ip) == Family::V6 { usable.size().min(MAX_ADDRESSES - 1) } else { usable.size() };
@@ -129,7 +129,7 @@ fn free(range: Cidr) -> Bits {
     Bits::new(name(range), first, small(size), small(aside))
 }
 
-/// The first address that the bitmap of such a range has.
+/// Returns the first address in the bitmap for this range.
 fn first(range: &str) -> Option<u128> {
     Cidr::parse_sloppy(range).map(|range| number(range.network()).saturating_add(1))
 }

@@ -14,31 +14,31 @@ use bytes::Bytes;
 use registry::Backing;
 use storage::{Error as StoreError, Expect, Revision, Store};
 
-/// How often a change is tried on a newer state.
+/// The maximum number of attempts when updates conflict.
 const MAX_ATTEMPTS: usize = 256;
 
-/// Why a certain number could not be had.
+/// The reason a specific number could not be allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// Somebody has it.
+    /// The number is already allocated.
     Taken,
-    /// It is not in the range.
+    /// The number is out of range.
     Outside,
 }
 
-/// The numbers of a range, and which of them are taken.
+/// An allocation bitmap over a range of numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Bits {
-    /// The range as the stored object names it.
+    /// The range string in the stored object.
     range: String,
     first: u128,
     taken: Vec<bool>,
-    /// How many numbers at the start are left to those who ask for a certain one, as long as there are others.
+    /// The count of leading numbers reserved for explicit requests until the rest are exhausted.
     aside: usize,
 }
 
 impl Bits {
-    /// The `size` numbers from `first` on, all of them free.
+    /// Creates an empty bitmap of `size` numbers starting at `first`.
     pub(super) fn new(range: String, first: u128, size: usize, aside: usize) -> Self {
         Bits { range, first, taken: vec![false; size], aside: aside.min(size) }
     }
@@ -61,14 +61,14 @@ impl Bits {
         self.slot(number).is_some_and(|slot| self.taken[slot])
     }
 
-    /// Numbers that are not in the range were never taken.
+    /// Releases a number. Out-of-range numbers are ignored.
     pub(super) fn release(&mut self, number: u128) {
         if let Some(slot) = self.slot(number) {
             self.taken[slot] = false;
         }
     }
 
-    /// Takes any number; `None` if all are taken.
+    /// Allocates any free number, or returns `None` if the range is full.
     pub(super) fn take_next(&mut self, random: u64) -> Option<u128> {
         let upper = around(self.aside, self.taken.len(), random);
         let slot = upper.chain(around(0, self.aside, random)).find(|slot| !self.taken[*slot])?;
@@ -76,12 +76,12 @@ impl Bits {
         Some(self.number(slot))
     }
 
-    /// The numbers that are taken.
+    /// Returns the allocated numbers.
     pub(super) fn taken(&self) -> impl Iterator<Item = u128> {
         self.taken.iter().enumerate().filter(|(_, taken)| **taken).map(|(slot, _)| self.number(slot))
     }
 
-    /// One big-endian number whose lowest bit is for the first of the range, without leading zeros.
+    /// Encodes the bitmap as a big-endian integer without leading zeros. The lowest bit is the start of the range.
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![0u8; self.taken.len().div_ceil(8)];
         for (slot, _) in self.taken.iter().enumerate().filter(|(_, taken)| **taken) {
@@ -94,7 +94,8 @@ impl Bits {
         bytes
     }
 
-    /// Takes what such bytes say about the range that begins at `first`. Numbers that are not in this one are forgotten.
+    /// Allocates the numbers set in an encoded bitmap whose range starts at `first`. Numbers outside this range are
+    /// dropped.
     fn take_all(&mut self, first: u128, bytes: &[u8]) {
         for (at, byte) in bytes.iter().rev().enumerate() {
             for bit in (0..8).filter(|bit| byte & (1 << bit) != 0) {
@@ -105,7 +106,7 @@ impl Bits {
     }
 }
 
-/// The slots from `first` up to `end`, beginning with a random one.
+/// Iterates over the slots from `first` up to `end`, starting at a random one.
 fn around(first: usize, end: usize, random: u64) -> impl Iterator<Item = usize> {
     let size = u64::try_from(end - first).unwrap_or(u64::MAX).max(1);
     let start = first + usize::try_from(random % size).unwrap_or(0);
@@ -117,27 +118,27 @@ pub(super) struct Map {
     store: Arc<dyn Store>,
     key: String,
     free: Bits,
-    /// The first number of a range, as the stored object names it.
+    /// Parses the first number from a stored range string.
     first: fn(&str) -> Option<u128>,
 }
 
 impl Map {
-    /// The one of this name; `free` is its range.
+    /// Creates a handle to the named bitmap. `free` defines its range.
     pub(super) fn new(backing: &Backing, name: &str, free: Bits, first: fn(&str) -> Option<u128>) -> Self {
         Map { store: backing.store.clone(), key: format!("{}/ranges/{name}", backing.root), free, first }
     }
 
-    /// The range, with nothing taken.
+    /// Returns the empty bitmap for the range.
     pub(super) fn free(&self) -> &Bits {
         &self.free
     }
 
-    /// What is taken. A stored range other than ours is seen through ours.
+    /// Reads the allocations. A different stored range is mapped onto the configured one.
     pub(super) async fn read(&self) -> Result<Bits, Status> {
         self.stored().await.map(|(bits, ..)| bits)
     }
 
-    /// What is taken, the revision of the object, and whether it is of another range than ours.
+    /// Returns the allocations, the object's revision, and whether its range differs from the configured one.
     async fn stored(&self) -> Result<(Bits, Option<Revision>, bool), Status> {
         let mut bits = self.free.clone();
         let (found, _) = self.store.get(&self.key).await.map_err(unavailable)?;
@@ -149,8 +150,8 @@ impl Map {
         Ok((bits, Some(found.mod_revision), range != self.free.range))
     }
 
-    /// Makes a change, and writes it down. It is made anew on each newer state, until nobody is faster. `change` is told
-    /// whether the store has the map.
+    /// Applies and persists a change, retrying on conflict. `change` also receives whether the bitmap exists in the
+    /// store.
     pub(super) async fn change<T, E: From<Status>>(
         &self,
         change: impl FnMut(&mut Bits, bool) -> Result<T, E>,
@@ -158,7 +159,7 @@ impl Map {
         self.write(false, change).await
     }
 
-    /// Makes a change as `change` does. An object that is of another range or missing is written even without one.
+    /// Like `change`, but always writes the object if it is missing or has a different range.
     pub(super) async fn repair(&self, mut change: impl FnMut(&mut Bits)) -> Result<(), Status> {
         let change = |bits: &mut Bits, _| {
             change(bits);
@@ -198,7 +199,7 @@ fn unavailable(error: StoreError) -> Status {
     Status::service_unavailable(error.to_string())
 }
 
-/// The range and the bits of a stored object, JSON or protobuf.
+/// Parses the range and bits of a stored JSON or protobuf object.
 fn parse(stored: &[u8]) -> Result<(String, Vec<u8>), String> {
     let object = if stored.starts_with(b"k8s\0") {
         protobuf::decode(stored).map_err(|e| e.to_string())?

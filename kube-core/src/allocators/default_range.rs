@@ -11,10 +11,10 @@ use generic_server::tasks::{Task, TaskResult};
 use registry::Registry;
 
 const NAME: &str = "kubernetes";
-/// How soon a range that somebody has removed is there again.
+/// The interval at which the range is recreated if deleted.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Makes the range, and says that it is ready.
+/// Creates the default range and marks it ready.
 pub(super) fn task(ranges: Arc<Registry>, cidrs: Vec<Cidr>) -> Task {
     Task::new("start-kubernetes-service-cidr-controller", move |cx| {
         let (ranges, cidrs) = (ranges.clone(), cidrs.clone());
@@ -55,7 +55,7 @@ async fn keep(ranges: &Arc<Registry>, wanted: &[String]) -> TaskResult {
         Err(status) => return Err(status.into()),
     };
     let have = cidrs_of(&range);
-    // A cluster of one family becomes one of two: the only change that the range may see.
+    // Going from single-stack to dual-stack is the only allowed change to the range.
     if let ([first, _], [only]) = (wanted, have.as_slice())
         && first == only
     {
@@ -79,7 +79,7 @@ async fn add_family(ranges: &Arc<Registry>, wanted: &[String]) -> Result<(), Sta
     ranges.edit("", NAME, "", edit).await.map(|_| ())
 }
 
-/// Says that the range is ready, unless somebody has said something about that, or it is on its way out.
+/// Marks the range ready, unless it already has that condition or is terminating.
 async fn note_ready(ranges: &Arc<Registry>, range: &Value) -> TaskResult {
     let conditions = range.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     let is_said = conditions.iter().any(|c| c.str_at(&["type"]) == Some("Ready"));

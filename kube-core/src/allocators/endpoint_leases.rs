@@ -8,7 +8,7 @@ use bytes::Bytes;
 use registry::Backing;
 use storage::{Error, Expect, Range, Store};
 
-/// How long a server counts as running that no longer says so.
+/// How long a server counts as running after its last renewal.
 const TTL: Duration = Duration::from_secs(15);
 
 /// The addresses of running servers.
@@ -22,7 +22,7 @@ impl EndpointLeases {
         EndpointLeases { store: backing.store.clone(), prefix: format!("{}/masterleases/", backing.root) }
     }
 
-    /// Says that the server at this address runs, for the time of a lease.
+    /// Renews the lease of the server at this address.
     pub(super) async fn renew(&self, address: IpAddr) -> Result<(), Error> {
         let key = format!("{}{address}", self.prefix);
         loop {
@@ -33,13 +33,13 @@ impl EndpointLeases {
                 "subsets" => array![object! { "addresses" => array![object! { "ip" => address.to_string() }] }],
             };
             match self.store.put(&key, Bytes::from(json::encode(&lease)), expect, Some(TTL)).await {
-                Err(Error::Conflict { .. }) => {} // it has ended between the two
+                Err(Error::Conflict { .. }) => {} // expired between the get and the put
                 done => return done.map(|_| ()),
             }
         }
     }
 
-    /// Says that the server runs no longer.
+    /// Removes the server's lease.
     pub(super) async fn remove(&self, address: IpAddr) -> Result<(), Error> {
         let key = format!("{}{address}", self.prefix);
         match self.store.get(&key).await? {
@@ -48,7 +48,7 @@ impl EndpointLeases {
         }
     }
 
-    /// The servers that run, in order of their addresses' texts.
+    /// Returns the addresses of running servers, sorted as strings.
     pub(super) async fn list(&self) -> Result<Vec<String>, Error> {
         let range = Range { prefix: self.prefix.clone(), ..Range::default() };
         let found = self.store.range(range).await?;

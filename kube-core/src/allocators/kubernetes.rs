@@ -15,10 +15,10 @@ use super::{NetworkSettings, Reconciler, endpoint_leases::EndpointLeases, range:
 const NAMESPACE: &str = "default";
 const NAME: &str = "kubernetes";
 const HTTPS: i64 = 443;
-/// How often a server says that it runs.
+/// The interval between a server's heartbeats.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// What is written about the service.
+/// The registries used to publish the service.
 #[derive(Clone)]
 pub(super) struct Published {
     pub(super) services: Arc<Registry>,
@@ -26,7 +26,7 @@ pub(super) struct Published {
     pub(super) slices: Arc<Registry>,
 }
 
-/// Keeps the service and its endpoints.
+/// Reconciles the service and its endpoints.
 pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSettings) -> Task {
     let servers = Arc::new(EndpointLeases::new(backing));
     let task = Task::new("bootstrap-controller", move |cx| {
@@ -64,7 +64,7 @@ impl Published {
         self.keep_endpoints(&addresses, settings).await
     }
 
-    /// This server ends: its clients should go to the others.
+    /// Removes this server on shutdown, so that clients move to the others.
     async fn leave(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
         let own = settings.address.to_string();
         let left = match settings.reconciler {
@@ -80,7 +80,7 @@ impl Published {
         self.keep_endpoints(&left, settings).await
     }
 
-    /// The addresses that the endpoints have now.
+    /// Returns the current endpoint addresses.
     async fn known_addresses(&self) -> Result<Vec<String>, apimachinery::meta::Status> {
         match self.endpoints.get_value(NAMESPACE, NAME).await {
             Ok(endpoints) => {
@@ -123,12 +123,12 @@ impl Published {
         };
         match self.services.create_as_server(service).await {
             Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // another server was faster
+            Err(status) if status.is_already_exists() => Ok(()), // another server won the race
             Err(status) => Err(status.into()),
         }
     }
 
-    /// Writes the servers' addresses where they are not written yet.
+    /// Publishes the servers' addresses where they are out of date.
     async fn keep_endpoints(&self, addresses: &[String], settings: &NetworkSettings) -> TaskResult {
         let of = |address: &String| object! { "ip" => address.as_str() };
         let port = object! { "name" => "https", "port" => i64::from(settings.port), "protocol" => "TCP" };
@@ -143,7 +143,7 @@ impl Published {
             "kind" => "Endpoints", "apiVersion" => "v1",
             "metadata" => object! {
                 "name" => NAME, "namespace" => NAMESPACE,
-                // The slice below is made here, so nobody need make one of this.
+                // The slice is created below, so no mirroring is needed.
                 "labels" => object! { "endpointslice.kubernetes.io/skip-mirror" => "true" },
             },
             "subsets" => subsets,
@@ -168,8 +168,8 @@ impl Published {
     }
 }
 
-/// At most `count` sorted addresses, this server's among them. Those that follow it give way first; servers that still run
-/// add themselves again, so stale addresses disappear in the end.
+/// Returns at most `count` sorted addresses, including this server's. Those following it are dropped first. Running
+/// servers add themselves back, so stale addresses eventually disappear.
 fn with_own_address(mut addresses: Vec<String>, own: String, count: usize) -> Vec<String> {
     addresses.retain(|address| *address != own);
     addresses.sort();
@@ -181,7 +181,7 @@ fn with_own_address(mut addresses: Vec<String>, own: String, count: usize) -> Ve
     kept
 }
 
-/// Makes the object, or brings these members and its labels into line.
+/// Creates the object, or reconciles its labels and these members.
 async fn put(registry: &Arc<Registry>, wanted: Value, members: &[&str]) -> TaskResult {
     let current = match registry.get_value(NAMESPACE, NAME).await {
         Ok(current) => current,
@@ -216,7 +216,7 @@ async fn put(registry: &Arc<Registry>, wanted: Value, members: &[&str]) -> TaskR
     Ok(())
 }
 
-/// The first address of a network that a service can have.
+/// Returns a network's first usable service address.
 fn first_address(range: Cidr) -> Option<IpAddr> {
     let next = match range.network() {
         IpAddr::V4(v4) => IpAddr::from(std::net::Ipv4Addr::from_bits(v4.to_bits().checked_add(1)?)),

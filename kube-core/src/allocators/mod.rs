@@ -24,52 +24,52 @@ use registry::{Backing, Registries, Registry};
 /// Operator settings for service networking.
 #[derive(Clone, Debug)]
 pub struct NetworkSettings {
-    /// The networks of the default range: one, or two of different families. The first is of the preferred family.
+    /// The CIDRs of the default range: one, or two of different families, with the primary family first.
     pub ranges: Vec<Cidr>,
-    /// The ports that nodes keep for services, both ends included.
+    /// The inclusive node port range.
     pub node_ports: (u16, u16),
-    /// Where the members of the cluster reach this server.
+    /// The address that this server advertises to the cluster.
     pub address: IpAddr,
     /// The port of this server.
     pub port: u16,
     /// The node port of the `kubernetes` service, if it has one.
     pub kubernetes_node_port: Option<u16>,
-    /// Who keeps the addresses of the `kubernetes` service.
+    /// The endpoint reconciler for the `kubernetes` service.
     pub reconciler: Reconciler,
 }
 
 /// The reconciler for the endpoints of the `kubernetes` service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reconciler {
-    /// The servers, each of which renews a lease in the store as long as it runs.
+    /// Each server renews a lease in the store while it runs.
     #[default]
     Lease,
-    /// The servers, each of which adds itself and keeps no more than this many addresses.
+    /// Each server adds itself and keeps at most this many addresses.
     MasterCount(usize),
-    /// Somebody else.
+    /// The endpoints are managed externally.
     None,
 }
 
 impl NetworkSettings {
-    /// The families that services can have addresses of; the preferred one first.
+    /// Returns the IP families available to services, primary first.
     pub(crate) fn families(&self) -> Vec<Family> {
         self.ranges.iter().map(|range| family(range.ip)).collect()
     }
 }
 
-/// What services take their addresses and ports from.
+/// The address and port allocators for services.
 pub(crate) struct Network {
-    /// The families that services can have addresses of; the preferred one first.
+    /// The IP families available to services, primary first.
     pub(crate) families: Vec<Family>,
-    /// The addresses.
+    /// The cluster IP allocator.
     pub(crate) addresses: Addresses,
-    /// The ports.
+    /// The node port allocator.
     pub(crate) ports: NodePorts,
-    /// The endpoints, which go with their service.
+    /// The registry of endpoints, which are deleted with their service.
     pub(crate) endpoints: Arc<Registry>,
 }
 
-/// Sets the pools up.
+/// Builds the allocators.
 pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries: &Registries) -> Arc<Network> {
     let registry = |group: &str, plural: &str| registries.of(group, plural).clone();
     let objects = registry("networking.k8s.io", "ipaddresses");
@@ -84,7 +84,7 @@ pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries:
     })
 }
 
-/// What keeps the pools and the `kubernetes` service right.
+/// Returns the tasks that reconcile the allocators and the `kubernetes` service.
 pub(crate) fn tasks(
     settings: &NetworkSettings,
     backing: &Backing,

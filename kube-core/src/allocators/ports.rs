@@ -8,21 +8,21 @@ use super::{
     bits::{Bits, Map, Refused},
 };
 
-/// Why a port could not be had.
+/// A port allocation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PortError {
-    /// None is left.
+    /// No free port remains.
     #[error("range is full")]
     Full,
-    /// Somebody has it.
+    /// The port is already allocated.
     #[error("provided port is already allocated")]
     Taken,
-    /// It is no port of the range.
+    /// The port is out of range.
     #[error("provided port is not in the valid range. The range of valid ports is {0}-{1}")]
     Outside(u16, u16),
 }
 
-/// The ports of the range and which of them are taken.
+/// A port range and its allocations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PortSet {
     range: (u16, u16),
@@ -43,7 +43,7 @@ impl PortSet {
         })
     }
 
-    /// Whether the port is taken.
+    /// Returns whether the port is allocated.
     pub(super) fn has(&self, port: i64) -> bool {
         self.bits.has(number(port))
     }
@@ -53,18 +53,18 @@ impl PortSet {
         port.ok_or(PortError::Full)
     }
 
-    /// The ports as the store has them.
+    /// Returns the underlying bitmap.
     pub(super) fn bits(&self) -> &Bits {
         &self.bits
     }
 }
 
-/// Those that are no ports are in no range.
+/// Converts a port to a bitmap number. Invalid ports fall outside every range.
 fn number(port: i64) -> u128 {
     u128::try_from(port).unwrap_or(u128::MAX)
 }
 
-/// How many ports at the start are left to those who ask for a certain one, as long as there are others.
+/// Returns how many leading ports are reserved for explicit requests until the rest are exhausted.
 fn set_aside(size: usize) -> usize {
     const MIN: usize = 16;
     const MAX: usize = 128;
@@ -72,19 +72,19 @@ fn set_aside(size: usize) -> usize {
     if size <= MIN { 0 } else { (size / SHARE).clamp(MIN, MAX) }
 }
 
-/// What one service does to the ports.
+/// One service's port allocations and releases.
 pub(crate) struct PortChange {
     set: PortSet,
     dry_run: bool,
     random: u64,
-    /// Ports that were free and are the service's now.
+    /// Ports newly allocated to the service.
     pub(crate) taken: Vec<i64>,
-    /// Ports that it gives back once it is written.
+    /// Ports to release once the service is written.
     pub(crate) released: Vec<i64>,
 }
 
 impl PortChange {
-    /// Takes this port.
+    /// Allocates this port.
     pub(crate) fn take(&mut self, port: i64) -> Result<(), PortError> {
         if self.dry_run {
             if self.set.has(port) || self.taken.contains(&port) {
@@ -97,7 +97,7 @@ impl PortChange {
         Ok(())
     }
 
-    /// Takes any port. A dry run shows one that it does not look for.
+    /// Allocates any free port. A dry run returns a placeholder without searching.
     pub(crate) fn take_next(&mut self) -> Result<i64, PortError> {
         const SHOWN: i64 = 32768;
         let port = if self.dry_run {
@@ -109,13 +109,13 @@ impl PortChange {
         Ok(port)
     }
 
-    /// Gives the port back once the service is written.
+    /// Releases the port once the service is written.
     pub(crate) fn release(&mut self, port: i64) {
         self.released.push(port);
     }
 }
 
-/// The ports of nodes.
+/// The node port allocator.
 pub(crate) struct NodePorts {
     map: Map,
     range: (u16, u16),
@@ -126,7 +126,7 @@ impl NodePorts {
         NodePorts { map: Map::new(backing, "servicenodeports", PortSet::new(range).bits, first), range }
     }
 
-    /// Tries a change on the ports as they are, until nobody is faster. `change` is called anew for each state.
+    /// Applies a change to the current allocations, calling `change` again after each conflict.
     pub(crate) async fn change<T>(
         &self,
         dry_run: bool,
@@ -142,7 +142,7 @@ impl NodePorts {
         self.map.change(change).await
     }
 
-    /// Gives ports back. What fails here, the repair finds.
+    /// Releases ports. The repair controller cleans up after failures.
     pub(crate) async fn release(&self, ports: &[i64]) {
         if ports.is_empty() {
             return;
@@ -156,23 +156,23 @@ impl NodePorts {
         }
     }
 
-    /// The map in the store.
+    /// Returns the stored bitmap.
     pub(super) fn map(&self) -> &Map {
         &self.map
     }
 
-    /// The ports as the store has them.
+    /// Reads the allocated ports from the store.
     pub(super) async fn taken(&self) -> Result<PortSet, Status> {
         Ok(PortSet { range: self.range, bits: self.map.read().await? })
     }
 
-    /// An empty set of the range.
+    /// Returns an empty set for the range.
     pub(super) fn empty(&self) -> PortSet {
         PortSet::new(self.range)
     }
 }
 
-/// The first port of a range.
+/// Parses the first port of a range.
 fn first(range: &str) -> Option<u128> {
     let (first, last) = range.split_once('-')?;
     let (first, _): (u16, u16) = (first.parse().ok()?, last.parse().ok()?);

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use apimachinery::meta::ip::{Cidr, Family, family};
 
-/// The addresses of a network that services can have: neither the network's own nor IPv4's broadcast address.
+/// A network's usable service addresses, excluding the network address and the IPv4 broadcast address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Usable {
     family: Family,
@@ -15,7 +15,7 @@ pub(super) struct Usable {
 }
 
 impl Usable {
-    /// Of this network; `None` if it has none.
+    /// Returns the network's usable addresses, or `None` if it has none.
     pub(super) fn of(range: Cidr) -> Option<Self> {
         let family = family(range.ip);
         let bits: u32 = if range.ip.is_ipv4() { 32 } else { 128 };
@@ -27,32 +27,32 @@ impl Usable {
         (first <= last).then_some(Usable { family, first, last })
     }
 
-    /// Whether a service can have this address.
+    /// Returns whether the address is usable by a service.
     pub(super) fn contains(&self, ip: IpAddr) -> bool {
         family(ip) == self.family && (self.first..=self.last).contains(&number(ip))
     }
 
-    /// The first of them, as a number.
+    /// Returns the first usable address as a number.
     pub(super) fn first(&self) -> u128 {
         self.first
     }
 
-    /// How many there are.
+    /// Returns the number of usable addresses.
     pub(super) fn size(&self) -> u128 {
         (self.last - self.first).saturating_add(1)
     }
 
-    /// How many addresses at the start are left to those who ask for a certain one, as long as there are others.
+    /// Returns how many leading addresses are reserved for explicit requests until the rest are exhausted.
     pub(super) fn set_aside(&self) -> u128 {
         const MIN: u128 = 16;
         const MAX: u128 = 256;
         const SHARE: u128 = 16;
-        // Networks are counted whole, with the addresses that nobody can have.
+        // The network size includes the unusable addresses.
         let size = (self.last - self.first).saturating_add(if self.family == Family::V4 { 3 } else { 2 });
         if size <= MIN { 0 } else { (size / SHARE).clamp(MIN, MAX) }
     }
 
-    /// All addresses in the order in which they are tried: the upper part from somewhere in it, then the lower part.
+    /// Iterates over all addresses in allocation order: the upper band from a random offset, then the lower band.
     pub(super) fn from(&self, random: u64) -> impl Iterator<Item = IpAddr> + use<> {
         let middle = self.first + self.set_aside();
         let upper = around(middle, self.last, random);
@@ -62,14 +62,14 @@ impl Usable {
     }
 }
 
-/// The numbers from `first` to `last`, beginning with a random one. None if there are none.
+/// Iterates over the possibly empty range from `first` to `last`, starting at a random number.
 fn around(first: u128, last: u128, random: u64) -> impl Iterator<Item = u128> {
     let size = (last + 1).saturating_sub(first);
     let start = if size == 0 { first } else { first + u128::from(random) % size };
     (start..=last).chain(first..start)
 }
 
-/// An address as a number.
+/// Converts an address to a number.
 pub(super) fn number(ip: IpAddr) -> u128 {
     match ip {
         IpAddr::V4(v4) => u128::from(v4.to_bits()),
@@ -77,7 +77,7 @@ pub(super) fn number(ip: IpAddr) -> u128 {
     }
 }
 
-/// The address that is this number.
+/// Converts a number to an address.
 pub(super) fn address(number: u128, family: Family) -> IpAddr {
     match family {
         #[allow(clippy::cast_possible_truncation, reason = "an IPv4 address was widened before")]

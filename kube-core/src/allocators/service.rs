@@ -11,7 +11,7 @@ use apimachinery::{
 #[derive(Clone, Copy)]
 pub(crate) struct Service<'a>(pub(crate) &'a Value);
 
-/// The cluster IP of a service that wants none.
+/// The cluster IP of a headless service.
 pub(crate) const NONE: &str = "None";
 
 impl<'a> Service<'a> {
@@ -28,7 +28,7 @@ impl<'a> Service<'a> {
         items.iter().filter_map(Value::as_str).collect()
     }
 
-    /// `type`.
+    /// Returns `type`.
     pub(crate) fn kind(self) -> &'a str {
         self.text("type")
     }
@@ -45,7 +45,7 @@ impl<'a> Service<'a> {
         self.texts("ipFamilies")
     }
 
-    /// `ipFamilyPolicy`, if it is set.
+    /// Returns `ipFamilyPolicy`, if set.
     pub(crate) fn policy(self) -> Option<&'a str> {
         self.spec("ipFamilyPolicy").and_then(Value::as_str)
     }
@@ -58,12 +58,12 @@ impl<'a> Service<'a> {
         self.spec("selector").and_then(Value::as_object).is_some_and(|s| !s.is_empty())
     }
 
-    /// The node port that is asked for health; zero if there is none.
+    /// Returns the health check node port, or zero if unset.
     pub(crate) fn health_check_port(self) -> i64 {
         self.spec("healthCheckNodePort").and_then(Value::as_i64).unwrap_or(0)
     }
 
-    /// The node ports of its ports, in order, without those that have none.
+    /// Returns the assigned node ports, in port order.
     pub(crate) fn node_ports(self) -> Vec<i64> {
         self.ports().iter().map(node_port).filter(|port| *port != 0).collect()
     }
@@ -80,12 +80,12 @@ impl<'a> Service<'a> {
         self.kind() == "LoadBalancer"
     }
 
-    /// Whether its type comes with node ports.
+    /// Returns whether the service type uses node ports.
     pub(crate) fn has_node_ports(self) -> bool {
         matches!(self.kind(), "NodePort" | "LoadBalancer")
     }
 
-    /// Whether ports that ask for none get node ports.
+    /// Returns whether unspecified node ports are allocated automatically.
     pub(crate) fn wants_node_ports(self) -> bool {
         match self.kind() {
             "NodePort" => true,
@@ -94,25 +94,25 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Whether balancers ask nodes if they have its pods.
+    /// Returns whether load balancers check nodes for the service's pods.
     pub(crate) fn needs_health_check(self) -> bool {
         self.is_balanced() && self.text("externalTrafficPolicy") == "Local"
     }
 
-    /// Whether it can be reached from outside.
+    /// Returns whether the service is externally reachable.
     pub(crate) fn is_externally_accessible(self) -> bool {
         let by_address = self.kind() == "ClusterIP"
             && self.spec("externalIPs").and_then(Value::as_array).is_some_and(|ips| !ips.is_empty());
         self.has_node_ports() || by_address
     }
 
-    /// The addresses that it holds.
+    /// Returns the service's allocated addresses.
     pub(crate) fn addresses(self) -> impl Iterator<Item = IpAddr> + 'a {
         let ips = if self.is_external_name() || self.is_headless() { Vec::new() } else { self.cluster_ips() };
         ips.into_iter().filter_map(parse_sloppy)
     }
 
-    /// The ports of nodes that it holds.
+    /// Returns the service's allocated node ports.
     pub(crate) fn held_ports(self) -> BTreeSet<i64> {
         let mut ports: BTreeSet<i64> = self.node_ports().into_iter().collect();
         if self.needs_health_check() && self.health_check_port() > 0 {
@@ -122,12 +122,12 @@ impl<'a> Service<'a> {
     }
 }
 
-/// The node port of a service's port; zero if it has none.
+/// Returns a service port's node port, or zero if unset.
 pub(crate) fn node_port(port: &Value) -> i64 {
     port.get("nodePort").and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// A family as services name it.
+/// Returns the API name of an IP family.
 pub(crate) fn family_name(family: Family) -> &'static str {
     match family {
         Family::V4 => "IPv4",
@@ -135,7 +135,7 @@ pub(crate) fn family_name(family: Family) -> &'static str {
     }
 }
 
-/// The family that services call so.
+/// Parses the API name of an IP family.
 pub(crate) fn family_called(name: &str) -> Option<Family> {
     match name {
         "IPv4" => Some(Family::V4),
@@ -144,7 +144,7 @@ pub(crate) fn family_called(name: &str) -> Option<Family> {
     }
 }
 
-/// The family of an address in text.
+/// Returns the IP family of an address string.
 pub(crate) fn family_of(ip: &str) -> Option<Family> {
     parse_sloppy(ip).map(family)
 }

@@ -1,8 +1,8 @@
 //! The authorizer for `--authorization-mode=Node`: kubelets may read objects that their pods need and write objects
 //! related to their node.
 //!
-//! What belongs to a node is looked up in the caches that serve every request: a pod counts for the next request after the
-//! one that bound it. What pods name is read once for each of their revisions.
+//! A node's related objects are looked up in the caches that serve every request, so a pod counts from the first
+//! request after its binding. A pod's references are parsed once per revision.
 
 mod related;
 
@@ -17,10 +17,10 @@ use crate::groups::rbac::{Rule, node_rules};
 
 const PREFIX: &str = "system:node:";
 const NODES: &str = "system:nodes";
-/// Where kubelets tell that their node lives.
+/// The namespace of node heartbeat leases.
 const LEASES: &str = "kube-node-lease";
 
-/// The node that a user speaks for; empty if it is one of the nodes, but nobody knows which.
+/// Returns the node that a user represents; empty if the user is an unidentified node.
 pub(crate) fn node_of(user: &User) -> Option<&str> {
     let node = user.name.strip_prefix(PREFIX)?;
     user.in_group(NODES).then_some(node)
@@ -29,20 +29,20 @@ pub(crate) fn node_of(user: &User) -> Option<&str> {
 /// The Node authorizer.
 pub struct NodeAuthorizer {
     sources: Sources,
-    /// What all nodes may do alike.
+    /// Permissions common to all nodes.
     rules: Vec<Rule>,
-    /// Whether nodes ask for certificates of their pods (the gate PodCertificateRequest).
+    /// Whether nodes request certificates for their pods (the PodCertificateRequest gate).
     requests_certificates: bool,
-    /// Nodes read the service accounts of their pods.
+    /// Whether nodes may read their pods' service accounts.
     reads_accounts: bool,
-    /// Nodes read nodes and pods of their own alone (the gate AuthorizeNodeWithSelectors).
+    /// Whether nodes may read only their own node and pods (the AuthorizeNodeWithSelectors gate).
     keeps_to_own: bool,
-    /// Nodes have slices of resources (the gate DynamicResourceAllocation).
+    /// Whether nodes have resource slices (the DynamicResourceAllocation gate).
     has_slices: bool,
 }
 
 impl NodeAuthorizer {
-    /// Reads what a server knows about nodes and their pods.
+    /// Creates an authorizer over a server's nodes and their pods.
     pub fn new(listers: &Listers, features: &Features) -> Self {
         NodeAuthorizer {
             sources: Sources::new(listers),
@@ -94,14 +94,14 @@ impl NodeAuthorizer {
         allow(self.rules.iter().any(|rule| rule.allows(info)), "")
     }
 
-    /// Reading one object that belongs to the node.
+    /// Authorizes getting a single object related to the node.
     fn get(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
         allow(info.verb_name() == "get", "can only get individual resources of this type")?;
         allow(info.subresource.is_empty(), "cannot get subresource")?;
         self.named(node, kind, info)
     }
 
-    /// Reading and watching one object of a namespace that belongs to the node.
+    /// Authorizes reading or watching a single namespaced object related to the node.
     fn read(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
         allow(matches!(info.verb_name(), "get" | "list" | "watch"), "can only read resources of this type")?;
         allow(info.subresource.is_empty(), "cannot read subresource")?;
@@ -120,7 +120,7 @@ impl NodeAuthorizer {
     fn slice(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
         allow(info.subresource.is_empty(), "cannot authorize ResourceSlice subresources")?;
         match info.verb_name() {
-            "create" => Ok(()), // whose it is, NodeRestriction sees in the object
+            "create" => Ok(()), // NodeRestriction checks ownership in the object
             "get" | "update" | "patch" | "delete" => self.named(node, Kind::Slice, info),
             "watch" | "list" | "deletecollection" => allow(
                 !self.keeps_to_own || info.pins("spec.nodeName", node),
@@ -138,7 +138,7 @@ impl NodeAuthorizer {
         let status = "nodes may not access the status subresource of PodCertificateRequests";
         allow(info.subresource.is_empty(), status)?;
         match info.verb_name() {
-            "create" => Ok(()), // whose pod it is, NodeRestriction sees in the object
+            "create" => Ok(()), // NodeRestriction checks the pod's node in the object
             "get" => self.named(node, Kind::CertificateRequest, info),
             "list" | "watch" => allow(
                 info.pins("spec.nodeName", node),
@@ -156,7 +156,7 @@ impl NodeAuthorizer {
             ("", "list" | "watch") => {
                 Err(Str::new_static("can only list/watch pods with spec.nodeName field selector"))
             }
-            // Whether the pod is on the node and stands for one of its files, NodeRestriction sees.
+            // NodeRestriction checks whether the pod is on the node and is a mirror pod.
             ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(()),
             _ => Err(Str::default()),
         }
@@ -191,7 +191,7 @@ fn csi_node(node: &str, info: &RequestInfo) -> Result<(), Str> {
 
 fn own_node(node: &str, info: &RequestInfo) -> Result<(), Str> {
     match (info.subresource.as_str(), info.verb_name()) {
-        // That it is its own, NodeRestriction sees.
+        // NodeRestriction checks that this is the node's own object.
         ("", "create" | "update" | "patch") | ("status", "update" | "patch") => Ok(()),
         ("", "get" | "list" | "watch") if info.name == node => Ok(()),
         ("", "get" | "list" | "watch") if info.name.is_empty() => {
@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    /// The authorizer of a server that has no objects.
+    /// Builds the authorizer for an empty server.
     fn nodes() -> NodeAuthorizer {
         let backing = Backing {
             store: Memory::new(),

@@ -9,14 +9,14 @@ use apimachinery::{Str, Value};
 use registry::{Lister, Listers};
 use storage::cache::{CacheEntry, Snapshot};
 
-/// Kinds of objects that may belong to a node.
+/// Kinds of objects that can be related to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Pod,
     Secret,
     ConfigMap,
     Account,
-    /// A claim to storage.
+    /// A persistent volume claim.
     Claim,
     /// A persistent volume.
     Volume,
@@ -26,7 +26,7 @@ pub(super) enum Kind {
     CertificateRequest,
 }
 
-/// What a pod names, in its namespace.
+/// The objects that a pod references in its namespace.
 #[derive(Default)]
 pub(crate) struct Names {
     secrets: HashSet<Str>,
@@ -46,20 +46,20 @@ impl Names {
     }
 }
 
-/// Claims that are bound, by the volumes and secrets that come with them: namespace and name.
+/// Bound claims as (namespace, name), indexed by their volumes and secrets.
 #[derive(Default)]
 struct Bound {
     by_volume: HashMap<Str, (Str, Str)>,
     by_secret: HashMap<(Str, Str), Vec<(Str, Str)>>,
 }
 
-/// What pods name, by their keys and revisions.
+/// Cached pod references, by pod key and revision.
 type Kept = HashMap<Arc<str>, (u64, Arc<Names>)>;
 
-/// The listers that say what belongs to a node.
+/// The listers used to find a node's related objects.
 pub(super) struct Sources {
     pods: Arc<Lister>,
-    /// Which of a pod's selectable fields names its node.
+    /// Index of the node name among a pod's selectable fields.
     node_field: usize,
     volumes: Arc<Lister>,
     attachments: Option<Arc<Lister>>,
@@ -86,7 +86,7 @@ impl Sources {
         }
     }
 
-    /// Whether an object belongs to the node.
+    /// Returns whether an object is related to the node.
     pub(super) fn relate(&self, node: &str, kind: Kind, namespace: &str, name: &str) -> bool {
         match kind {
             Kind::Pod => {
@@ -116,7 +116,7 @@ impl Sources {
         }
     }
 
-    /// Whether this holds of a pod of the namespace that is on the node.
+    /// Returns whether the predicate holds for any of the node's pods in the namespace.
     fn any_pod(&self, node: &str, namespace: &str, holds: impl Fn(&Names) -> bool) -> bool {
         if namespace.is_empty() {
             return false;
@@ -132,7 +132,7 @@ impl Sources {
                 _ => {
                     let names = Arc::new(self.pods.decode(pod.bytes()).map(|pod| names_in(&pod)).unwrap_or_default());
                     if kept.len() > 2 * snapshot.len() + 16 {
-                        kept.retain(|key, _| snapshot.get(key).is_some()); // what is gone is not asked for again
+                        kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
                     }
                     kept.insert(pod.key().clone(), (pod.revision(), names.clone()));
                     names
@@ -143,7 +143,7 @@ impl Sources {
         })
     }
 
-    /// The claims that are bound, of the latest state.
+    /// Returns the bound claims in the latest snapshot.
     fn bound(&self) -> Arc<Bound> {
         let latest = self.volumes.cache().latest();
         let mut kept = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
@@ -164,7 +164,7 @@ impl Sources {
     }
 }
 
-/// Whether an object says that it is this node's.
+/// Returns whether an object names this node as its own.
 fn says_node(registry: &Option<Arc<Lister>>, (namespace, name): (&str, &str), node: &str) -> bool {
     let Some(registry) = registry else { return false };
     let snapshot = registry.cache().latest();
@@ -184,7 +184,8 @@ impl Bound {
     }
 }
 
-/// The secrets by which a kubelet mounts a volume: namespace and name. Those of no namespace are the claim's.
+/// Returns the secrets that a kubelet needs to mount a volume, as (namespace, name). The namespace defaults to the
+/// claim's.
 fn secrets_of(volume: &Value, namespace: &Str) -> Vec<(Str, Str)> {
     const REFERENCES: [&[&str]; 9] = [
         &["cephfs", "secretRef"],
@@ -212,13 +213,13 @@ fn secrets_of(volume: &Value, namespace: &Str) -> Vec<(Str, Str)> {
     found
 }
 
-/// What a pod names. What a kubelet runs from a file gives it nothing.
+/// Returns a pod's references. A mirror pod grants its kubelet no access.
 fn names_in(pod: &Value) -> Names {
     let is_mirror = pod.at(&["metadata", "annotations", "kubernetes.io/config.mirror"]).is_some();
     if is_mirror { Names::default() } else { references_of(pod) }
 }
 
-/// What a pod refers to.
+/// Returns the objects that a pod references.
 pub(crate) fn references_of(pod: &Value) -> Names {
     let mut names = Names::default();
     let spec = pod.get("spec").unwrap_or(&Value::Null);
@@ -268,7 +269,7 @@ pub(crate) fn references_of(pod: &Value) -> Names {
         if is_set("resourceClaimName") {
             note(&mut names.device_claims, &claim, &["resourceClaimName"]);
         } else if is_set("resourceClaimTemplateName") {
-            // What was made of a template counts for the claim of its name alone.
+            // A claim generated from a template counts only for the entry with the matching name.
             let of_claim = |status: &&Value| status.str_at(&["name"]) == claim.str_at(&["name"]);
             made.iter().find(of_claim).into_iter().for_each(|status| {
                 note(&mut names.device_claims, status, &["resourceClaimName"]);

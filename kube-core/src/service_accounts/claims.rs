@@ -6,26 +6,26 @@ use apimachinery::{
     object,
 };
 
-/// What clocks of two servers may differ by, in seconds.
+/// Allowed clock skew between servers, in seconds.
 pub(super) const LEEWAY: i64 = 60;
 
-/// What a new token is to say.
+/// The contents of a new token.
 pub(super) struct NewToken<'a> {
     pub(super) issuer: &'a str,
     pub(super) audiences: &'a [Str],
     /// The service account.
     pub(super) account: &'a Value,
-    /// Objects whose end is the token's end: member of the claims (`pod`, `node`, `secret`) and object.
+    /// Objects that the token's lifetime is bound to: claim name (`pod`, `node`, `secret`) and object.
     pub(super) bound: &'a [(&'static str, Value)],
-    /// How long it is good, in seconds.
+    /// Lifetime in seconds.
     pub(super) lifetime: i64,
-    /// After how many seconds its use is noted as stale; 0: never.
+    /// Seconds after which use of the token is recorded as stale; 0 means never.
     pub(super) warn_after: i64,
     pub(super) id: &'a str,
 }
 
 impl NewToken<'_> {
-    /// The claims of a token that is made now.
+    /// Builds the claims for a token issued at `now`.
     pub(super) fn claims(&self, now: Timestamp) -> Value {
         let account = Meta::of(self.account);
         let now = now.seconds();
@@ -45,7 +45,7 @@ impl NewToken<'_> {
     }
 }
 
-/// Name and uid; what is not known is left out.
+/// Returns an object's name and UID, omitting either if unknown.
 fn reference(object: &Value) -> Value {
     let meta = Meta::of(object);
     let mut reference = object! {};
@@ -57,21 +57,21 @@ fn reference(object: &Value) -> Value {
     reference
 }
 
-/// What a token says, each claim of the type that it must have. A claim of another type makes the whole token void: read
-/// as if it were not there, an `exp` in quotes would be a token that never expires.
+/// A token's typed claims. A claim of the wrong type invalidates the token: if it were ignored, a quoted `exp` would
+/// yield a token that never expires.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Claims {
     pub(super) issuer: Str,
     pub(super) subject: Str,
-    /// A list, or one alone.
+    /// The audiences, given as a list or a single string.
     pub(super) audiences: Vec<Str>,
     pub(super) id: Str,
     pub(super) validity: Validity,
-    /// What this server says of its own: `kubernetes.io`.
+    /// The private `kubernetes.io` claims.
     pub(super) own: OwnClaims,
 }
 
-/// The object that a token is about, and those that it is bound to.
+/// A token's service account and bound objects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OwnClaims {
     pub(super) namespace: Str,
@@ -79,11 +79,11 @@ pub(super) struct OwnClaims {
     pub(super) pod: Option<Reference>,
     pub(super) node: Option<Reference>,
     pub(super) secret: Option<Reference>,
-    /// From when on its use is noted as stale, in seconds; 0: never.
+    /// Time after which use of the token is recorded as stale, in seconds; 0 means never.
     pub(super) warn_after: i64,
 }
 
-/// An object by name and uid.
+/// An object reference by name and UID.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Reference {
     pub(super) name: Str,
@@ -91,10 +91,10 @@ pub(super) struct Reference {
 }
 
 impl Claims {
-    /// Reads claims.
+    /// Parses claims.
     ///
     /// # Errors
-    /// A claim of the wrong type.
+    /// A claim has the wrong type.
     pub(super) fn of(claims: &Value) -> Result<Self, String> {
         let own = member(claims, "kubernetes.io", "serviceaccount.kubernetes")?;
         Ok(Claims {
@@ -128,7 +128,7 @@ impl Reference {
     }
 }
 
-/// A claim that is a text, or nothing.
+/// Reads an optional string claim.
 pub(super) fn text(claims: &Value, name: &str) -> Result<Str, String> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(Str::default()),
@@ -137,7 +137,7 @@ pub(super) fn text(claims: &Value, name: &str) -> Result<Str, String> {
     }
 }
 
-/// A claim that is an object, of what upstream calls a type, or nothing.
+/// Reads an optional object claim. `kind` is upstream's name for its type.
 fn member<'a>(claims: &'a Value, name: &str, kind: &str) -> Result<Option<&'a Value>, String> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
@@ -158,7 +158,7 @@ fn mismatch(value: &Value, wanted: &str) -> String {
     format!("json: cannot unmarshal {found} into Go value of type {wanted}")
 }
 
-/// A claim that is a date in seconds since the epoch, or nothing. A date beyond all dates has passed.
+/// Reads an optional date claim, in seconds since the epoch. An out-of-range date counts as past.
 fn date(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
@@ -171,7 +171,7 @@ fn date(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     }
 }
 
-/// The audiences that a token names.
+/// Reads a token's audiences.
 fn audiences(claims: &Value) -> Result<Vec<Str>, String> {
     let wrong = || "go-jose/go-jose/jwt: expected string or array value to unmarshal to Audience".to_owned();
     match claims.get("aud") {
@@ -184,7 +184,7 @@ fn audiences(claims: &Value) -> Result<Vec<Str>, String> {
     }
 }
 
-/// When a token is good.
+/// A token's validity period.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Validity {
     pub(super) not_before: i64,
@@ -199,7 +199,7 @@ impl Default for Validity {
 }
 
 impl Validity {
-    /// From claims; a claim that is not there limits nothing.
+    /// Reads the validity period from claims. An absent claim sets no limit.
     pub(super) fn of(claims: &Value) -> Result<Self, String> {
         let forever = Validity::default();
         Ok(Validity {
@@ -209,7 +209,7 @@ impl Validity {
         })
     }
 
-    /// Whether the token is good now, in seconds since the epoch.
+    /// Checks that the token is valid at `now`, in seconds since the epoch.
     pub(super) fn check(&self, now: i64) -> Result<(), &'static str> {
         if now.saturating_add(LEEWAY) < self.not_before {
             return Err("service account token is not valid yet");

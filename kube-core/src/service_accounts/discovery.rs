@@ -19,7 +19,7 @@ use http::{HeaderValue, Method, StatusCode, header};
 
 use super::TokenSettings;
 
-/// Where the documents are.
+/// Paths of the discovery documents.
 const PATHS: [(&str, Document); 2] =
     [("/.well-known/openid-configuration", Document::Provider), ("/openid/v1/jwks", Document::Keys)];
 
@@ -29,10 +29,11 @@ enum Document {
     Keys,
 }
 
-/// The documents' paths and who serves them, also with a slash behind. `address` is the server's own, as host and port.
+/// Returns the documents' paths, with and without a trailing slash, and their handlers. `address` is the server's host
+/// and port.
 pub(crate) fn endpoints(settings: &TokenSettings, address: &Str) -> Vec<(Str, Arc<dyn Endpoint>)> {
     let mut all: Vec<(Str, Arc<dyn Endpoint>)> = Vec::new();
-    // Clients are sent elsewhere only to where a secure connection leads.
+    // Only direct clients to HTTPS URLs.
     if !settings.issuers[0].starts_with("https://") {
         return all;
     }
@@ -81,7 +82,7 @@ impl Endpoint for Discovery {
     }
 }
 
-/// Refuses a client that takes no such document.
+/// Rejects a client that does not accept the media type.
 fn accept(request: &Request, media: &'static str) -> Result<(), Status> {
     let asked = request.header("accept").unwrap_or("");
     let takes = |clause: &str| matches!(clause.split(';').next().unwrap_or("").trim(), "*/*" | "application/*");

@@ -25,14 +25,14 @@ use super::{
     jwt::{NO_KEYS, NOT_SIGNED},
 };
 
-/// How long the signer may take until it gives its keys, when the server starts and later.
+/// Timeout for fetching the signer's keys, at startup and later.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long it may take to say what it can, and to sign.
+/// Timeout for metadata and signing calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long after a failure keys are asked for again, and how often a signer is looked for that is not there yet.
+/// Retry intervals after a failed key fetch and while the signer is not yet available.
 const RETRY_SYNC: Duration = Duration::from_secs(10);
 const RETRY_CONNECT: Duration = Duration::from_millis(200);
-/// The longest name of a key, and the shortest validity that a signer must bear, in seconds.
+/// Maximum key ID length, and the minimum token lifetime that a signer must support, in seconds.
 const MAX_KEY_ID: usize = 1024;
 const MIN_EXPIRATION: i64 = 600;
 const SERVICE: &str = "/v1.ExternalJWTSigner";
@@ -92,27 +92,27 @@ struct MetadataResponse {
     max_token_expiration_seconds: i64,
 }
 
-/// The signer's keys, as it gave them last.
+/// The keys most recently fetched from the signer.
 pub(super) struct ExternalKeys {
-    /// Each key, and whether it is kept from those who ask for keys.
+    /// Each key, and whether it is excluded from discovery.
     pub(super) keys: Vec<(VerifyingKey, bool)>,
-    /// When they are to be asked for again.
+    /// Time of the next refresh.
     pub(super) refresh_at: Instant,
 }
 
 /// An error that makes an external signer unusable. Messages match upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SignerError {
-    /// It has given no keys, or none that can be used; why.
+    /// The signer returned no usable keys; holds the reason.
     #[error(
         "while setting up external-jwt-signer: while initially filling key cache: while performing initial cache fill: while \
          fetching token verification keys: {0}"
     )]
     Keys(String),
-    /// It does not say what it can do; what the call came to.
+    /// The metadata call failed; holds the error.
     #[error("while setting up external-jwt-signer: {0}")]
     Metadata(String),
-    /// Its tokens are good for too short a time, in seconds.
+    /// The signer's maximum token lifetime, in seconds, is too short.
     #[error("max token life supported by external-jwt-signer ({0}s) is less than acceptable (min {MIN_EXPIRATION}s)")]
     Expiration(i64),
 }
@@ -128,17 +128,17 @@ pub struct ExternalSigner {
 }
 
 impl ExternalSigner {
-    /// The signer at a socket (`/path`, or `@name` for an abstract one), as soon as it has given its keys.
+    /// Connects to the signer at a socket (`/path`, or `@name` for an abstract one) and waits for its keys.
     ///
     /// # Errors
-    /// It is not there in time, or says what it must not.
+    /// The signer is not available in time, or returns an invalid response.
     pub async fn connect(socket: &str, registry: &prometheus::Registry) -> Result<Arc<Self>, SignerError> {
         let metrics = ExternalMetrics::new(registry);
         let channel = channel(socket);
         let fill = async {
             loop {
                 match fetch(&channel, &metrics).await {
-                    // As a call that waits until the signer is there.
+                    // Emulate a call that waits for the signer to become available.
                     Err((_, Some(Code::Unavailable))) => tokio::time::sleep(RETRY_CONNECT).await,
                     other => return other.map_err(|(why, _)| why),
                 }
@@ -169,7 +169,7 @@ impl ExternalSigner {
         Ok(signer)
     }
 
-    /// The longest validity of a token that it signs, in seconds.
+    /// Returns the signer's maximum token lifetime, in seconds.
     pub fn max_expiration(&self) -> i64 {
         self.max_expiration
     }
@@ -178,7 +178,7 @@ impl ExternalSigner {
         self.keys.load_full()
     }
 
-    /// Checks that one of its keys signed a token. A key that is not known is asked for.
+    /// Checks that one of the signer's keys signed a token. An unknown key triggers a fetch.
     pub(super) async fn check_signature(self: &Arc<Self>, token: &Token<'_>) -> Result<(), &'static str> {
         let keys = self.keys_of(token.key_id()).await;
         if keys.of(token.key_id()).next().is_none() {
@@ -188,7 +188,7 @@ impl ExternalSigner {
         if signed { Ok(()) } else { Err(NOT_SIGNED) }
     }
 
-    /// The keys of now, after a look for one that is not known.
+    /// Returns the current keys, refetching them if `id` is unknown.
     async fn keys_of(self: &Arc<Self>, id: &str) -> Arc<ExternalKeys> {
         let current = self.current();
         if current.of(id).next().is_some() {
@@ -216,7 +216,7 @@ impl ExternalSigner {
         self.flight.join(begin).await?.unwrap_or_else(|| Err("the call was given up".to_owned()))
     }
 
-    /// A token with these claims.
+    /// Signs a token with these claims.
     pub(super) async fn sign(self: &Arc<Self>, claims: &Value) -> Result<String, String> {
         let payload = BASE64.encode(json::encode(claims));
         let request = SignRequest { claims: payload.clone() };
@@ -231,7 +231,7 @@ impl ExternalSigner {
         Ok(format!("{}.{payload}.{}", signed.header, signed.signature))
     }
 
-    /// A header says what signed, and nothing else.
+    /// Checks that a header describes the signing key and nothing else.
     async fn check_header(self: &Arc<Self>, header: &str) -> Result<(), String> {
         let id = read_header(header)?;
         let keys = self.keys_of(&id).await;
@@ -242,7 +242,7 @@ impl ExternalSigner {
     }
 }
 
-/// The key that a header names.
+/// Returns the key ID from a header.
 fn read_header(header: &str) -> Result<String, String> {
     let bytes = BASE64.decode(header).map_err(|why| format!("while unwrapping header: {why}"))?;
     let header = json::decode(&bytes).map_err(|why| format!("while parsing header JSON: {why}"))?;
@@ -266,13 +266,13 @@ fn read_header(header: &str) -> Result<String, String> {
 }
 
 impl ExternalKeys {
-    /// The key of a name, or all of them.
+    /// Returns the key with this ID, or all keys if the ID is empty.
     fn of<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a (VerifyingKey, bool)> {
         self.keys.iter().filter(move |(key, _)| id.is_empty() || key.id == id)
     }
 }
 
-/// Asks for keys again when the signer has said that it is time, as long as somebody has it.
+/// Refetches keys on the signer's schedule until the signer is dropped.
 async fn refresh(signer: std::sync::Weak<ExternalSigner>) {
     let Some(mut next) = signer.upgrade().map(|signer| signer.current().refresh_at) else { return };
     loop {
@@ -290,7 +290,7 @@ async fn refresh(signer: std::sync::Weak<ExternalSigner>) {
 
 fn channel(socket: &str) -> Channel {
     let path = socket.strip_prefix('@').map_or_else(|| socket.to_owned(), |name| format!("\0{name}"));
-    // The connector ignores the address; a signer that is not there yet is tried at each call.
+    // The connector ignores the address. An unavailable signer is retried on each call.
     Endpoint::from_static("http://localhost").connect_with_connector_lazy(tower::service_fn(move |_| {
         let path = path.clone();
         async move { UnixStream::connect(path).await.map(TokioIo::new) }
@@ -340,7 +340,7 @@ fn read_keys(answer: FetchKeysResponse) -> Result<ExternalKeys, String> {
         let parsed = parsed.map_err(|why| format!("while parsing external public keys: {why}"))?;
         keys.push((parsed, key.exclude_from_oidc_discovery));
     }
-    // A year is as good as never.
+    // A year is effectively never.
     let refresh_at = Instant::now() + Duration::from_secs(hint.min(365 * 24 * 3600));
     Ok(ExternalKeys { keys, refresh_at })
 }
@@ -373,12 +373,12 @@ where
     answer
 }
 
-/// A failure as Go's gRPC library prints it.
+/// Formats an error as Go's gRPC library does.
 fn rpc_error(status: &Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
-/// Seconds since 1970.
+/// Returns the seconds since 1970.
 pub(super) fn now() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |now| now.as_secs_f64())
 }

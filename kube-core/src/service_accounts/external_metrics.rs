@@ -9,7 +9,7 @@ use super::external::now;
 
 const BUCKETS: [f64; 14] = [0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
 
-/// The metrics.
+/// External signer metrics.
 pub(super) struct ExternalMetrics {
     fetched_at: Gauge,
     data_from: Gauge,
@@ -46,7 +46,7 @@ impl ExternalMetrics {
         metrics
     }
 
-    /// Keys were asked for; an error without a code is one of what the signer said.
+    /// Records a key fetch. An error without a code means the signer's response was invalid.
     pub(super) fn fetched(&self, result: Result<(), Option<Code>>) {
         let code = match result {
             Ok(()) => {
@@ -72,7 +72,7 @@ impl ExternalMetrics {
     }
 }
 
-/// A code as Go prints it.
+/// Formats a code as Go does.
 fn text(code: Code) -> String {
     match code {
         Code::Ok => "OK".to_owned(),

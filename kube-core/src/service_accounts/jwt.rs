@@ -5,15 +5,15 @@ use authn::jwt::{Token, assemble};
 
 use super::keys::{Keys, Signer};
 
-/// What upstream says of a token that no key is for.
+/// Upstream's error for a token with no matching key.
 pub(super) const NO_KEYS: &str = "invalid signature, no keys found";
-/// What upstream says of a token that the keys did not sign.
+/// Upstream's error for a token that the keys did not sign.
 pub(super) const NOT_SIGNED: &str = "go-jose/go-jose: error in cryptographic primitive";
 
 /// Checks that one of the keys signed a token.
 ///
 /// # Errors
-/// Why not.
+/// The signature cannot be verified.
 pub(super) fn check_signature(token: &Token<'_>, keys: &Keys) -> Result<(), &'static str> {
     let mut candidates = keys.candidates(token.key_id()).peekable();
     if candidates.peek().is_none() {
@@ -25,7 +25,7 @@ pub(super) fn check_signature(token: &Token<'_>, keys: &Keys) -> Result<(), &'st
 /// Signs claims.
 ///
 /// # Errors
-/// If the key cannot sign.
+/// The key cannot sign.
 pub(super) fn sign(signer: &Signer, claims: &Value) -> Result<String, &'static str> {
     let header = object! { "alg" => signer.algorithm, "kid" => &signer.id };
     assemble(&header, claims, |message| signer.sign(message))

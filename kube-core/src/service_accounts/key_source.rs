@@ -12,26 +12,26 @@ use super::{
     keys::{self, Keys},
 };
 
-/// How long a request waits for keys that are being made.
+/// How long a request waits for key generation.
 const KEYS_TIMEOUT: Duration = Duration::from_secs(10);
-/// For how many seconds keys of files may be kept by those who read them here.
+/// How long clients may cache file-based keys, in seconds.
 const MAX_AGE: u64 = 3600;
 
 /// The source of token signatures and verification keys.
 #[derive(Clone)]
 pub enum KeySource {
-    /// This server, with keys of files; they may come after it has started.
+    /// Local signing with keys from files, which may become available after startup.
     Files(Arc<SetOnce<Keys>>),
-    /// A process beside it (`--service-account-signing-endpoint`).
+    /// An external signer process (`--service-account-signing-endpoint`).
     External(Arc<ExternalSigner>),
 }
 
-/// What others may know of the keys.
+/// Public information about the keys.
 pub(super) struct Published {
-    /// As a JSON Web Key Set.
+    /// The keys as a JSON Web Key Set.
     pub(super) keys: Value,
     pub(super) algorithms: Vec<&'static str>,
-    /// For how many seconds that is worth keeping.
+    /// Cache lifetime in seconds.
     pub(super) max_age: u64,
 }
 
@@ -39,7 +39,7 @@ impl KeySource {
     /// Checks that one of the keys signed a token.
     ///
     /// # Errors
-    /// Why not.
+    /// The signature cannot be verified.
     pub(super) async fn check_signature(&self, token: &Token<'_>) -> Result<(), TokenError> {
         match self {
             KeySource::Files(keys) => {
@@ -54,10 +54,10 @@ impl KeySource {
         }
     }
 
-    /// A token with these claims.
+    /// Signs a token with these claims.
     ///
     /// # Errors
-    /// Why there is none.
+    /// Signing fails.
     pub(super) async fn sign(&self, claims: &Value) -> Result<String, String> {
         match self {
             KeySource::Files(keys) => {
@@ -69,7 +69,7 @@ impl KeySource {
         }
     }
 
-    /// What others may know of the keys; `None` if they are not ready.
+    /// Returns the public key information; `None` if the keys are not ready.
     pub(super) async fn published(&self) -> Option<Published> {
         match self {
             KeySource::Files(source) => {
@@ -86,7 +86,7 @@ impl KeySource {
     }
 }
 
-/// The keys, as soon as they are there.
+/// Waits for the keys to become available.
 async fn wait(keys: &SetOnce<Keys>) -> Option<&Keys> {
     if let Some(keys) = keys.get() {
         return Some(keys);

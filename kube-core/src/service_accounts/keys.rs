@@ -23,29 +23,29 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 pub struct KeyFileError {
     /// The file.
     pub file: PathBuf,
-    /// What is wrong with it.
+    /// The cause of the error.
     pub fault: KeyFault,
 }
 
 /// The reason a key file is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFault {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("{0}")]
     Read(io::Error),
-    /// It is no PEM.
+    /// The file is not valid PEM.
     #[error("{0}")]
     Pem(pem::Error),
-    /// It has no key that signs.
+    /// The file has no signing key.
     #[error("data does not contain a valid RSA or ECDSA private key")]
     NoPrivateKey,
-    /// It has no key that checks.
+    /// The file has no verification key.
     #[error("data does not contain any valid RSA or ECDSA public keys")]
     NoPublicKeys,
-    /// A private key of which the public half cannot be told.
+    /// The public key cannot be derived from a private key.
     #[error("the key has no public half")]
     NoPublicHalf,
-    /// A certificate cannot be read; what the parser says.
+    /// A certificate cannot be parsed; holds the parser's message.
     #[error("{0}")]
     Certificate(String),
     /// A public key cannot be used.
@@ -66,10 +66,10 @@ pub struct Keys {
 }
 
 impl Keys {
-    /// Reads keys: the one that signs, if there is one, and those that check.
+    /// Reads the optional signing key and the verification keys.
     ///
     /// # Errors
-    /// A file that cannot be read, that holds no key, or one of a kind that tokens are not signed with.
+    /// A file is unreadable, contains no key, or contains a key type unsupported for token signing.
     pub fn read(signing: Option<&Path>, checking: &[impl AsRef<Path>]) -> Result<Self, KeyFileError> {
         let text = |file: &Path| std::fs::read(file).map_err(|error| KeyFault::Read(error).of(file));
         let signing = match signing {
@@ -91,28 +91,28 @@ impl Keys {
         Ok(keys)
     }
 
-    /// The key that signs.
+    /// Returns the signing key.
     pub(super) fn signer(&self) -> Option<&Signer> {
         self.signing.as_ref()
     }
 
-    /// The keys that may have signed a token: the one that it names, and all if it names none.
+    /// Returns the keys that may have signed a token: the one it names, or all if it names none.
     pub(super) fn candidates<'a>(&'a self, id: &'a str) -> impl Iterator<Item = &'a VerifyingKey> {
         self.checking.iter().filter(move |key| id.is_empty() || key.id == id)
     }
 
-    /// The signature algorithms in use, each once.
+    /// Returns the distinct signature algorithms in use.
     pub(super) fn algorithms(&self) -> Vec<&'static str> {
         algorithms(&self.checking)
     }
 
-    /// The public keys as a JSON Web Key Set (RFC 7517).
+    /// Returns the public keys as a JSON Web Key Set (RFC 7517).
     pub(super) fn jwks(&self) -> Value {
         jwks(&self.checking)
     }
 }
 
-/// The signature algorithms of keys, each once.
+/// Returns the distinct signature algorithms of the keys.
 pub(super) fn algorithms<'a>(keys: impl IntoIterator<Item = &'a VerifyingKey>) -> Vec<&'static str> {
     let mut names: Vec<_> = keys.into_iter().map(|key| key.key_type.usual_algorithm().name()).collect();
     names.sort_unstable();
@@ -120,17 +120,17 @@ pub(super) fn algorithms<'a>(keys: impl IntoIterator<Item = &'a VerifyingKey>) -
     names
 }
 
-/// Keys as a JSON Web Key Set (RFC 7517).
+/// Builds a JSON Web Key Set (RFC 7517).
 pub(super) fn jwks<'a>(keys: impl IntoIterator<Item = &'a VerifyingKey>) -> Value {
     object! { "keys" => keys.into_iter().map(VerifyingKey::jwk).collect::<Vec<_>>() }
 }
 
-/// The name of a key: the hash of its public half.
+/// Returns the key ID: a hash of the public key.
 fn key_id(der: &[u8]) -> Str {
     BASE64.encode(digest::digest(&digest::SHA256, der)).into()
 }
 
-/// A key that signs.
+/// A signing key.
 pub(super) struct Signer {
     pub(super) id: Str,
     pub(super) algorithm: &'static str,
@@ -153,7 +153,7 @@ impl Signer {
     /// Signs a message.
     ///
     /// # Errors
-    /// If the system gives no random numbers.
+    /// The system's random number generator fails.
     pub(super) fn sign(&self, message: &[u8]) -> Result<Vec<u8>, &'static str> {
         let random = SystemRandom::new();
         let failed = "the token cannot be signed";
@@ -171,7 +171,7 @@ impl Signer {
 }
 
 impl PrivateKey {
-    /// The public half, as a SubjectPublicKeyInfo.
+    /// Returns the public key as a SubjectPublicKeyInfo.
     fn public_der(&self) -> Result<Vec<u8>, KeyFault> {
         let der = match self {
             PrivateKey::Rsa(key) => {
@@ -189,7 +189,7 @@ fn sections(pem: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, KeyFault> {
     <(SectionKind, Vec<u8>)>::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(KeyFault::Pem)
 }
 
-/// How keys sign on the curves.
+/// The signing algorithm for each curve.
 const CURVES: [(Algorithm, &EcdsaSigningAlgorithm); 3] = [
     (Algorithm::Es256, &signature::ECDSA_P256_SHA256_FIXED_SIGNING),
     (Algorithm::Es384, &signature::ECDSA_P384_SHA384_FIXED_SIGNING),
@@ -215,7 +215,7 @@ fn private_key(kind: SectionKind, der: &[u8]) -> Option<(PrivateKey, Algorithm)>
     })
 }
 
-/// The public keys in a file: those it holds, those of its certificates, and the public halves of its private ones.
+/// Returns the public keys in a file, including those of its certificates and private keys.
 fn public_keys(pem: &[u8]) -> Result<Vec<VerifyingKey>, KeyFault> {
     let mut keys = Vec::new();
     for (kind, der) in sections(pem)? {
@@ -239,7 +239,7 @@ fn public_keys(pem: &[u8]) -> Result<Vec<VerifyingKey>, KeyFault> {
 pub(super) mod tests {
     use super::*;
 
-    /// Keys of a curve, made for a test.
+    /// Generates test keys on a curve.
     pub(in crate::service_accounts) fn made(algorithm: &'static rcgen::SignatureAlgorithm) -> Keys {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("sa.key");

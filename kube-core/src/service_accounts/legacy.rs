@@ -20,18 +20,18 @@ use super::{
     verify::user,
 };
 
-/// The issuer of such tokens.
+/// The issuer of legacy tokens.
 pub(super) const ISSUER: &str = "kubernetes/serviceaccount";
 
 const PREFIX: &str = "kubernetes.io/serviceaccount/";
-/// The label by which a cleaner marks a token that nobody has used for long.
+/// The label that a cleaner sets on a long-unused token.
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-/// The label that says on which day a token was used last.
+/// The label that holds the date a token was last used.
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
-/// What clients are told whose token was made without anybody's asking.
+/// The warning for clients that use an auto-generated token.
 const AUTO_GENERATED: &str = "Use tokens from the TokenRequest API or manually created secret-based tokens instead of auto-generated secret-based tokens.";
 
-/// What such a token says.
+/// The claims of a legacy token.
 pub(super) struct Legacy {
     namespace: Str,
     secret: Str,
@@ -40,7 +40,7 @@ pub(super) struct Legacy {
 }
 
 impl Legacy {
-    /// Reads the claims that such tokens have beside the public ones.
+    /// Parses a legacy token's private claims.
     pub(super) fn of(claims: &Value, subject: &str) -> Result<Self, String> {
         let claim = |name: &str| text(claims, &format!("{PREFIX}{name}"));
         let legacy = Legacy {
@@ -66,17 +66,17 @@ impl Legacy {
         Ok(legacy)
     }
 
-    /// The account that must be there.
+    /// Returns the service account that must exist.
     pub(super) fn account(&self, lookup: &Lookup) -> Bound {
         lookup.bound(Kind::LegacyAccount, &self.namespace, &self.account, &self.uid)
     }
 
-    /// Who the token is.
+    /// Returns the user that the token authenticates.
     pub(super) fn user(&self) -> User {
         user(&self.namespace, &self.account, &self.uid, Vec::new())
     }
 
-    /// The secret, if it still holds the token.
+    /// Returns the secret if it still holds the token.
     pub(super) async fn check_secret(&self, lookup: &Lookup, token: &str) -> Result<Value, String> {
         let invalidated = || "Token has been invalidated".to_owned();
         let object = lookup.secret(&self.namespace, &self.secret).await.ok_or_else(invalidated)?;
@@ -92,7 +92,7 @@ impl Legacy {
         Ok(secret)
     }
 
-    /// Whether no cleaner has marked the secret. One that has is noted.
+    /// Checks that no cleaner has invalidated the secret, and records it if one has.
     pub(super) fn check_mark(&self, secret: &Value, notes: &mut TokenNotes, uses: &Uses) -> Result<(), String> {
         if Meta::of(secret).label(INVALID_SINCE).is_none_or(str::is_empty) {
             return Ok(());
@@ -108,7 +108,7 @@ impl Legacy {
         ))
     }
 
-    /// Notes that the token is used, for those who read the audit log and for its client.
+    /// Records use of the token for the audit log and the client.
     pub(super) async fn note_use(&self, lookup: &Lookup, notes: &mut TokenNotes, uses: &Uses) {
         let account = lookup.account(&self.namespace, &self.account).await.unwrap_or(Value::Null);
         let owned = account.get("secrets").and_then(Value::as_array).unwrap_or_default();
@@ -124,12 +124,12 @@ impl Legacy {
         counter.inc();
     }
 
-    /// Notes at the secret, once a day, that its token is used: cleaners of unused tokens go by that.
+    /// Records use of the token on its secret, once a day. Cleaners of unused tokens rely on this.
     pub(super) async fn mark_use(&self, secret: &Value, secrets: &Arc<Registry>) {
         let now = Timestamp::now().seconds();
         let (today, tomorrow) = (date(now), date(now + 86_400));
         let meta = Meta::of(secret);
-        // The clock of another server may be ahead.
+        // Another server's clock may be ahead.
         if meta.label(LAST_USED).is_some_and(|day| day == today || day == tomorrow) {
             return;
         }
@@ -147,7 +147,7 @@ impl Legacy {
     }
 }
 
-/// The day of a time, as labels have it.
+/// Formats a time as a date for use in labels.
 fn date(seconds: i64) -> String {
     let text = Timestamp::new(seconds, 0).text(TimeForm::Seconds);
     text.split('T').next().unwrap_or_default().to_owned()

@@ -28,8 +28,8 @@ pub struct Lookup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Account,
-    /// Of a token that is kept in a secret: upstream says it in other words, and such a token ends as soon as its account
-    /// is being deleted.
+    /// The account of a secret-based token. Upstream's messages differ, and the token is invalid as soon as the
+    /// account's deletion begins.
     LegacyAccount,
     Pod,
     Secret,
@@ -43,14 +43,14 @@ pub(super) struct Bound {
     name: Str,
     uid: Str,
     key: String,
-    /// The revision at which the object was last found to be the one: as long as it stays, it still is.
+    /// The revision at which the object last matched. It still matches while the revision is unchanged.
     seen: AtomicU64,
 }
 
 const INVALIDATED: &str = "service account token has been invalidated";
 
 impl Lookup {
-    /// Of a server's listers.
+    /// Creates a lookup from a server's listers.
     pub fn new(listers: &Listers) -> Self {
         let lister = |plural: &str| listers.of("", plural).clone();
         Lookup {
@@ -70,7 +70,7 @@ impl Lookup {
         }
     }
 
-    /// An object to look for.
+    /// Describes a bound object to look up.
     pub(super) fn bound(&self, kind: Kind, namespace: &str, name: &str, uid: &str) -> Bound {
         let namespace = if kind == Kind::Node { "" } else { namespace };
         Bound {
@@ -83,14 +83,14 @@ impl Lookup {
         }
     }
 
-    /// Whether the object is still there, and still the one that the token was made for. `now` is in seconds.
+    /// Checks that the object still exists and is the one the token was issued for. `now` is in seconds.
     pub(super) async fn check(&self, bound: &Bound, now: i64) -> Result<(), String> {
         let cache = self.lister(bound.kind).cache();
         let found = cache.latest().get(&bound.key).and_then(|entry| entry.object().cloned());
         let found = match found {
             Some(object) if object.revision() == bound.seen.load(Ordering::Relaxed) => return Ok(()),
             Some(object) => Some(object),
-            // Another server may have made it just now.
+            // Another server may have just created it.
             None => {
                 let read = cache.get(&bound.key, ReadAt::Latest).await;
                 read.ok().flatten().and_then(|entry| entry.object().cloned())
@@ -100,13 +100,13 @@ impl Lookup {
         bound.judge(&object, now)
     }
 
-    /// A service account's latest state.
+    /// Returns a service account's latest state.
     pub(super) async fn account(&self, namespace: &str, name: &str) -> Option<Value> {
         let object = self.accounts.get(namespace, name, ReadAt::Latest).await.ok()?;
         json::decode(object.bytes()).ok()
     }
 
-    /// A secret's latest state.
+    /// Returns a secret's latest state.
     pub(super) async fn secret(&self, namespace: &str, name: &str) -> Option<Arc<Object>> {
         self.secrets.get(namespace, name, ReadAt::Latest).await.ok()
     }

@@ -30,23 +30,23 @@ pub use verify::Verifier;
 /// Settings for issuing and verifying tokens.
 #[derive(Clone)]
 pub struct TokenSettings {
-    /// The issuers; the first one signs, tokens of all of them are good. Never empty.
+    /// Accepted issuers; the first is used for signing. Never empty.
     pub issuers: Vec<Str>,
-    /// The audiences that this server's own tokens are for.
+    /// The audiences of this server's own tokens.
     pub audiences: Arc<[Str]>,
-    /// Who signs, and by which keys tokens are checked.
+    /// The source of signing and verification keys.
     pub keys: KeySource,
-    /// Where clients are told to look for the public keys; empty: at this server's own address.
+    /// The advertised URI of the public keys; empty means this server's own address.
     pub jwks_uri: Str,
-    /// The longest validity, in seconds; 0: as long as asked for.
+    /// Maximum token lifetime in seconds; 0 means no limit.
     pub max_expiration_seconds: i64,
-    /// For how many seconds tokens are good that pods get, although less is asked for; `None`: for what is asked.
+    /// Extended lifetime of pod tokens in seconds, overriding a shorter request; `None` uses the requested lifetime.
     pub extended_seconds: Option<i64>,
-    /// Whether a token that is kept in a secret is compared with the secret.
+    /// Whether a secret-based token is compared with its secret.
     pub lookup: bool,
 }
 
-/// The name under which a service account acts.
+/// Returns a service account's username.
 pub(crate) fn username(namespace: &str, name: &str) -> String {
     format!("system:serviceaccount:{namespace}:{name}")
 }

@@ -4,18 +4,18 @@ use apimachinery::Str;
 use authn::TokenNotes;
 use prometheus::{IntCounter, Registry};
 
-/// What there is to tell.
+/// Token properties to report on use.
 #[derive(Default)]
 pub(super) struct Noted {
     pub(super) subject: Str,
-    /// It names no audiences: it is older than those.
+    /// Whether the token has no audiences because it predates them.
     pub(super) for_nobody: bool,
-    /// From when on it should have been exchanged for another, in seconds; 0: never.
+    /// Time by which the token should have been refreshed, in seconds; 0 means never.
     pub(super) stale_after: i64,
 }
 
 impl Noted {
-    /// What is told of a token whose signature is good, whatever else is wrong with it.
+    /// Records use of a token with a valid signature, even if it is otherwise invalid.
     pub(super) fn signed(&self, notes: &mut TokenNotes, uses: &Uses) {
         if self.for_nobody {
             notes.annotations.push(("authentication.k8s.io/legacy-token", self.subject.clone()));
@@ -23,7 +23,7 @@ impl Noted {
         }
     }
 
-    /// What is told of a token that is good at a time, in seconds.
+    /// Records use of a token that is valid at `now`, in seconds.
     pub(super) fn good(&self, now: i64, notes: &mut TokenNotes, uses: &Uses) {
         if self.stale_after == 0 {
             return;
@@ -38,15 +38,15 @@ impl Noted {
     }
 }
 
-/// What is counted of uses, under upstream's names.
+/// Token usage counters, with upstream's names.
 pub(super) struct Uses {
-    /// Of tokens that name no audiences.
+    /// Uses of tokens without audiences.
     pub(super) legacy: IntCounter,
-    /// Of tokens that should have been exchanged for others by then.
+    /// Uses of tokens overdue for refresh.
     pub(super) stale: IntCounter,
-    /// Of tokens that should not yet.
+    /// Uses of tokens not yet due for refresh.
     pub(super) valid: IntCounter,
-    /// Of tokens of secrets that somebody has made, that were made for an account, and that a cleaner has marked.
+    /// Uses of secret-based tokens: manually created, auto-generated, and invalidated by a cleaner.
     pub(super) manual: IntCounter,
     pub(super) automatic: IntCounter,
     pub(super) invalidated: IntCounter,
@@ -69,7 +69,7 @@ impl Default for Uses {
 }
 
 impl Uses {
-    /// The counters, shown by a registry.
+    /// Creates and registers the counters.
     pub(super) fn registered(registry: &Registry) -> Self {
         let uses = Uses::default();
         let Uses { legacy, stale, valid, manual, automatic, invalidated } = &uses;

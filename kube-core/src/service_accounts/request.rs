@@ -19,25 +19,26 @@ use crate::{
 };
 
 const KIND: GvkRef<'static> = GvkRef::new("authentication.k8s.io", "v1", "TokenRequest");
-/// The validity, in seconds, of a token for which none is asked.
+/// Default token lifetime, in seconds.
 const DEFAULT_SECONDS: i64 = 3600;
-/// The validity, in seconds, that kubelets ask for when they fetch a pod's token: clients that do not renew it get more time.
+/// The lifetime in seconds that kubelets request for pod tokens. It is extended for clients that do not refresh the
+/// token.
 const POD_TOKEN_SECONDS: i64 = 3607;
 
-/// Serves requests for tokens.
+/// Serves token requests.
 pub(crate) struct TokenRequests {
     pub(crate) settings: TokenSettings,
-    /// Their admission judges.
+    /// The service account registry, whose admission chain applies.
     pub(crate) accounts: Arc<Registry>,
     pub(crate) lookup: Lookup,
 }
 
-/// What the audit log shows of a token that is issued.
+/// The audit annotation for an issued token.
 const ISSUED: &str = "authentication.kubernetes.io/issued-credential-id";
-/// The annotation of a token that was asked for under another identity than the account has.
+/// The annotation for a token request whose UID differs from the account's.
 const UID_MISMATCH: &str = "authentication.k8s.io/token-request-uid-mismatch";
 
-/// What a token is bound to, besides its account.
+/// The objects that a token is bound to, besides its account.
 #[derive(Default)]
 struct Binding {
     objects: Vec<(&'static str, Value)>,
@@ -55,14 +56,14 @@ impl Endpoint for TokenRequests {
 }
 
 impl TokenRequests {
-    /// The document with a token, if there is one to be had.
+    /// Issues a token and returns the request object containing it.
     async fn make(&self, posted: &mut CreateOnlyRequest) -> Result<Value, Status> {
         let accounts = &self.accounts;
         let (name, namespace) = (posted.request.info.name.clone(), posted.request.info.namespace.clone());
         pointer(part(&mut posted.document, "spec"), "expirationSeconds", DEFAULT_SECONDS);
         posted.request.audit.object(&posted.document);
         posted.track();
-        // Plugins see which audiences were asked for: none, if those of this server will do.
+        // Plugins see the audiences as requested: none if the server's defaults apply.
         posted.mutate(accounts, &accounts.row, &name).await?;
         check_place(&posted.document, &namespace, &name)?;
         let account = accounts.get_value(&namespace, &name).await?;
@@ -86,7 +87,7 @@ impl TokenRequests {
         Ok(posted.document.clone())
     }
 
-    /// Fills in what the request left out.
+    /// Fills in fields that the request omitted.
     fn complete(&self, request: &mut Value, account: &Value, now: Timestamp) {
         let account = Meta::of(account);
         request.set(&["metadata", "name"], account.name());
@@ -97,11 +98,11 @@ impl TokenRequests {
         if audiences.is_none_or(<[Value]>::is_empty) {
             request.set(&["spec", "audiences"], self.settings.audiences.to_vec());
         }
-        // Admission sees the status that Go's type has before there is a token.
+        // Admission sees the Go type's zero status, before a token is issued.
         request.set(&["status"], object! { "token" => "", "expirationTimestamp" => Value::Null });
     }
 
-    /// Finds the object that the token is to be bound to.
+    /// Finds the object to bind the token to.
     async fn binding(&self, request: &Value, account: &Value) -> Result<Binding, Status> {
         let Some(reference) = request.at(&["spec", "boundObjectRef"]).filter(|r| !r.is_null()) else {
             return Ok(Binding::default());
@@ -147,7 +148,7 @@ impl TokenRequests {
         Ok(binding)
     }
 
-    /// The node that runs a pod; its name alone if nobody knows it.
+    /// Returns the node that runs a pod, or just its name if the node is not found.
     async fn node_of(&self, pod: &Value) -> Option<Value> {
         let name = pod.str_at(&["spec", "nodeName"]).filter(|name| !name.is_empty())?;
         let nodes = &self.lookup.nodes;
@@ -155,7 +156,7 @@ impl TokenRequests {
         Some(found.unwrap_or_else(|| object! { "metadata" => object! { "name" => name } }))
     }
 
-    /// Brings the validity down to the longest one allowed; answers it, in seconds.
+    /// Caps the lifetime at the maximum and returns it, in seconds.
     fn limit(&self, posted: &mut CreateOnlyRequest) -> i64 {
         let (asked, max) = (seconds(&posted.document), self.settings.max_expiration_seconds);
         if max == 0 || asked <= max {
@@ -202,7 +203,7 @@ fn seconds(request: &Value) -> i64 {
     request.at(&["spec", "expirationSeconds"]).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// The document may name the account, and no other.
+/// Checks that the body's name and namespace, if set, match the account.
 fn check_place(request: &Value, namespace: &str, name: &str) -> Result<(), Status> {
     let meta = Meta::of(request);
     for (member, found, expected) in [("name", meta.name(), name), ("namespace", meta.namespace(), namespace)] {
@@ -215,7 +216,7 @@ fn check_place(request: &Value, namespace: &str, name: &str) -> Result<(), Statu
     Ok(())
 }
 
-/// The document may name the account's UID, and no other: of an account that was deleted and made anew.
+/// Checks that the body's UID, if set, matches the account, which may have been deleted and recreated.
 fn check_uid(request: &Value, account: &Value) -> Result<(), String> {
     let (found, account) = (Meta::of(request).uid(), Meta::of(account));
     if found.is_empty() || found == account.uid() {

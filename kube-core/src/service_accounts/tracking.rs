@@ -16,10 +16,10 @@ use tokio::time::Instant;
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-apiserver-legacy-service-account-token-tracking";
-/// How often it is made at most: servers that do not note the use remove it.
+/// Minimum interval between creations of the config map. Servers that do not track token use delete it.
 const AGAIN: Duration = Duration::from_secs(1800);
 
-/// Keeps the config map.
+/// Maintains the config map.
 pub(crate) fn task(config_maps: &Arc<Registry>) -> Task {
     let config_maps = config_maps.clone();
     let run = move |cx| keep(config_maps.clone(), cx);
@@ -69,12 +69,12 @@ async fn make(config_maps: &Registry) -> TaskResult {
     };
     match config_maps.create_as_server(config_map).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_already_exists() => Ok(()), // another server was faster
+        Err(status) if status.is_already_exists() => Ok(()), // another server won the race
         Err(status) => Err(status.into()),
     }
 }
 
-/// Begins anew when the config map does not say a day.
+/// Restarts tracking if the config map has no valid date.
 async fn mend(config_maps: &Arc<Registry>, current: &Value) -> TaskResult {
     if is_day(current.str_at(&["data", "since"]).unwrap_or_default()) {
         return Ok(());
@@ -86,12 +86,12 @@ async fn mend(config_maps: &Arc<Registry>, current: &Value) -> TaskResult {
     };
     match config_maps.edit(NAMESPACE, NAME, "", edit).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_not_found() => Ok(()), // deleted meanwhile
+        Err(status) if status.is_not_found() => Ok(()), // concurrently deleted
         Err(status) => Err(status.into()),
     }
 }
 
-/// Whether a text is a day, such as 2026-11-28.
+/// Returns whether a string is a date, such as 2026-11-28.
 fn is_day(text: &str) -> bool {
     text.len() == "2006-01-02".len() && Timestamp::parse(&format!("{text}T00:00:00Z"), TimeForm::Seconds).is_ok()
 }

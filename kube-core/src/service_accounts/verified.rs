@@ -11,36 +11,36 @@ use aws_lc_rs::digest;
 
 use super::{claims::Validity, legacy::Legacy, lookup::Bound, notes::Noted};
 
-/// What is known of a token once its signature is known to be good. Whether it is still good is to be asked each time.
+/// A token whose signature has been verified. Its validity must still be checked on each use.
 pub(super) struct Verified {
     pub(super) user: Arc<User>,
-    /// For whom the token is.
+    /// The token's audiences.
     pub(super) audiences: Vec<Str>,
-    /// Those of them that are this server's.
+    /// The audiences that it shares with this server.
     pub(super) own_audiences: Arc<[Str]>,
     pub(super) validity: Validity,
-    /// What must be there.
+    /// Objects that must exist.
     pub(super) bound: Vec<Bound>,
     /// The secret that must hold the token.
     pub(super) legacy: Option<Legacy>,
-    /// What there is to tell of its use.
+    /// Properties to report on use.
     pub(super) noted: Noted,
 }
 
 const SHARDS: usize = 16;
-/// How many tokens a shard remembers.
+/// Maximum number of tokens per shard.
 const PER_SHARD: usize = 256;
 
-/// The hash of a token: the token itself is not kept.
+/// A token's hash. The token itself is not stored.
 pub(super) type Fingerprint = [u8; 32];
 
-/// The hash of a token.
+/// Hashes a token.
 pub(super) fn fingerprint(token: &str) -> Fingerprint {
     let hash = digest::digest(&digest::SHA256, token.as_bytes());
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
-/// The tokens that were checked lately, up to a number.
+/// A bounded cache of recently verified tokens.
 #[derive(Default)]
 pub(super) struct VerifiedTokens([RwLock<HashMap<Fingerprint, Arc<Verified>>>; SHARDS]);
 
@@ -49,20 +49,20 @@ impl VerifiedTokens {
         &self.0[usize::from(fingerprint[0]) % SHARDS]
     }
 
-    /// What is known of a token.
+    /// Looks up a token.
     pub(super) fn get(&self, fingerprint: &Fingerprint) -> Option<Arc<Verified>> {
         let shard = self.shard(fingerprint).read().unwrap_or_else(PoisonError::into_inner);
         shard.get(fingerprint).cloned()
     }
 
-    /// Remembers a token. `now` is in seconds: where there is no more room, what has expired goes first.
+    /// Caches a token, evicting expired ones first when full. `now` is in seconds.
     pub(super) fn put(&self, fingerprint: Fingerprint, verified: Arc<Verified>, now: i64) {
         let mut shard = self.shard(&fingerprint).write().unwrap_or_else(PoisonError::into_inner);
         if shard.len() >= PER_SHARD {
             shard.retain(|_, held| held.validity.check(now).is_ok());
         }
         if shard.len() >= PER_SHARD {
-            // Any of them: who is still there is asked for again.
+            // Evict arbitrary entries; tokens still in use are verified again.
             let some: Vec<Fingerprint> = shard.keys().take(PER_SHARD / 4).copied().collect();
             some.iter().for_each(|held| drop(shard.remove(held)));
         }

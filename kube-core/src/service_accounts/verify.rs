@@ -22,7 +22,7 @@ pub struct Verifier {
     settings: TokenSettings,
     lookup: Lookup,
     verified: VerifiedTokens,
-    /// Where it is noted that tokens of secrets are used.
+    /// The registry in which use of secret-based tokens is recorded.
     secrets: Option<Arc<Registry>>,
     uses: Uses,
 }
@@ -57,30 +57,30 @@ impl TokenAuthenticator for Verifier {
 }
 
 impl Verifier {
-    /// With these keys and audiences; what tokens are bound to is looked for with `lookup`.
+    /// Creates a verifier with these keys and audiences. `lookup` finds bound objects.
     pub fn new(settings: TokenSettings, lookup: Lookup) -> Self {
         Verifier { settings, lookup, verified: VerifiedTokens::default(), secrets: None, uses: Uses::default() }
     }
 
-    /// Shows in metrics how tokens are used. There is one such verifier a registry.
+    /// Enables token usage metrics. Only one verifier per registry may do so.
     #[must_use]
     pub fn counting_uses(self, metrics: &prometheus::Registry) -> Self {
         Verifier { uses: Uses::registered(metrics), ..self }
     }
 
-    /// Notes at secrets that their tokens are used.
+    /// Enables recording token use on secrets.
     #[must_use]
     pub fn noting_uses(self, secrets: Arc<Registry>) -> Self {
         Verifier { secrets: Some(secrets), ..self }
     }
 
-    /// Whether a token says that it is of one of our issuers.
+    /// Returns whether a token claims to be from one of our issuers.
     fn is_ours(&self, token: &Token<'_>) -> bool {
         let issuer = token.claims.str_at(&["iss"]).unwrap_or_default();
         issuer == legacy::ISSUER || self.settings.issuers.iter().any(|known| known == issuer)
     }
 
-    /// Whether a token whose signature is good is good now, and of the audiences asked for those that it is for.
+    /// Checks that a verified token is currently valid, and returns the requested audiences that it matches.
     async fn judge(
         &self,
         verified: &Verified,
@@ -146,7 +146,7 @@ impl Verifier {
         };
         if claims.issuer == legacy::ISSUER {
             let legacy = Legacy::of(&token.claims, &claims.subject).map_err(TokenError::Invalid)?;
-            // With --service-account-lookup=false the signature is all that such a token needs.
+            // With --service-account-lookup=false, a legacy token needs only a valid signature.
             let account = self.settings.lookup.then(|| legacy.account(&self.lookup));
             return Ok(verified(legacy.user(), account.into_iter().collect(), Some(legacy)));
         }
@@ -154,7 +154,7 @@ impl Verifier {
         Ok(verified(user, bound, None))
     }
 
-    /// The user of a bound token, and what binds it.
+    /// Returns a bound token's user and bound objects.
     fn bound_token(&self, claims: &Claims) -> (User, Vec<Bound>) {
         let OwnClaims { namespace, account, pod, node, secret, .. } = &claims.own;
         let bind = |kind, namespace: &str, to: &Reference| self.lookup.bound(kind, namespace, &to.name, &to.uid);
@@ -172,7 +172,7 @@ impl Verifier {
         if let Some(node) = node {
             tell("node-name", &node.name);
             tell("node-uid", &node.uid);
-            // The node of a pod is told, and may go: the pod goes then, too.
+            // A pod's node is informational and need not exist: if it is deleted, so is the pod.
             if pod.is_none() {
                 bound.push(bind(Kind::Node, "", node));
             }
@@ -188,10 +188,10 @@ impl Verifier {
         (user(namespace, &account.name, &account.uid, extra), bound)
     }
 
-    /// The audiences that were asked for and that the token is for.
+    /// Returns the intersection of the requested audiences and the token's.
     ///
     /// # Errors
-    /// It is for none of them.
+    /// The token matches none of the audiences.
     fn shared_audiences(&self, verified: &Verified, asked: Option<&[Str]>) -> Result<Arc<[Str]>, TokenError> {
         let shared = match asked {
             None => verified.own_audiences.clone(),
@@ -208,7 +208,7 @@ impl Verifier {
     }
 }
 
-/// A service account as a user.
+/// Builds the user for a service account.
 pub(super) fn user(namespace: &str, name: &str, uid: &str, extra: Vec<(Str, Vec<Str>)>) -> User {
     User {
         name: super::username(namespace, name).into(),

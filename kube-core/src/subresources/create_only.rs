@@ -24,17 +24,17 @@ use registry::{
     wipe_system_fields,
 };
 
-/// A request with such a document, read.
+/// A parsed create-only request.
 pub(crate) struct CreateOnlyRequest {
     /// The request.
     pub(crate) request: Request,
-    /// The document, of its kind and defaulted.
+    /// The request body, decoded and defaulted.
     pub(crate) document: Value,
     /// The options in the query.
     pub(crate) options: WriteOptions,
     /// Warnings for the client.
     pub(crate) warnings: Vec<String>,
-    /// The document's group, version and kind.
+    /// The body's group, version and kind.
     kind: Kind,
     accepted: Accepted,
 }
@@ -42,7 +42,7 @@ pub(crate) struct CreateOnlyRequest {
 type Kind = GvkRef<'static>;
 
 impl CreateOnlyRequest {
-    /// Reads a request. `row` is the resource's, `kind` the document's .
+    /// Reads a request. `row` describes the resource and `kind` the body.
     pub(crate) async fn read(mut request: Request, row: &Resource, kind: Kind) -> Result<Self, Status> {
         if request.info.verb != Verb::Create {
             return Err(Status::method_not_allowed());
@@ -55,31 +55,31 @@ impl CreateOnlyRequest {
         Ok(CreateOnlyRequest { request, document, options, warnings, kind, accepted })
     }
 
-    /// Drops what only the server sets on objects: a document that is posted is made anew.
+    /// Clears server-managed fields, since a posted object is new.
     pub(crate) fn wipe(&mut self) {
         wipe_system_fields(&mut self.document);
     }
 
-    /// Puts the document into the namespace of the request, and notes which fields it came with.
+    /// Sets the object's namespace from the request and records its managed fields.
     pub(crate) fn track(&mut self) {
         let info = &self.request.info;
         self.document.set(&["metadata", "namespace"], &info.namespace);
         field_manager::track_posted(self.kind, &info.subresource, &self.options, &mut self.document);
     }
 
-    /// Lets admission see the document, as something made through `row` for the object `name` of `parent`.
+    /// Runs admission on the body, as a create through `row` for the object `name` of `parent`.
     pub(crate) async fn admit(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         self.mutate(parent, row, name).await?;
         self.validate(parent, row, name).await
     }
 
-    /// The first half of [`CreateOnlyRequest::admit`], for documents that are completed after it.
+    /// Runs the mutating phase of [`CreateOnlyRequest::admit`], for objects that are completed afterward.
     pub(crate) async fn mutate(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         let (mut write, document) = self.write(row);
         parent.mutate_posted(&mut write, name, document).await
     }
 
-    /// The second half.
+    /// Runs the validating phase.
     pub(crate) async fn validate(&mut self, parent: &Registry, row: &Resource, name: &str) -> Result<(), Status> {
         let (mut write, document) = self.write(row);
         parent.validate_posted(&mut write, name, document).await
@@ -98,7 +98,7 @@ impl CreateOnlyRequest {
         (write, &mut self.document)
     }
 
-    /// The answer: 201 with a document, or an error. The client hears of warnings either way.
+    /// Builds the response: 201 with an object, or an error. Both include warnings.
     pub(crate) fn answer(self, result: Result<Value, Status>) -> Response {
         let response = result.and_then(|document| transform::posted(&document, self.accepted));
         let response = response.unwrap_or_else(|status| response::error(&status, response::wanted(&self.request)));
@@ -106,12 +106,12 @@ impl CreateOnlyRequest {
     }
 }
 
-/// The document that says no more than that it is done.
+/// Returns a bare success Status.
 pub(crate) fn done() -> Value {
     Status { code: StatusCode::CREATED.as_u16(), ..Status::success(None) }.to_value()
 }
 
-/// The error of documents whose findings upstream does not report one by one: a 500 with their texts.
+/// Aggregates validation errors into a 500, for kinds whose errors upstream does not report individually.
 pub(crate) fn plainly(errors: &[FieldError]) -> Result<(), Status> {
     aggregate(errors).map_or(Ok(()), |text| Err(Status::unknown_error(text)))
 }

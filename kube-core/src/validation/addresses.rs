@@ -14,7 +14,7 @@ fn rules(old: &HashSet<&str>, text: &str, errors: &Errors) -> IpRules {
 }
 
 impl Field<'_> {
-    /// The text is an address, or one of those that the old object has here. Answers whether it is.
+    /// Checks that the string is an IP address or one of the old object's values. Returns whether it is.
     pub(crate) fn address_or_old(&self, old: &HashSet<&str>, errors: &mut Errors) -> bool {
         let rules = rules(old, self.text(), errors);
         let before = errors.len();
@@ -22,7 +22,7 @@ impl Field<'_> {
         errors.len() == before
     }
 
-    /// The text, without the spaces around it, is a network, or one of those that the old object has here.
+    /// Checks that the trimmed string is a CIDR or one of the old object's values.
     pub(crate) fn network_or_old(&self, old: &HashSet<&str>, errors: &mut Errors) {
         let text = self.text().trim();
         let rules = rules(old, text, errors);
@@ -31,7 +31,7 @@ impl Field<'_> {
         }
     }
 
-    /// The texts of the list.
+    /// Returns the strings in the list.
     pub(crate) fn texts(&self) -> Vec<&str> {
         self.items().iter().filter_map(apimachinery::Value::as_str).collect()
     }

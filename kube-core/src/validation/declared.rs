@@ -1,6 +1,7 @@
 //! Declarative validation: rules expressed as data for each field of a type and its nested types.
 //!
-//! Upstream declares the rules of newer kinds beside their types. What an update leaves as it is, is not judged again.
+//! Upstream declares the rules of newer kinds alongside their types. Values that an update leaves unchanged are not
+//! revalidated.
 
 use std::collections::HashSet;
 
@@ -9,59 +10,59 @@ use registry::resource::WriteContext;
 
 use super::{Errors, Field, shown_of};
 
-/// What is declared of a type.
+/// The declared rules of a type.
 pub(crate) struct Type {
-    /// Its name in the facts table; errors show its values in its order.
+    /// The type's name in the facts table. Errors show values in its field order.
     pub(crate) name: &'static str,
-    /// Members of which exactly one is set; none if the type is no union.
+    /// Members of which exactly one must be set; empty if the type is not a union.
     pub(crate) one_of: &'static [&'static str],
-    /// Its members, and the rules of each.
+    /// The members and their rules.
     pub(crate) members: &'static [(&'static str, &'static [Rule])],
 }
 
-/// A rule of a member.
+/// A validation rule for a member.
 #[derive(Clone, Copy)]
 pub(crate) enum Rule {
-    /// It is there; a zero or an empty one is not.
+    /// Must be present, and not zero or empty.
     Required,
-    /// It is there, even if it is zero.
+    /// Must be present, but may be zero.
     Set,
-    /// It may be absent, or empty: then no rule looks further.
+    /// May be absent or empty, which skips further rules.
     Optional,
-    /// It may be absent: then no rule looks further.
+    /// May be absent, which skips further rules.
     Unset,
-    /// It may not be there.
+    /// Must be absent.
     Forbidden,
-    /// It never changes.
+    /// Must not change.
     Immutable,
-    /// So many items at most.
+    /// Maximum number of items.
     MaxItems(usize),
-    /// So many bytes at most.
+    /// Maximum length in bytes.
     MaxBytes(usize),
-    /// A number that is not smaller.
+    /// Inclusive minimum.
     Minimum(i64),
-    /// A number that is not larger.
+    /// Inclusive maximum.
     Maximum(i64),
-    /// A text that follows a rule.
+    /// A string validator.
     Text(fn(&str) -> Vec<String>),
-    /// Whatever follows a rule of its own.
+    /// A custom validator.
     Check(fn(&Field<'_>, &mut Errors)),
-    /// One of a few texts.
+    /// A set of allowed strings.
     OneOf(&'static [&'static str]),
-    /// A part that follows the rules of its type.
+    /// A nested object, validated by its type.
     Part(&'static Type),
-    /// Items that follow the rules of their type, each with another text at the key.
+    /// Items validated by their type, each with a unique string at the key.
     Keyed(&'static str, &'static Type),
-    /// Items that follow the rules of their type.
+    /// Items validated by their type.
     Each(&'static Type),
-    /// With the gate on, the first; else the second.
+    /// The first rules if the gate is enabled, otherwise the second.
     Gate(&'static str, &'static [Rule], &'static [Rule]),
 }
 
-/// The state before an update of a part; `None` of a part that was not there, or of a new object.
+/// A value before an update; `None` if it was absent or the object is new.
 type Before<'a> = Option<&'a Value>;
 
-/// What is wrong with a part of a type.
+/// Validates a value against its type.
 pub(crate) fn check(
     cx: &WriteContext<'_>,
     of: &'static Type,
@@ -78,7 +79,7 @@ struct Judge<'a> {
     updates: bool,
 }
 
-/// A rule's word on the rules behind it.
+/// Whether subsequent rules run.
 #[derive(PartialEq, Eq)]
 enum Then {
     Go,
@@ -98,7 +99,7 @@ impl Judge<'_> {
         }
     }
 
-    /// What ends the look at a member comes before what looks into it.
+    /// Validates a member, running short-circuiting rules before those that inspect its contents.
     fn member(&self, rules: &[Rule], member: &Field<'_>, old: Before<'_>, errors: &mut Errors) {
         let rules: Vec<Rule> = rules.iter().flat_map(|rule| self.chosen(rule)).copied().collect();
         let mut ends = false;
@@ -203,13 +204,13 @@ impl Judge<'_> {
     }
 }
 
-/// Whether both hold the same. A part that is empty is something else than none.
+/// Returns whether the values are equal. An empty object differs from an absent one.
 fn is_same(new: &Value, old: &Value) -> bool {
     let is_part = |value: &Value| matches!(value, Value::Object(_));
     is_part(new) == is_part(old) && new.semantic_eq(old)
 }
 
-/// Whether Go has the zero value there, or nothing.
+/// Returns whether the value is absent or Go's zero value.
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,

@@ -3,7 +3,7 @@
 use apimachinery::meta::field_error::FieldError;
 use registry::features::Features;
 
-/// Findings, in the order in which clients see them; and the features that rules on the way depend on.
+/// Validation errors in the order clients see them, and the feature gates that rules depend on.
 #[derive(Default)]
 pub(crate) struct Errors {
     found: Vec<FieldError>,
@@ -11,42 +11,42 @@ pub(crate) struct Errors {
 }
 
 impl Errors {
-    /// Nothing yet, with these features.
+    /// Creates an empty list with these features.
     pub(crate) fn with(features: &Features) -> Self {
         Errors { found: Vec::new(), features: features.clone() }
     }
 
-    /// Nothing yet, with the same features.
+    /// Creates an empty list with the same features.
     pub(crate) fn afresh(&self) -> Self {
         Errors::with(&self.features)
     }
 
-    /// Whether a feature is on.
+    /// Returns whether a feature is enabled.
     pub(crate) fn has(&self, feature: &str) -> bool {
         self.features.is_on(feature)
     }
 
-    /// Adds a finding.
+    /// Adds an error.
     pub(crate) fn push(&mut self, error: FieldError) {
         self.found.push(error);
     }
 
-    /// Adds what another rule found.
+    /// Adds another rule's errors.
     pub(crate) fn extend(&mut self, errors: impl IntoIterator<Item = FieldError>) {
         self.found.extend(errors);
     }
 
-    /// How many there are: a rule that must know whether another one found something compares before and after.
+    /// Returns the error count. Comparing it before and after a rule shows whether the rule failed.
     pub(crate) fn len(&self) -> usize {
         self.found.len()
     }
 
-    /// Forgets what was found since there were `len`.
+    /// Discards errors after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.found.truncate(len);
     }
 
-    /// Keeps, of what was found since there were `len`, what passes.
+    /// Filters the errors after the first `len`.
     pub(crate) fn retain(&mut self, len: usize, mut keep: impl FnMut(&FieldError) -> bool) {
         let mut position = 0;
         self.found.retain(|error| {
@@ -55,7 +55,7 @@ impl Errors {
         });
     }
 
-    /// The findings.
+    /// Returns the errors.
     pub(crate) fn into_vec(self) -> Vec<FieldError> {
         self.found
     }

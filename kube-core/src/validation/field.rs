@@ -10,7 +10,7 @@ use apimachinery::{
 
 use super::Errors;
 
-/// A cursor: a value, which may be absent, and its path. Absent and null are the same, as they are for upstream.
+/// A cursor: a possibly absent value and its path. As upstream, absent and null are equivalent.
 ///
 /// ```text
 /// fn toleration(toleration: &Field<'_>, errors: &mut Errors) {
@@ -28,71 +28,71 @@ pub(crate) struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// The object itself.
+    /// Creates a field for the object's root.
     pub(crate) fn root(object: &'a Value) -> Self {
         Field { value: object, path: Path::ROOT }
     }
 
-    /// A value at a path of its own.
+    /// Creates a field with an explicit path.
     pub(crate) fn new(value: Option<&'a Value>, path: Path<'a>) -> Self {
         Field { value: value.unwrap_or(&Value::Null), path }
     }
 
-    /// A member.
+    /// Returns a member.
     pub(crate) fn at<'b>(&'b self, member: &'b str) -> Field<'b> {
         Field::new(self.value.get(member), self.path.field(member))
     }
 
-    /// A value of a map, named as upstream does: `labels[key]`.
+    /// Returns a map value, with upstream's path notation: `labels[key]`.
     pub(crate) fn key<'b>(&'b self, key: &'b str) -> Field<'b> {
         Field::new(self.value.get(key), self.path.key(key))
     }
 
-    /// An item of a list.
+    /// Returns a list item.
     pub(crate) fn index(&self, index: usize) -> Field<'_> {
         Field::new(self.items().get(index), self.path.index(index))
     }
 
-    /// Another value that is reported at this place.
+    /// Returns a field with the same path and another value.
     pub(crate) fn with<'b>(&'b self, value: &'b Value) -> Field<'b> {
         Field { value, path: self.path }
     }
 
-    /// Every item of the list, in order.
+    /// Visits each list item in order.
     pub(crate) fn each(&self, mut rule: impl FnMut(Field<'_>)) {
         for (i, item) in self.items().iter().enumerate() {
             rule(Field { value: item, path: self.path.index(i) });
         }
     }
 
-    /// Every entry of the map, in order of keys, at `path[key]`.
+    /// Visits each map entry in key order, at `path[key]`.
     pub(crate) fn each_key(&self, mut rule: impl FnMut(&str, Field<'_>)) {
         for (key, value) in self.value.as_object().into_iter().flatten() {
             rule(key, Field { value, path: self.path.key(key) });
         }
     }
 
-    /// The keys of the map, in order.
+    /// Returns the map's keys in order.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.value.as_object().into_iter().flat_map(|map| map.keys()).map(|key| key.as_str())
     }
 
-    /// The value; null if absent.
+    /// Returns the value; null if absent.
     pub(crate) fn value(&self) -> &'a Value {
         self.value
     }
 
-    /// The path.
+    /// Returns the path.
     pub(crate) fn path(&self) -> &Path<'a> {
         &self.path
     }
 
-    /// Whether there is a value. What Go holds by a pointer is set even when it is empty.
+    /// Returns whether there is a value. A Go pointer field is set even when empty.
     pub(crate) fn is_set(&self) -> bool {
         !self.value.is_null()
     }
 
-    /// Whether there is nothing: no value, an empty text, list or map.
+    /// Returns whether the value is absent or an empty string, list or map.
     pub(crate) fn is_empty(&self) -> bool {
         match self.value {
             Value::Null => true,
@@ -103,32 +103,32 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// The text; empty if absent.
+    /// Returns the string; empty if absent.
     pub(crate) fn text(&self) -> &'a str {
         self.value.as_str().unwrap_or_default()
     }
 
-    /// The whole number, if there is one.
+    /// Returns the integer, if any.
     pub(crate) fn int(&self) -> Option<i64> {
         self.value.as_i64()
     }
 
-    /// The whole number; zero if absent.
+    /// Returns the integer; zero if absent.
     pub(crate) fn int_or_zero(&self) -> i64 {
         self.int().unwrap_or_default()
     }
 
-    /// Whether it is there and true.
+    /// Returns whether the value is present and true.
     pub(crate) fn is_true(&self) -> bool {
         self.value.as_bool() == Some(true)
     }
 
-    /// The items of the list; none if absent.
+    /// Returns the list items; empty if absent.
     pub(crate) fn items(&self) -> &'a [Value] {
         self.value.as_array().unwrap_or_default()
     }
 
-    /// How many items or entries there are.
+    /// Returns the number of items or entries.
     pub(crate) fn len(&self) -> usize {
         match self.value {
             Value::Array(items) => items.len(),
@@ -137,63 +137,63 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// Whether both hold the same; absent, null and empty are.
+    /// Returns whether the values are equal, treating absent, null and empty alike.
     pub(crate) fn same(&self, other: &Field<'_>) -> bool {
         self.value.semantic_eq(other.value)
     }
 }
 
-/// Findings about this field.
+/// Error reporting.
 impl Field<'_> {
-    /// `Required value: detail`
+    /// Reports `Required value: detail`.
     pub(crate) fn required(&self, detail: impl Into<String>, errors: &mut Errors) {
         errors.push(FieldError::required(self, detail));
     }
 
-    /// `Invalid value: VALUE: detail`
+    /// Reports `Invalid value: VALUE: detail`.
     pub(crate) fn invalid(&self, detail: impl Into<String>, errors: &mut Errors) {
         errors.push(FieldError::invalid(self, self.value, detail));
     }
 
-    /// `Invalid value: VALUE: detail`, of another value than the one here.
+    /// Reports `Invalid value: VALUE: detail` with a different value.
     pub(crate) fn invalid_as(&self, shown: impl Into<BadValue>, detail: impl Into<String>, errors: &mut Errors) {
         errors.push(FieldError::invalid(self, shown, detail));
     }
 
-    /// `Forbidden: detail`
+    /// Reports `Forbidden: detail`.
     pub(crate) fn forbidden(&self, detail: impl Into<String>, errors: &mut Errors) {
         errors.push(FieldError::forbidden(self, detail));
     }
 
-    /// `Duplicate value: VALUE`
+    /// Reports `Duplicate value: VALUE`.
     pub(crate) fn duplicate(&self, errors: &mut Errors) {
         errors.push(FieldError::duplicate(self, self.value));
     }
 
-    /// `Duplicate value: VALUE`, of a value that is shown another way.
+    /// Reports `Duplicate value: VALUE` with a custom rendering of the value.
     pub(crate) fn duplicate_as(&self, shown: BadValue, errors: &mut Errors) {
         errors.push(FieldError::duplicate(self, shown));
     }
 
-    /// `Not found: VALUE`
+    /// Reports `Not found: VALUE`.
     pub(crate) fn not_found(&self, errors: &mut Errors) {
         errors.push(FieldError::not_found(self, self.value));
     }
 
-    /// `Unsupported value: VALUE: supported values: …`, in the order given.
+    /// Reports `Unsupported value: VALUE: supported values: …`, in the order given.
     pub(crate) fn not_supported(&self, supported: &[&str], errors: &mut Errors) {
         errors.push(FieldError::not_supported(self, self.shown_text(), supported));
     }
 
-    /// An absent text is shown as an empty one.
+    /// Returns the value for an error, showing an absent string as empty.
     fn shown_text(&self) -> BadValue {
         if self.value.is_null() { BadValue::from("") } else { BadValue::from(self.value) }
     }
 }
 
-/// Plain rules.
+/// Basic checks.
 impl Field<'_> {
-    /// Whether the text is there; reports one that is not.
+    /// Returns whether the string is non-empty, and reports it as required if not.
     pub(crate) fn is_given(&self, errors: &mut Errors) -> bool {
         if self.is_empty() {
             self.required("", errors);
@@ -201,56 +201,56 @@ impl Field<'_> {
         !self.is_empty()
     }
 
-    /// The text follows a rule that answers what is wrong with it.
+    /// Validates the string with a rule that returns error messages.
     pub(crate) fn check(&self, rule: impl Fn(&str) -> Vec<String>, errors: &mut Errors) {
         for message in rule(self.text()) {
             errors.push(FieldError::invalid(self, self.shown_text(), message));
         }
     }
 
-    /// The text is one of a few.
+    /// Checks that the string is a supported value.
     pub(crate) fn one_of(&self, supported: &[&str], errors: &mut Errors) {
         if !supported.contains(&self.text()) {
             self.not_supported(supported, errors);
         }
     }
 
-    /// The text is there, and one of a few.
+    /// Checks that the string is present and a supported value.
     pub(crate) fn required_one_of(&self, supported: &[&str], errors: &mut Errors) {
         if self.is_given(errors) {
             self.one_of(supported, errors);
         }
     }
 
-    /// The number, if there is one, is not negative.
+    /// Checks that the number, if set, is not negative.
     pub(crate) fn non_negative(&self, errors: &mut Errors) {
         if self.int().is_some_and(|n| n < 0) {
             self.invalid("must be greater than or equal to 0", errors);
         }
     }
 
-    /// None of these members is negative.
+    /// Checks that none of these members is negative.
     pub(crate) fn none_negative(&self, members: &[&str], errors: &mut Errors) {
         for member in members {
             self.at(member).non_negative(errors);
         }
     }
 
-    /// The number, 0 if absent, is at most another one, which `detail` names.
+    /// Checks that the number (0 if absent) is at most `other`, which `detail` names.
     pub(crate) fn at_most(&self, other: i64, detail: &str, errors: &mut Errors) {
         if self.int_or_zero() > other {
             self.invalid_as(self.int_or_zero(), detail, errors);
         }
     }
 
-    /// The number, if there is one, is at most another one, which `detail` names.
+    /// Checks that the number, if set, is at most `other`, which `detail` names.
     pub(crate) fn at_most_if_set(&self, other: i64, detail: &str, errors: &mut Errors) {
         if self.is_set() {
             self.at_most(other, detail, errors);
         }
     }
 
-    /// The texts of the list are each there once; reports those that come again.
+    /// Reports duplicate strings in the list.
     pub(crate) fn unique_texts(&self, errors: &mut Errors) {
         let mut seen = std::collections::HashSet::new();
         for (i, item) in self.items().iter().enumerate() {
@@ -260,7 +260,7 @@ impl Field<'_> {
         }
     }
 
-    /// The value is the old one.
+    /// Checks that the value is unchanged.
     pub(crate) fn immutable(&self, old: &Field<'_>, errors: &mut Errors) {
         if !self.same(old) {
             self.invalid("field is immutable", errors);

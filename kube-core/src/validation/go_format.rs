@@ -9,20 +9,20 @@ use apimachinery::{
     schema::{Schema, Shape, builtin},
 };
 
-/// What a member is in Go, which says how it looks when it is not set.
+/// A member's Go type, which determines how it is shown when unset.
 #[derive(Clone, Copy)]
 pub(crate) enum Go {
-    /// A pointer, a list or a map of what has JSON names: `null` when unset.
+    /// A pointer, list or map of types with JSON names: `null` when unset.
     Plain,
-    /// A text: `""` when unset.
+    /// A string: `""` when unset.
     Text,
     /// A number: 0 when unset.
     Number,
-    /// A truth value: false when unset.
+    /// A boolean: false when unset.
     Bool,
     /// A label selector, or `null`.
     Selector,
-    /// A struct that is always there.
+    /// A struct that is always present.
     Struct(&'static [Member]),
     /// A pointer to a struct.
     Pointer(&'static [Member]),
@@ -30,25 +30,25 @@ pub(crate) enum Go {
     List(&'static [Member]),
 }
 
-/// A member: its name in Go, its name in the API, what it is.
+/// A member's Go name, API name and type.
 #[derive(Clone, Copy)]
 pub(crate) struct Member(pub(crate) &'static str, pub(crate) &'static str, pub(crate) Go);
 
-/// The value as Go shows a struct with these members.
+/// Formats the value as Go does a struct with these members.
 pub(crate) fn shown(value: &Value, members: &[Member]) -> BadValue {
     let mut out = String::new();
     write_struct(value, members, &mut out);
     BadValue::verbatim(out)
 }
 
-/// A label selector as Go shows it: it has names in JSON, in an order of their own.
+/// Formats a label selector as Go does, with its JSON names in their own order.
 pub(crate) fn shown_selector(selector: &Value) -> BadValue {
     let mut out = String::new();
     write_selector(selector, &mut out);
     BadValue::verbatim(out)
 }
 
-/// A value of a type that has names in JSON, or a list of such values, with the members in the order of the type's.
+/// Formats a value, or list of values, of a type with JSON names, in the type's field order.
 pub(crate) fn shown_of(name: &str, value: &Value) -> BadValue {
     let mut out = String::new();
     match (builtin::by_name(name), value) {
@@ -68,7 +68,7 @@ pub(crate) fn shown_of(name: &str, value: &Value) -> BadValue {
     BadValue::verbatim(out)
 }
 
-/// The numbers of protobuf stand in the order in which Go has the members.
+/// Writes members by protobuf field number, which matches Go's field order.
 fn write_typed(schema: &Schema, value: &Value, out: &mut String) {
     let (Some(object), Some(map)) = (schema.resolve().as_object(), value.as_object()) else {
         return write_items(schema, value, out);
@@ -156,7 +156,7 @@ fn write_selector(selector: &Value, out: &mut String) {
     out.push('}');
 }
 
-/// Why a text is no number of 64 bits, in Go's words.
+/// Returns Go's error message if a string is not a 64-bit integer.
 pub(crate) fn not_an_int64(text: &str) -> Option<String> {
     let error = text.parse::<i64>().err()?;
     let why = match error.kind() {

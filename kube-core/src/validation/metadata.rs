@@ -65,7 +65,7 @@ const LOOKS: &[(MetadataRevalidation, &[&str])] = &[
     ),
 ];
 
-/// What a kind's rules of updates look at in the metadata.
+/// Returns which metadata a kind revalidates on update.
 pub(crate) fn metadata_revalidation(group: &str, kind: &str) -> MetadataRevalidation {
     let is_named = |name: &&str| name.split_once('/') == Some((group, kind));
     let found = LOOKS.iter().find(|(_, kinds)| kinds.iter().any(is_named));

@@ -1,8 +1,8 @@
 //! Building blocks for per-kind validation.
 //!
-//! A rule is a function of a [`Field`] (a value and where it stands) and of [`Errors`] (what was found so far). Rules run on
-//! the storage version, defaulted, after the rules of metadata; the order of the findings is the order in which clients see
-//! them, and upstream's. Walking costs no allocation; text is made only for an error.
+//! A rule is a function of a [`Field`] (a value and its path) and [`Errors`] (the errors so far). Rules run on the
+//! defaulted storage version, after metadata validation. Clients see errors in the order they are found, which matches
+//! upstream. Traversal does not allocate; strings are built only for errors.
 
 mod addresses;
 mod errors;

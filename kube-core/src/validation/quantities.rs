@@ -7,9 +7,9 @@ use apimachinery::{
 
 use super::{Errors, Field};
 
-/// What containers ask for.
+/// Compute resources that containers request.
 const COMPUTE: &[&str] = &["cpu", "memory", "ephemeral-storage"];
-/// What a quota may count of that.
+/// Quota names for compute resources.
 const COMPUTE_QUOTA: &[&str] = &[
     "requests.cpu",
     "requests.memory",
@@ -18,7 +18,7 @@ const COMPUTE_QUOTA: &[&str] = &[
     "limits.memory",
     "limits.ephemeral-storage",
 ];
-/// Objects that a quota may count: whole numbers.
+/// Object counts that a quota can track, which must be integers.
 const OBJECTS: &[&str] = &[
     "pods",
     "resourcequotas",
@@ -30,10 +30,10 @@ const OBJECTS: &[&str] = &[
     "services.nodeports",
     "services.loadbalancers",
 ];
-/// Storage.
+/// Storage resources.
 const STORAGE: &[&str] = &["storage", "requests.storage"];
 
-/// Whether the resource is memory in large pages.
+/// Returns whether the resource is huge pages.
 pub(crate) fn is_huge_pages(name: &str) -> bool {
     name.starts_with("hugepages-")
 }
@@ -46,7 +46,7 @@ fn is_one_of(name: &str, lists: &[&[&str]]) -> bool {
     lists.iter().any(|list| list.contains(&name))
 }
 
-/// Whether the project itself names the resource so that quotas can count it.
+/// Returns whether this is a standard quota resource.
 pub(crate) fn is_quota_resource(name: &str) -> bool {
     is_one_of(name, &[COMPUTE, COMPUTE_QUOTA, OBJECTS, &STORAGE[1..]]) || is_huge_pages_of_quota(name)
 }
@@ -55,22 +55,22 @@ fn is_standard(name: &str) -> bool {
     is_one_of(name, &[COMPUTE, COMPUTE_QUOTA, OBJECTS, STORAGE]) || is_huge_pages_of_quota(name)
 }
 
-/// Whether the project itself names the resource.
+/// Returns whether Kubernetes itself defines the resource.
 pub(crate) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-/// Whether somebody else names the resource.
+/// Returns whether a third party defines the resource.
 pub(crate) fn is_extended_resource(name: &str) -> bool {
     !is_native(name) && !name.starts_with("requests.") && names::qualified_name(&format!("requests.{name}")).is_empty()
 }
 
-/// Whether more may be promised of it than there is.
+/// Returns whether the resource can be overcommitted.
 pub(crate) fn may_be_overcommitted(name: &str) -> bool {
     is_native(name) && !is_huge_pages(name)
 }
 
-/// An entry of a list of resources at its place: the name of any resource. Answers whether it is one.
+/// Validates the name of a resource list entry. Returns whether it is valid.
 pub(crate) fn resource_name(entry: &Field<'_>, name: &str, errors: &mut Errors) -> bool {
     let mut messages = names::qualified_name(name);
     if messages.is_empty() && !name.contains('/') && !is_standard(name) {
@@ -83,7 +83,7 @@ pub(crate) fn resource_name(entry: &Field<'_>, name: &str, errors: &mut Errors) 
     is_one
 }
 
-/// The name of a resource that a container can have.
+/// Validates a container resource name.
 pub(crate) fn container_resource_name(entry: &Field<'_>, name: &str, errors: &mut Errors) {
     resource_name(entry, name, errors);
     if !name.contains('/') {
@@ -95,7 +95,7 @@ pub(crate) fn container_resource_name(entry: &Field<'_>, name: &str, errors: &mu
     }
 }
 
-/// The name of a resource that a quota can count.
+/// Validates a quota resource name.
 pub(crate) fn quota_resource_name(entry: &Field<'_>, name: &str, errors: &mut Errors) {
     resource_name(entry, name, errors);
     if !name.contains('/') && !is_quota_resource(name) {
@@ -103,12 +103,12 @@ pub(crate) fn quota_resource_name(entry: &Field<'_>, name: &str, errors: &mut Er
     }
 }
 
-/// An amount of the resource: not negative, and whole where things are counted.
+/// Validates a resource quantity: non-negative, and an integer for countable resources.
 pub(crate) fn resource_amount(entry: &Field<'_>, name: &str, errors: &mut Errors) {
     amount(entry, name, &entry.quantity(), errors);
 }
 
-/// The same of an amount that has been read.
+/// Like `resource_amount`, for a parsed quantity.
 pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &mut Errors) {
     if amount.sign() < 0 {
         entry.invalid_as(amount.text(), "must be greater than or equal to 0", errors);
@@ -119,12 +119,12 @@ pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &
 }
 
 impl Field<'_> {
-    /// The quantity; none is 0. A malformed one does not get past the decoder.
+    /// Returns the quantity; 0 if absent. The decoder rejects malformed ones.
     pub(crate) fn quantity(&self) -> Quantity {
         Quantity::from_value(self.value()).unwrap_or_default()
     }
 
-    /// The quantity as it is shown.
+    /// Returns the quantity formatted for display.
     pub(crate) fn quantity_text(&self) -> Str {
         self.quantity().text()
     }

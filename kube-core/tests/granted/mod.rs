@@ -1,4 +1,4 @@
-//! The RBAC authorizer over roles and bindings in memory.
+//! The RBAC authorizer over in-memory roles and bindings.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use registry::{
 };
 use storage::{Expect, Memory, Store};
 
-/// The authorizer, and the registries that it reads: of cluster roles, their bindings, roles, their bindings.
+/// The authorizer and its registries: cluster roles, cluster role bindings, roles and role bindings.
 pub(crate) struct Granted {
     pub(crate) rbac: Arc<Rbac>,
     pub(crate) registries: [Arc<Registry>; 4],
@@ -45,7 +45,7 @@ impl Granted {
     }
 }
 
-/// A role of a namespace, or a cluster role, that allows verbs on resources of one group.
+/// Builds a role or cluster role that allows verbs on resources of one group.
 pub(crate) fn role(namespace: Option<&str>, name: &str, verbs: &[&str], group: &str, resources: &[&str]) -> Value {
     let texts = |texts: &[&str]| texts.iter().map(|text| Value::from(*text)).collect::<Vec<_>>();
     let rule = apimachinery::object! {
@@ -57,7 +57,7 @@ pub(crate) fn role(namespace: Option<&str>, name: &str, verbs: &[&str], group: &
     role
 }
 
-/// A binding of a role to a user or group; `role` begins with its kind: `Role/reader`.
+/// Builds a binding of a role to a user or group. `role` is prefixed with its kind: `Role/reader`.
 pub(crate) fn binding(namespace: Option<&str>, name: &str, role: &str, subject: &str) -> Value {
     let (role_kind, role_name) = role.split_once('/').expect("kind and name");
     let (subject_kind, subject_name) = subject.split_once('/').expect("kind and name");

@@ -1,5 +1,4 @@
-//! A store as one over a network can be at its worst: it answers at once or late, and tells caches of changes only when it is
-//! let to.
+//! A worst-case networked store: it responds immediately or late, and notifies caches of changes only when allowed.
 
 use std::{
     sync::{Arc, Mutex},
@@ -10,15 +9,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error, Event, Expect, KeyValue, Memory, Range, RangeResult, Revision, Sink, Store, Watch};
 
-/// One server's connection to a store that others use, too.
+/// One server's connection to a shared store.
 pub(crate) struct Late {
     memory: Arc<Memory>,
-    /// So many others get a turn before a request is done.
+    /// Number of times a request yields before completing.
     takes: usize,
     feeds: Arc<Mutex<Feeds>>,
 }
 
-/// Events on their way to caches.
+/// Events awaiting delivery to caches.
 #[derive(Default)]
 struct Feeds {
     is_held: bool,
@@ -40,7 +39,7 @@ impl Sink for Feed {
     }
 
     fn progress(&self, revision: Revision) {
-        // Progress is told in line with events.
+        // Progress is delivered in order with events.
         if self.feeds.lock().expect("sound").held.is_empty() {
             self.to.progress(revision);
         }
@@ -52,17 +51,17 @@ impl Sink for Feed {
 }
 
 impl Late {
-    /// A connection whose requests let so many others go first.
+    /// Creates a connection whose requests yield `takes` times.
     pub(crate) fn new(memory: &Arc<Memory>, takes: usize) -> Arc<Self> {
         Arc::new(Late { memory: memory.clone(), takes, feeds: Arc::default() })
     }
 
-    /// Tells caches nothing from now on.
+    /// Stops delivering events to caches.
     pub(crate) fn hold(&self) {
         self.feeds.lock().expect("sound").is_held = true;
     }
 
-    /// Tells caches the next of the changes that were held back.
+    /// Delivers the next held change to caches.
     pub(crate) fn tell_one(&self) {
         let mut feeds = self.feeds.lock().expect("sound");
         if !feeds.held.is_empty() {

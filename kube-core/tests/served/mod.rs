@@ -1,4 +1,4 @@
-//! A built-in kind, its objects in memory, and the handlers that a request for it reaches.
+//! A built-in kind with in-memory objects and its request handlers.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use registry::{
 };
 use storage::{Expect, Memory, Store};
 
-/// What serves the kind.
+/// A test server for the kind.
 pub(crate) struct Served {
     entries: Vec<Arc<TableEntry>>,
 }
@@ -31,7 +31,7 @@ impl Served {
         Self::start_with(group, plural, objects, |_, stored| stored).await
     }
 
-    /// [`Served::start`] with what `change` makes of the bytes that are stored of each object.
+    /// Like [`Served::start`], but applies `change` to each object's stored bytes.
     pub(crate) async fn start_with(
         group: &str,
         plural: &str,
@@ -55,7 +55,7 @@ impl Served {
         Served { entries: entries(rows, &backing.settings, &registries, &Endpoints::new()) }
     }
 
-    /// What a GET of a path answers to a client that accepts `accept`.
+    /// Returns the response to a GET of a path with the given `accept` header.
     pub(crate) async fn get(&self, path: &str, accept: &str) -> Response {
         let uri: Uri = path.parse().expect("a path");
         let mut headers = HeaderMap::new();
@@ -68,7 +68,7 @@ impl Served {
     }
 }
 
-/// All bytes of an answer.
+/// Collects a response body.
 pub(crate) async fn bytes(response: Response) -> Bytes {
     response.into_body().collect().await.expect("no error").to_bytes()
 }

@@ -16,7 +16,7 @@ fn text<'a>(value: &'a Value, key: &str) -> &'a str {
     value.str_at(&[key]).unwrap_or_default()
 }
 
-/// What is wrong with additionalPrinterColumns.
+/// Validates additionalPrinterColumns.
 pub(super) fn columns(columns: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let list = columns.as_array().unwrap_or_default();
     list.iter().enumerate().flat_map(|(i, c)| column(c, &at.index(i))).collect()
@@ -50,7 +50,7 @@ fn simple_path(path: &str, at: &Path<'_>) -> Option<FieldError> {
     (!path.starts_with('.')).then(|| FieldError::invalid(at, path, "must be a simple json path starting with ."))
 }
 
-/// What is wrong with subresources.
+/// Validates subresources.
 pub(super) fn subresources(subresources: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let Some(scale) = subresources.get("scale").filter(|s| s.as_object().is_some()) else { return Vec::new() };
     let mut errors = Vec::new();
@@ -83,10 +83,10 @@ fn path_below(path: &str, below: &str, at: &Path<'_>) -> Option<FieldError> {
     })
 }
 
-/// How many fields may be selected by.
+/// The maximum number of selectable fields.
 const MAX_FIELDS: usize = 8;
 
-/// What is wrong with selectableFields.
+/// Validates selectableFields.
 pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut seen: HashSet<Vec<Segment>> = HashSet::new();

@@ -22,13 +22,13 @@ fn review_versions(definition: &Value) -> Vec<Str> {
     list.unwrap_or_default().iter().filter_map(|v| v.as_shared_str().cloned()).collect()
 }
 
-/// Whether a definition names a review version that is known (or none at all).
+/// Returns whether a CRD lists a known review version, or none at all.
 pub(super) fn knows_a_review_version(definition: &Value) -> bool {
     let versions = review_versions(definition);
     versions.is_empty() || versions.iter().any(|v| KNOWN.contains(&v.as_str()))
 }
 
-/// Whether the caBundle holds no certificate that can be read.
+/// Returns whether the caBundle contains no parsable certificate.
 pub(super) fn has_bad_ca_bundle(definition: &Value) -> bool {
     ca_bundle(definition).is_some_and(|bundle| !is_pem(bundle))
 }
@@ -43,7 +43,7 @@ fn is_pem(bundle: &str) -> bool {
     text.windows(27).any(|w| w == b"-----BEGIN CERTIFICATE-----")
 }
 
-/// What is wrong with the conversion. Upstream's internal form has other names for the parts than the API.
+/// Validates the conversion. Field names in upstream's internal form differ from the API's.
 pub(super) fn errors(definition: &Value, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let Some(conversion) = definition.at(&["spec", "conversion"]).filter(|c| c.as_object().is_some()) else {
         return Vec::new();

@@ -4,7 +4,7 @@ use apimachinery::{Value, schema::structural};
 
 use crate::definition::view::Definition;
 
-/// What all versions have in common; `None` where they differ (or where none has it).
+/// The parts common to all versions; `None` where they differ or no version has one.
 pub(super) struct Parts<'a> {
     pub(super) schema: Option<&'a Value>,
     pub(super) subresources: Option<&'a Value>,
@@ -27,7 +27,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// A version's part that is not hoisted.
+    /// Returns a version's part unless it is hoisted.
     pub(super) fn own<'v>(&self, version: &'v Value, key: &str) -> Option<&'v Value> {
         let hoisted = match key {
             "schema" => self.schema,
@@ -38,7 +38,7 @@ impl<'a> Parts<'a> {
         if hoisted.is_some() { None } else { part(version, key) }
     }
 
-    /// `spec.versions` as upstream prints the internal form.
+    /// Formats `spec.versions` as upstream prints the internal form.
     pub(super) fn versions_text(&self, definition: &Value) -> String {
         let versions = Definition(definition).versions().map(|v| self.version_text(v.0));
         let all: Vec<String> = versions.collect();
@@ -83,8 +83,8 @@ fn part<'v>(version: &'v Value, key: &str) -> Option<&'v Value> {
     })
 }
 
-/// Whether two parts are one: as for upstream's types, lists and maps that are empty are absent ones, but a struct that is there is
-/// not. What may be any JSON is compared as it stands.
+/// Returns whether two parts are equal. As in upstream's types, empty lists and maps equal absent ones, but an empty
+/// struct does not. Arbitrary JSON is compared verbatim.
 fn is_same(a: &Value, b: &Value, maps: bool) -> bool {
     const MAPS: [&str; 4] = ["properties", "patternProperties", "definitions", "dependencies"];
     let is_absent = |key: &str, value: &Value| match value {

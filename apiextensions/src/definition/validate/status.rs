@@ -7,17 +7,17 @@ use apimachinery::{Str, Value, meta::field_error::FieldError, value::Path};
 use super::well_formed;
 use crate::definition::view::Definition;
 
-/// The annotation by which a CRD in a protected group says that its API was reviewed.
+/// The annotation that records the API review of a CRD in a protected group.
 const APPROVAL: &str = "api-approved.kubernetes.io";
 const POLICY: &str = "https://github.com/kubernetes/enhancements/pull/1111";
 
-/// What is wrong with a status.
+/// Validates a status.
 pub(crate) fn status(definition: &Value) -> Vec<FieldError> {
     let status = Path::ROOT.field("status");
     well_formed(&Definition(definition).accepted_names(), &status.field("acceptedNames"))
 }
 
-/// Versions that objects may be stored in must stay in the spec.
+/// Validates that every version objects may be stored in remains in the spec.
 pub(super) fn stored_versions(definition: &Value) -> Vec<FieldError> {
     let status = Path::ROOT.field("status");
     let at = status.field("storedVersions");
@@ -45,20 +45,20 @@ pub(super) fn stored_versions(definition: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// Whether a CRD of a protected group was approved.
+/// The approval state of a CRD in a protected group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Approval {
-    /// Nobody says so.
+    /// No approval is declared.
     Missing,
-    /// By the review of this address.
+    /// Approved by the review at this URL.
     Approved(String),
-    /// It says that it was not, and why.
+    /// Explicitly unapproved, with the reason.
     Bypassed(String),
-    /// The annotation says nothing that can be understood.
+    /// A malformed annotation.
     Invalid,
 }
 
-/// The approval of a CRD; `None` if its group is not protected.
+/// Returns a CRD's approval state; `None` if its group is not protected.
 pub(crate) fn approval_of(definition: &Value) -> Option<Approval> {
     let group = Definition(definition).group();
     let protected = ["k8s.io", "kubernetes.io"];
@@ -74,7 +74,7 @@ pub(crate) fn approval_of(definition: &Value) -> Option<Approval> {
     })
 }
 
-/// Whether Go's url.Parse finds a scheme and a host.
+/// Returns whether Go's url.Parse finds a scheme and a host.
 fn is_url(text: &str) -> bool {
     let Some((scheme, rest)) = text.split_once("://") else { return false };
     let mut letters = scheme.bytes();
@@ -85,7 +85,7 @@ fn is_url(text: &str) -> bool {
     good_scheme && !host.is_empty() && !host.contains(' ') && !controls
 }
 
-/// What upstream says of an approval that is not one.
+/// Returns upstream's message for a missing or invalid approval.
 pub(crate) fn approval_problem(approval: &Approval) -> Option<String> {
     match approval {
         Approval::Approved(_) | Approval::Bypassed(_) => None,

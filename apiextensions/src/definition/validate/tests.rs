@@ -1,10 +1,10 @@
-//! Validation of definitions, by example.
+//! Example-based tests of CRD validation.
 
 use apimachinery::{Value, codec::json};
 
 use super::{create, update};
 
-/// A definition of one version; `spec` are members beside the usual ones, `schema` is its schema.
+/// Builds a single-version CRD with the extra members `spec` and the given `schema`.
 fn definition(spec: &str, schema: &str) -> Value {
     let text = format!(
         r#"{{"metadata":{{"name":"maps.e.dev"}},"spec":{{"group":"e.dev","scope":"Namespaced",
@@ -81,7 +81,7 @@ fn an_update_keeps_what_was_stored_when_rules_were_fewer() {
     };
     let at = |rest: &str| format!("spec.validation.openAPIV3Schema{rest}");
     let of = |property: &str| format!(r#"{{"type":"object","properties":{{"a":{property}}}}}"#);
-    // The same fault again, elsewhere too, is let be; one that is new is not.
+    // An existing violation is tolerated, even in another place; a new one is not.
     for (fault, other, told) in [
         (
             r#"{"type":"array","x-kubernetes-list-type":"set","items":{"type":"object"}}"#,
@@ -99,7 +99,7 @@ fn an_update_keeps_what_was_stored_when_rules_were_fewer() {
         check(("", &of(fault)), &of(other), &[]);
         check(("", &of(r#"{"type":"string"}"#)), &of(fault), &[&at(told)]);
     }
-    // A schema that is not structural may stay so as long as unknown fields are kept and nothing asks for more.
+    // A non-structural schema may stay so while unknown fields are preserved and nothing requires more.
     let kept = r#""preserveUnknownFields":true,"#;
     let loose = r#"{"properties":{"a":{"anyOf":[{"type":"string"}]}}}"#;
     check((kept, loose), r#"{"properties":{"a":{"anyOf":[{"type":"integer"}]}}}"#, &[]);
@@ -125,7 +125,7 @@ fn versions_have_schemas() {
     assert_eq!(texts(update(&without("{}", true), &without("{}", true))), [] as [&str; 0]);
 }
 
-/// A definition with two versions, whose schemas differ.
+/// Builds a CRD with two versions whose schemas differ.
 fn two_versions(first: &str, second: &str) -> Value {
     let mut definition = definition("", first);
     let text = format!(r#"{{"name":"v2","served":true,"storage":false,"schema":{{"openAPIV3Schema":{second}}}}}"#);
@@ -146,7 +146,7 @@ fn what_versions_share_is_named_once() {
     let why = "type: Required value: must not be empty for specified object fields";
     check(bad, bad, &[&format!("spec.validation.openAPIV3Schema.properties[a].{why}")]);
     check(bad, r#"{"type":"object"}"#, &[&format!("spec.versions[0].schema.openAPIV3Schema.properties[a].{why}")]);
-    // Lists and maps that are empty are absent ones, a struct that is there is not.
+    // Empty lists and maps count as absent; an empty struct does not.
     check(
         bad,
         &bad.replace(r#"{}"#, r#"{"properties":{},"required":[]}"#),

@@ -17,7 +17,7 @@ use crate::{
     definition::view::{Definition, Version},
 };
 
-/// What is wrong with a version's deprecation.
+/// Validates a version's deprecation.
 pub(super) fn deprecation(version: Version<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let Some(warning) = version.deprecation_warning() else { return Vec::new() };
     let mut problems = Vec::new();
@@ -40,7 +40,7 @@ pub(super) fn deprecation(version: Version<'_>, at: &Path<'_>) -> Vec<FieldError
     problems.into_iter().map(|why| FieldError::invalid(at, warning, why)).collect()
 }
 
-/// What is wrong with the parts that a version does not share with the others.
+/// Validates the parts that a version does not share with the others.
 pub(super) fn own_parts(version: Version<'_>, parts: &Parts<'_>, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let own = |key: &str| parts.own(version.0, key);
@@ -61,7 +61,7 @@ pub(super) fn own_parts(version: Version<'_>, parts: &Parts<'_>, rules: &Rules<'
     errors
 }
 
-/// What is wrong with what all versions share.
+/// Validates the parts that all versions share.
 pub(super) fn common_parts(definition: &Value, parts: &Parts<'_>, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     if let Some(schema) = parts.schema {
@@ -83,14 +83,14 @@ pub(super) fn common_parts(definition: &Value, parts: &Parts<'_>, rules: &Rules<
     errors
 }
 
-/// What is known of a schema that is judged.
+/// The context for validating a schema.
 struct Judged {
     status_subresource: bool,
-    /// It is not new.
+    /// Whether the schema is unchanged.
     kept: bool,
 }
 
-/// What is wrong with a `schema` (a CustomResourceValidation).
+/// Validates a `schema` (a CustomResourceValidation).
 fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_>) -> Vec<FieldError> {
     let Some(props) = schema.get("openAPIV3Schema").filter(|s| s.as_object().is_some()) else { return Vec::new() };
     let at = at.field("openAPIV3Schema");
@@ -111,7 +111,7 @@ fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_
     errors
 }
 
-/// What is wrong with selectableFields, given the schema that they point into.
+/// Validates selectableFields against the schema they refer to.
 fn field_errors(fields: &Value, schema: Option<&Value>, missing: &str, at: &Path<'_>) -> Vec<FieldError> {
     let Some(schema) = schema else { return vec![FieldError::invalid(at, "", missing)] };
     let props = schema.get("openAPIV3Schema").unwrap_or(&Value::Null);

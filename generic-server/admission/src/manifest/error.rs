@@ -16,35 +16,35 @@ use super::SUFFIX;
 pub struct ManifestError {
     /// `policy` or `webhook`.
     pub of: &'static str,
-    /// Their directory.
+    /// The manifest directory.
     pub directory: PathBuf,
-    /// What is wrong with the first that is wrong.
+    /// The first error found.
     pub fault: Box<ManifestFault>,
 }
 
 /// The cause of a manifest error.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestFault {
-    /// They cannot be read.
+    /// An error reading the manifests.
     #[error("{0}")]
     Read(io::Error),
-    /// Something stands where only the documents of a file are parted.
+    /// Unexpected content on a document separator line.
     #[error("failed to split YAML documents in file {file:?}: invalid Yaml document separator: {separator}")]
     Separator {
         /// The file.
         file: String,
-        /// What stands there.
+        /// The unexpected content.
         separator: String,
     },
-    /// A document of a file, or an object in it.
+    /// An invalid document, or an invalid object in one.
     #[error("error loading {file}: {fault}")]
     Object {
         /// The file.
         file: String,
-        /// What is wrong with it.
+        /// The error.
         fault: ObjectFault,
     },
-    /// A binding is of a policy that is in no file.
+    /// A binding to a policy that no file defines.
     #[error("binding {binding:?} references policy {policy:?} which does not exist in the manifest directory")]
     NoPolicy {
         /// The binding.
@@ -57,32 +57,32 @@ pub enum ManifestFault {
 /// An error in one object of a manifest.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ObjectFault {
-    /// It cannot be decoded.
+    /// A decoding error.
     #[error(transparent)]
     Form(#[from] ConfigError),
-    /// It is an item of a list.
+    /// An error in a list item.
     #[error("failed to decode list item: {0}")]
     Item(Box<ObjectFault>),
-    /// It is of a type that is known and not read here, as Go calls it.
+    /// A known but unsupported type, by its Go name.
     #[error("unsupported resource type *{0}")]
     Unsupported(String),
-    /// Its fields are invalid, in these ways.
+    /// An object with invalid fields.
     #[error("{kind} {name:?}: {}", field_error::aggregate(.errors).unwrap_or_default())]
     Invalid {
         /// Its kind.
         kind: Str,
         /// Its name.
         name: String,
-        /// What is wrong.
+        /// The validation errors.
         errors: Vec<FieldError>,
     },
-    /// It has no name.
+    /// An object without a name.
     #[error("resource in file {file:?} must have a name")]
     NoName {
         /// Its file.
         file: String,
     },
-    /// Its name is not one of files.
+    /// A name without the suffix required in manifests.
     #[error("{name:?} in file {file:?} must have a name ending with {SUFFIX:?}")]
     NameSuffix {
         /// Its name.
@@ -90,17 +90,17 @@ pub enum ObjectFault {
         /// Its file.
         file: String,
     },
-    /// Another one of its kind has its name.
+    /// A name already used by another object of the same kind.
     #[error("duplicate name {name:?} found in file {file:?} (previously seen in {before:?})")]
     Duplicate {
         /// Its name.
         name: String,
         /// Its file.
         file: String,
-        /// The other one's file.
+        /// The other object's file.
         before: String,
     },
-    /// A policy has parameters, which would be in the cluster.
+    /// A policy with parameters, which would depend on cluster state.
     #[error("{kind} {name:?}: spec.paramKind is not supported for static manifests")]
     ParamKind {
         /// Its kind.
@@ -108,13 +108,13 @@ pub enum ObjectFault {
         /// Its name.
         name: String,
     },
-    /// A binding has parameters, which would be in the cluster.
+    /// A binding with parameters, which would depend on cluster state.
     #[error("binding {0:?}: spec.paramRef is not supported for static manifests")]
     ParamRef(String),
-    /// A binding names no policy.
+    /// A binding without a policy name.
     #[error("binding {0:?} must reference a policy (spec.policyName)")]
     NoPolicyName(String),
-    /// A binding names a policy that is none of files.
+    /// A binding whose policy name lacks the manifest suffix.
     #[error("binding {binding:?}: spec.policyName {policy:?} must end with {SUFFIX:?}")]
     PolicySuffix {
         /// The binding.
@@ -122,7 +122,7 @@ pub enum ObjectFault {
         /// The policy.
         policy: String,
     },
-    /// A webhook is not to be found without looking into the cluster.
+    /// A webhook that cannot be located without cluster state.
     #[error("webhook {webhook:?} in {configuration:?} (file {file:?}): {fault}")]
     Client {
         /// The webhook.
@@ -131,7 +131,7 @@ pub enum ObjectFault {
         configuration: String,
         /// Its file.
         file: String,
-        /// Why.
+        /// The reason.
         fault: ClientFault,
     },
 }
@@ -139,10 +139,10 @@ pub enum ObjectFault {
 /// The reason a webhook's address cannot be resolved without cluster state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientFault {
-    /// It is behind a service.
+    /// A service reference.
     #[error("clientConfig.service is not supported for static manifests; use clientConfig.url instead")]
     Service,
-    /// Nothing is said of where it is.
+    /// A missing URL.
     #[error("clientConfig.url is required for static manifests")]
     NoUrl,
 }

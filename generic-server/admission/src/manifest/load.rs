@@ -31,30 +31,30 @@ use super::{
 /// The kinds that a plugin reads.
 pub(super) struct Kinds {
     rows: Vec<Resource>,
-    /// Where upstream has its registry of kinds, as its errors say.
+    /// The source location of upstream's scheme, as shown in its errors.
     registry: &'static str,
 }
 
 /// The objects that a directory holds, by name.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
-    /// Policies, or configurations of webhooks.
+    /// Policies or webhook configurations.
     pub(crate) objects: Vec<Value>,
-    /// Bindings of policies.
+    /// Policy bindings.
     pub(crate) bindings: Vec<Value>,
 }
 
-/// What a document is.
+/// A decoded document.
 enum Decoded<'a> {
     /// Objects of a row.
     Objects(&'a Resource, Vec<Value>),
-    /// A list of anything.
+    /// A list of arbitrary objects.
     List(Value),
-    /// Something that the plugin does not read, as Go calls it.
+    /// A type the plugin does not support, by its Go name.
     Unsupported(String),
 }
 
-/// An object, of its row.
+/// An object with its row.
 struct Read<'a> {
     row: &'a Resource,
     object: Value,
@@ -80,10 +80,10 @@ impl Kinds {
         Kinds { rows, registry }
     }
 
-    /// The objects in files.
+    /// Loads the objects from the files.
     ///
     /// # Errors
-    /// What is wrong with the first one that is wrong, and in which file it stands.
+    /// Reports the first invalid object and the file that contains it.
     pub(super) fn load(&self, files: &Directory) -> Result<Loaded, ManifestFault> {
         let mut loaded = Loaded::default();
         let mut seen: HashMap<(&str, String), &Path> = HashMap::new();
@@ -111,7 +111,7 @@ impl Kinds {
         Ok(loaded)
     }
 
-    /// The objects of a document: itself, or the items of a list.
+    /// Returns a document's objects: the document itself, or the items of a list.
     fn objects(&self, text: &[u8]) -> Result<Vec<Read<'_>>, ObjectFault> {
         self.accepted(self.decoded(text)?)
     }
@@ -162,7 +162,7 @@ impl Kinds {
             namespace: "",
             subresource: "",
             user: &user,
-            // That such names are kept for files is no rule of files.
+            // The rule that reserves these names for manifests does not apply to manifests.
             features: &Features::default(),
         };
         let errors = findings_of_new(row, &cx, &object);
@@ -191,10 +191,10 @@ fn shape(untyped: &Untyped) -> Option<&'static Schema> {
     builtin::schema_of(GvkRef::new(group, version, &untyped.kind))
 }
 
-/// The documents of a file, one after the other.
+/// Splits a file into its documents.
 ///
 /// # Errors
-/// What stands where they are parted and does not belong there.
+/// Returns the unexpected content that follows a document separator.
 fn documents(text: &[u8]) -> Result<Vec<&[u8]>, Cow<'_, str>> {
     let (mut documents, mut start, mut at) = (Vec::new(), 0, 0);
     for line in text.split_inclusive(|byte| *byte == b'\n') {
@@ -236,7 +236,7 @@ fn check_name<'a, 'f>(
     }
 }
 
-/// What would have to be looked for in the cluster is no part of a manifest.
+/// Rejects manifests that refer to cluster state.
 fn check_constraints(row: &Resource, object: &Value, path: &Path) -> Result<(), ObjectFault> {
     let (kind, name) = (&row.kind, Meta::of(object).name());
     let has = |member: &str| object.at(&["spec", member]).is_some_and(|value| !value.is_null());

@@ -2,7 +2,8 @@
 //! from the first request, run before those created through the API, cannot be changed through the API, and also cover
 //! writes to admission configuration.
 //!
-//! `load` reads a directory as strictly as a client can ask for; a [`Static`] is what one plugin has made of it, and follows it.
+//! `load` reads a directory with the strictest validation a client can request. A [`Static`] holds what one plugin
+//! built from it and tracks changes.
 
 mod error;
 mod load;
@@ -24,25 +25,25 @@ pub const SUFFIX: &str = ".static.k8s.io";
 /// The configuration of one plugin.
 #[derive(Clone, Debug, Default)]
 pub struct PluginConfig {
-    /// The directory that it reads.
+    /// The manifest directory.
     pub directory: Option<PathBuf>,
-    /// As whom it calls webhooks.
+    /// The credentials for calling webhooks.
     pub users: Option<Arc<WebhookUsers>>,
 }
 
 /// The per-plugin configuration and the state needed to load manifests.
 pub struct Manifests {
-    /// What each plugin is told, by its name.
+    /// The configuration of each plugin, by name.
     plugins: Vec<(&'static str, PluginConfig)>,
-    /// The rows of v1 of the kinds.
+    /// The v1 rows of the kinds.
     rows: Vec<Resource>,
     metrics: ReloadMetrics,
     cancel: CancellationToken,
 }
 
 impl Manifests {
-    /// What plugins are told. Their directories are read as objects of `rows`, in a server of the name `server`, and followed
-    /// until `cancel`.
+    /// Creates the plugin configuration for the server named `server`. Directories are decoded as objects of `rows` and
+    /// watched until `cancel`.
     pub fn new(
         plugins: Vec<(&'static str, PluginConfig)>,
         rows: impl IntoIterator<Item = Resource>,
@@ -60,7 +61,7 @@ impl Manifests {
         }
     }
 
-    /// As whom a plugin calls webhooks.
+    /// Returns a plugin's credentials for calling webhooks.
     pub(crate) fn users(&self, plugin: &str) -> Option<Arc<WebhookUsers>> {
         self.config(plugin).and_then(|config| config.users.clone())
     }
@@ -69,15 +70,15 @@ impl Manifests {
         self.plugins.iter().find(|(name, _)| *name == plugin).map(|(_, config)| config)
     }
 
-    /// Nothing at all.
+    /// Returns an empty configuration.
     pub fn none() -> Self {
         Self::new(Vec::new(), [], &prometheus::Registry::new(), "", CancellationToken::new())
     }
 
-    /// What `make` makes of the objects that the plugin reads, if it reads some; from now on anew whenever they change.
+    /// Applies `make` to the plugin's manifests, if it has any, and again whenever they change.
     ///
     /// # Errors
-    /// What is wrong with a file.
+    /// A file is invalid.
     pub(crate) fn of<H: Send + Sync + 'static>(
         &self,
         plugin: &'static str,
@@ -102,7 +103,7 @@ impl Manifests {
         let reload = move |files: Directory| {
             let (current, load) = (current.clone(), load.clone());
             async move {
-                // What is wrong may be half of a change: it is looked at again.
+                // An error may come from a partially written change, so the load is retried.
                 let loaded = tokio::task::spawn_blocking(move || load(&files)).await;
                 let loaded = loaded.map_err(|e| e.to_string()).and_then(|l| l.map_err(|why| why.to_string()));
                 let hooks = loaded.map_err(ReloadError::NotYet)?;
@@ -116,17 +117,17 @@ impl Manifests {
     }
 }
 
-/// What stands in the files of one plugin.
+/// The contents of one plugin's manifests.
 pub(crate) struct Static<H>(ArcSwap<Vec<H>>);
 
 impl<H> Static<H> {
-    /// What counts now.
+    /// Returns the current contents.
     pub(crate) fn current(&self) -> Arc<Vec<H>> {
         self.0.load_full()
     }
 }
 
-/// What counts now of files, if some are read and hold something.
+/// Returns the current manifest contents, if configured and non-empty.
 pub(crate) fn current<H>(files: Option<&Arc<Static<H>>>) -> Option<Arc<Vec<H>>> {
     files.map(|files| files.current()).filter(|hooks| !hooks.is_empty())
 }

@@ -6,18 +6,18 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 
 use crate::{activation::OUT_OF_BUDGET, source::Binding};
 
-/// The metrics of one kind of policies.
+/// The metrics of one policy kind.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     checks: IntCounterVec,
     durations: HistogramVec,
 }
 
-/// Buckets of seconds.
+/// The histogram buckets, in seconds.
 const BUCKETS: [f64; 5] = [0.000_000_5, 0.001, 0.01, 0.1, 1.0];
 
 impl Metrics {
-    /// `kind`: `validating`, which has a label for what was done, or `mutating`.
+    /// Creates the metrics. `kind` is `validating`, which adds an enforcement action label, or `mutating`.
     pub(crate) fn new(kind: &str) -> Self {
         let labels = ["policy", "policy_binding", "error_type", "enforcement_action"];
         let labels = if kind == "validating" { &labels[..] } else { &labels[..3] };
@@ -38,7 +38,7 @@ impl Metrics {
         }
     }
 
-    /// Counts an evaluation; `error`: why it failed, `action`: what was done about what it found.
+    /// Records an evaluation. `error` is the failure type and `action` the enforcement action.
     pub(crate) fn observe(
         &self,
         policy: &str,

@@ -20,17 +20,17 @@ use crate::{
     source::{Binding, Policy, PolicyProgram, PolicySource},
 };
 
-/// The plugin's name, by which it remembers what it has done.
+/// The plugin's name, under which it records its invocations.
 const PLUGIN: &str = "MutatingAdmissionPolicy";
 
-/// What a policy changes.
+/// The mutations of a policy.
 pub(crate) struct Mutations {
     mutations: Vec<Mutation>,
-    /// It is called again if others change the object after it.
+    /// Whether the policy is reinvoked if others later change the object.
     again: bool,
 }
 
-/// One change.
+/// One mutation.
 struct Mutation {
     expression: Expression,
     wanted: ExpectedType,
@@ -52,7 +52,7 @@ impl PolicyProgram for Mutations {
 }
 
 impl Mutation {
-    /// What the object becomes.
+    /// Returns the mutated object.
     fn run(
         &self,
         found: &MatchedWrite<'_>,
@@ -79,7 +79,7 @@ pub(crate) struct Mutating {
     pub(crate) metrics: Metrics,
 }
 
-/// The failures that count; the first decides about the answer.
+/// The failures that are not ignored; the first determines the response.
 #[derive(Default)]
 struct Refusals(Vec<(String, Str)>);
 
@@ -139,7 +139,7 @@ impl Admission for Mutating {
 }
 
 impl Mutating {
-    /// Makes the changes of one policy.
+    /// Applies the mutations of one policy.
     async fn invoke(
         &self,
         found: &mut MatchedWrite<'_>,

@@ -25,26 +25,26 @@ use crate::{
     source::{Binding, Policy, PolicyProgram, PolicySource},
 };
 
-/// The longest message that an expression can make, in bytes.
+/// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
-/// The annotation of a check that does not hold: of the first one.
+/// The annotation that records the first failed validation.
 const FAILURE: &str = "validation.policy.admission.k8s.io/validation_failure";
-/// The longest audit annotation, in bytes.
+/// The maximum length of an audit annotation, in bytes.
 const MAX_NOTE: usize = 10 * 1024;
 
-/// What a policy checks.
+/// The validations of a policy.
 pub(crate) struct Validations {
     validations: Vec<Validation>,
-    /// Values for the audit log, by key.
+    /// The audit annotations, by key.
     annotations: Vec<(Str, Expression)>,
 }
 
-/// One check.
+/// One validation.
 struct Validation {
     expression: Expression,
     message_expression: Option<Expression>,
     message: Str,
-    /// The Status' reason; empty for the usual one.
+    /// The Status reason; empty for the default.
     reason: Str,
 }
 
@@ -72,30 +72,30 @@ impl PolicyProgram for Validations {
     }
 }
 
-/// What one check has come to, where it does not hold.
+/// The result of a failed validation.
 #[derive(Clone, Debug, PartialEq)]
 struct Finding {
-    /// The place of the check among the policy's.
+    /// The validation's index in the policy.
     index: usize,
     message: String,
     reason: Str,
-    /// It could not be evaluated.
+    /// Whether evaluation itself failed.
     is_error: bool,
-    /// A failure that is ignored, which is only counted.
+    /// Whether the failure is ignored and only counted in metrics.
     is_ignored: bool,
 }
 
-/// Audit annotations by key, and what is wrong with others.
+/// Audit annotations by key, and the errors of those that failed.
 type Annotated = (Vec<(Str, String)>, Vec<String>);
 
-/// What a policy has found about a write.
+/// The results of evaluating a policy on a write.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Findings {
-    /// Of validations and conditions: what the binding's actions are for.
+    /// Validation and condition failures, to which the binding's actions apply.
     findings: Vec<Finding>,
-    /// Of audit annotations that could not be evaluated: refusals, whatever the actions are.
+    /// Audit annotation errors, which reject the write regardless of the actions.
     annotations: Vec<String>,
-    /// The others, by key.
+    /// The successfully evaluated audit annotations, by key.
     notes: Vec<(Str, String)>,
 }
 
@@ -123,7 +123,7 @@ impl Policy<Validations> {
         let scene = seen.scene(&request, invocation);
         let mut findings = self.validate(&Activation::new(scene, &self.variables));
         if !self.work.annotations.is_empty() {
-            // They cannot ask the authorizer, though they may name it.
+            // These expressions may reference the authorizer but cannot query it.
             let scene = Scene { asker: None, ..scene };
             match self.annotate(&Activation::new(scene, &self.variables)) {
                 Ok((notes, errors)) => {
@@ -169,9 +169,9 @@ impl Policy<Validations> {
         Findings { findings, ..Findings::default() }
     }
 
-    /// What message expressions say, in the order of the validations, and whether that has cost too much.
+    /// Evaluates the message expressions in validation order, and reports whether they exceeded the budget.
     fn messages(&self, activation: &Activation<'_>, mut left: u64) -> (Vec<Option<String>>, Option<String>) {
-        // They cannot ask the authorizer, but the variables that they name can.
+        // Messages cannot query the authorizer, but the variables they reference can.
         let mut messages = Vec::with_capacity(self.work.validations.len());
         for validation in &self.work.validations {
             let Some(expression) = &validation.message_expression else {
@@ -187,7 +187,7 @@ impl Policy<Validations> {
         (messages, None)
     }
 
-    /// Audit annotations, and what is wrong with others.
+    /// Evaluates the audit annotations, returning their values and errors.
     fn annotate(&self, activation: &Activation<'_>) -> Result<Annotated, String> {
         let mut left = BUDGET;
         let (mut notes, mut errors) = (Vec::new(), Vec::new());
@@ -214,18 +214,18 @@ impl Validation {
     }
 }
 
-/// A message that can be told: one line, neither empty nor too long.
+/// Returns the message if it is a single non-empty line within the length limit.
 fn usable(text: &str) -> Option<String> {
     let text = text.trim();
     (!text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n')).then(|| text.to_owned())
 }
 
-/// As much of an audit annotation as is recorded.
+/// Truncates an audit annotation to the length limit.
 fn cut(text: &str) -> &str {
     &text[..text.floor_char_boundary(MAX_NOTE)]
 }
 
-/// What a policy's bindings have to say in the audit log: each value of a key once, in order.
+/// The audit annotations of a policy's bindings: the distinct values of each key, in order.
 #[derive(Default)]
 struct Notes(Vec<(String, Vec<String>)>);
 
@@ -246,7 +246,7 @@ impl Notes {
     }
 }
 
-/// A check that does not hold, as the audit log shows it.
+/// Formats a failed validation for the audit log.
 fn failure_note(policy: &str, binding: &Binding, finding: &Finding) -> String {
     let mut out = Vec::new();
     for (key, value) in
@@ -273,7 +273,7 @@ pub(crate) struct Validating {
     pub(crate) metrics: Metrics,
 }
 
-/// The first refusal decides about the answer.
+/// The first rejection, which determines the response.
 #[derive(Default)]
 struct Refusal(Option<(String, Str)>);
 
@@ -374,7 +374,7 @@ impl Validating {
         Ok(())
     }
 
-    /// Does what a binding says about a finding.
+    /// Applies a binding's actions to a failed validation.
     fn act(
         &self,
         (policy, binding): (&Policy<Validations>, &Binding),

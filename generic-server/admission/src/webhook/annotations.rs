@@ -6,14 +6,14 @@ use registry::admission::Attributes;
 
 use super::source::Hook;
 
-/// The round of admission, and the webhook's place in it.
+/// The admission round and the webhook's index in it.
 type Place = (usize, usize);
 
 fn key(prefix: &str, (round, index): Place) -> String {
     format!("{prefix}webhook.admission.k8s.io/round_{round}_index_{index}")
 }
 
-/// A webhook was called, and has changed the object or not.
+/// Records a webhook call and whether it changed the object.
 pub(super) fn mutated(place: Place, a: &Attributes<'_>, hook: &Hook, mutated: bool) {
     if a.audit.level() >= Level::Metadata {
         let mut value = head(hook);
@@ -22,7 +22,7 @@ pub(super) fn mutated(place: Place, a: &Attributes<'_>, hook: &Hook, mutated: bo
     }
 }
 
-/// A webhook's patch was applied.
+/// Records that a webhook's patch was applied.
 pub(super) fn patched(place: Place, a: &Attributes<'_>, hook: &Hook, patch: &Value) {
     if a.audit.level() >= Level::Request {
         let mut value = head(hook);
@@ -33,7 +33,7 @@ pub(super) fn patched(place: Place, a: &Attributes<'_>, hook: &Hook, patch: &Val
     }
 }
 
-/// A webhook has failed, and the write goes on without it.
+/// Records that a webhook failed open.
 pub(super) fn failed_open(kind: &str, place: Place, a: &Attributes<'_>, name: &Str) {
     if a.audit.level() >= Level::Metadata {
         a.annotate(Level::Metadata, key(&format!("failed-open.{kind}."), place), name.clone());

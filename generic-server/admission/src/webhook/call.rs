@@ -15,22 +15,22 @@ use crate::{
     },
 };
 
-/// The largest answer that is read: a patch may bring a whole object, which base64 makes longer.
+/// The maximum response size. A patch may contain a whole object, inflated by base64.
 const LIMIT: usize = 8 << 20;
 
-/// Why a webhook did not allow a write.
+/// The reason a webhook did not allow a write.
 #[derive(Debug, PartialEq)]
 pub(super) enum Failure {
-    /// The call came to nothing: the failure policy decides. With the code that metrics show.
+    /// A failed call, subject to the failure policy, with the status code for metrics.
     Call(String, u16),
-    /// It refuses.
+    /// A rejection by the webhook.
     Rejected(Box<Status>),
-    /// The request ends with this, whatever the failure policy says.
+    /// An error that fails the request regardless of the failure policy.
     Broken(Box<Status>),
 }
 
 impl Failure {
-    /// What the client is told.
+    /// Returns the status sent to the client.
     pub(super) fn into_status(self, hook: &str) -> Status {
         match self {
             Failure::Call(why, _) => Status::internal_error(format!("failed calling webhook {hook:?}: {why}")),
@@ -38,7 +38,7 @@ impl Failure {
         }
     }
 
-    /// As metrics call it, and the code that they show.
+    /// Returns the error type and status code for metrics.
     fn label(&self) -> (&'static str, u16) {
         match self {
             Failure::Call(_, code) => ("calling_webhook_error", *code),
@@ -49,7 +49,7 @@ impl Failure {
 }
 
 impl Webhooks {
-    /// Asks a webhook about a write.
+    /// Calls a webhook for a write.
     pub(super) async fn call(
         &self,
         target: &Target<'_>,
@@ -107,7 +107,7 @@ impl Webhooks {
         })
     }
 
-    /// Counts a call and what came of it; `true` if the failure is to be ignored.
+    /// Records a call and its outcome. Returns `true` if the failure should be ignored.
     pub(super) fn observe<T>(
         &self,
         target: &Target<'_>,
@@ -131,7 +131,7 @@ impl Webhooks {
     }
 }
 
-/// The span of a call, with upstream's name and attributes.
+/// Creates the span of a call, with upstream's name and attributes.
 fn span(target: &Target<'_>, found: &MatchedWrite<'_>, mutating: bool, uid: &str) -> Span {
     let name = if mutating { "Call mutating webhook" } else { "Call validating webhook" };
     traces::span(name, |s| {
@@ -145,7 +145,7 @@ fn span(target: &Target<'_>, found: &MatchedWrite<'_>, mutating: bool, uid: &str
     })
 }
 
-/// A refusal in the webhook's words, which is an error whatever it says.
+/// Builds a rejection from the webhook's status, forcing it to be an error.
 fn refusal(name: &str, result: &Value) -> Status {
     let text = |key: &str| result.str_at(&[key]).unwrap_or_default();
     let mut own = result.clone();

@@ -15,7 +15,7 @@ pub(crate) struct Metrics {
     exclusions: IntCounterVec,
 }
 
-/// Buckets of seconds.
+/// The histogram buckets, in seconds.
 const BUCKETS: [f64; 7] = [0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0];
 
 impl Metrics {
@@ -84,7 +84,7 @@ impl Metrics {
     }
 
     pub(super) fn rejected(&self, name: &str, kind: &str, operation: Operation, error: &str, code: u16) {
-        // Codes beyond what HTTP knows would make a series each.
+        // Each code outside the HTTP range would otherwise create a series.
         let code = code.min(600).to_string();
         self.rejections.with_label_values(&[name, kind, operation.name(), error, &code]).inc();
     }

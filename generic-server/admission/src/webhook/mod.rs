@@ -1,9 +1,9 @@
 //! The MutatingAdmissionWebhook and ValidatingAdmissionWebhook plugins, which delegate admission to user-configured
 //! servers.
 //!
-//! A `source` holds the webhooks of all configurations. For a write, `Webhooks::target` finds out whether a
-//! webhook is to be called, with the same matching and conditions as policies have; `review` writes the question and reads
-//! the answer; `call` sends it and says what counts as which failure.
+//! A `source` holds the webhooks of all configurations. For each write, `Webhooks::target` decides whether to call a
+//! webhook, using the same matching and conditions as policies; `review` encodes the request and decodes the response;
+//! `call` sends it and classifies failures.
 
 mod annotations;
 mod call;
@@ -34,26 +34,26 @@ use crate::{
     webhook::source::{Callers, Hook, WebhookSource},
 };
 
-/// What both plugins work with.
+/// The state common to both plugins.
 pub(crate) struct Webhooks {
     engine: Arc<Engine>,
     source: WebhookSource,
     metrics: Metrics,
-    /// As metrics call the plugin.
+    /// The plugin's label in metrics.
     kind: &'static str,
 }
 
-/// A webhook that is to be called, and what it is told.
+/// A webhook to call, and the data to send it.
 struct Target<'h> {
     hook: &'h Hook,
     matched: Matched,
     documents: Documents,
 }
 
-/// The plugin `name`, reading configurations from `lister` and from files; `None` if it is none of these.
+/// Builds the plugin `name`, with configurations from `lister` and from files; `None` if the name is unknown.
 ///
 /// # Errors
-/// What is wrong with a file.
+/// A file is invalid.
 pub(crate) fn plugin(
     name: &str,
     (engine, services, metrics): (&Arc<Engine>, &Arc<Resolver>, &Metrics),
@@ -87,10 +87,10 @@ pub(crate) fn plugin(
 }
 
 impl Webhooks {
-    /// Whether a webhook is to be called about a write, and with what.
+    /// Returns the call to make, if the webhook applies to the write.
     ///
     /// # Errors
-    /// A namespace that is not there, a condition that cannot be judged, and what a conversion answers.
+    /// The namespace does not exist, a condition cannot be evaluated, or conversion fails.
     async fn target<'h>(&self, hook: &'h Hook, found: &mut MatchedWrite<'_>) -> Result<Option<Target<'h>>, Status> {
         if !hook.matches.may_match(&found.subject) {
             return Ok(None);

@@ -12,7 +12,7 @@ use crate::{
     webhook::{Target, Webhooks, annotations, call::Failure, review::Answer, source::Hook},
 };
 
-/// The plugin's name, by which it remembers what it has done.
+/// The plugin's name, under which it records its invocations.
 const PLUGIN: &str = "MutatingAdmissionWebhook";
 
 /// The plugin.
@@ -81,7 +81,7 @@ impl Mutating {
     }
 }
 
-/// What the object becomes, if the answer changes it.
+/// Returns the mutated object, if the response changes it.
 fn changed(
     target: &Target<'_>,
     found: &MatchedWrite<'_>,
@@ -108,7 +108,7 @@ fn changed(
     }
     let patched = json_patch::apply(object, &patch).map_err(|e| broken(Status::internal_error(e)))?;
     let row = target.matched.entry.as_ref().map_or(found.subject.a.row, |entry| &entry.row);
-    // What the type does not know is dropped, as it is from what clients send.
+    // Unknown fields are dropped, as they are from client input.
     let patched = conformed(row, &target.matched.kind, patched, &mut Vec::new()).map_err(broken)?;
     annotations::patched(place, found.subject.a, target.hook, &patch);
     Ok((patched != *object).then_some(patched))

@@ -31,21 +31,21 @@ impl Version {
     }
 }
 
-/// What a webhook has said.
+/// A webhook's response.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Answer {
     pub(super) allowed: bool,
-    /// `metav1.Status` of a refusal; null if there is none.
+    /// The `metav1.Status` of a rejection; null if absent.
     pub(super) result: Value,
-    /// A JSON Patch; empty: nothing is changed.
+    /// A JSON Patch; empty for no change.
     pub(super) patch: Vec<u8>,
     pub(super) patch_type: Str,
     pub(super) warnings: Vec<String>,
-    /// For the audit log, by key.
+    /// The audit annotations, by key.
     pub(super) annotations: Vec<(Str, Str)>,
 }
 
-/// The question, as it is sent.
+/// Encodes the review request.
 pub(super) fn question(version: Version, uid: &str, subject: &WriteAttributes<'_>, target: &Target<'_>) -> Vec<u8> {
     let mut request = Request::new(subject, &target.matched.kind, &target.matched.resource).value().clone();
     request.set(&["uid"], uid);
@@ -58,16 +58,16 @@ pub(super) fn question(version: Version, uid: &str, subject: &WriteAttributes<'_
     })
 }
 
-/// Why an answer is not one, in upstream's words.
+/// An unusable response, with upstream's message.
 #[derive(Debug, PartialEq)]
 pub(super) enum Unreadable {
-    /// It is no document of this kind.
+    /// A body that does not decode as this kind.
     Undecodable(String),
-    /// It does not say what it must.
+    /// A response that fails validation.
     Invalid(String),
 }
 
-/// Reads an answer.
+/// Decodes a response.
 pub(super) fn answer(version: Version, uid: &str, mutating: bool, body: &[u8]) -> Result<Answer, Unreadable> {
     let asked = ReviewKind { group: "admission.k8s.io", version: version.name(), kind: "AdmissionReview" };
     let undecodable = |why: AnswerError| Unreadable::Undecodable(why.to_string());
@@ -87,7 +87,7 @@ pub(super) fn answer(version: Version, uid: &str, mutating: bool, body: &[u8]) -
     Ok(Answer {
         allowed: response.get("allowed") == Some(&Value::Bool(true)),
         result: response.get("status").cloned().unwrap_or_default(),
-        // Reviews of the old version are all JSON Patches, whatever they say.
+        // In the older review version every patch is a JSON Patch, whatever its declared type.
         patch_type: match version {
             Version::V1 => patch_type.unwrap_or_default().into(),
             Version::V1Beta1 => Str::new_static("JSONPatch"),
@@ -109,20 +109,20 @@ const MEMBERS: [(&str, MemberType); 7] = [
     ("warnings", MemberType::Texts("[]string")),
 ];
 
-/// What a response has to say in the audit log.
+/// Returns the audit annotations of a response.
 fn read_annotations(response: &Value) -> Vec<(Str, Str)> {
     let members = response.get("auditAnnotations").and_then(Value::as_object).into_iter().flatten();
     members.filter_map(|(key, value)| Some((key.clone(), value.as_shared_str()?.clone()))).collect()
 }
 
-/// The patch of a response; nothing is an empty one.
+/// Decodes the patch of a response; empty if absent.
 fn read_patch(response: &Value) -> Result<Vec<u8>, String> {
     let Some(text) = response.get("patch").and_then(Value::as_shared_str) else { return Ok(Vec::new()) };
     let packed = packed_base64(text).map_err(|at| format!("illegal base64 data at input byte {at}"))?;
     BASE64.decode(packed.as_bytes()).map_err(|e| e.to_string())
 }
 
-/// What is wrong with an answer of the version v1; those before were never looked at so closely.
+/// Validates a v1 response. Earlier versions were never validated this strictly.
 fn objection(review: &Value, response: &Value, uid: &str, mutating: bool, patch: &[u8]) -> Option<String> {
     let found = response.str_at(&["uid"]).unwrap_or_default();
     if found != uid {

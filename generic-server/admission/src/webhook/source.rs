@@ -1,7 +1,7 @@
 //! The webhooks of all configurations, ordered by configuration name, then by position in the configuration.
 //!
-//! They are read from the watch cache, so that a configuration counts for the next request after the one that wrote it. A
-//! webhook keeps its connections as long as its configuration stays as it is.
+//! They are read from the watch cache, so a configuration takes effect on the first request after it is written. A
+//! webhook keeps its connections while its configuration is unchanged.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -26,7 +26,7 @@ use crate::{
     webhook::review::Version,
 };
 
-/// How long a webhook may take that says nothing of it.
+/// The default webhook timeout.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One webhook.
@@ -34,18 +34,19 @@ pub(super) struct Hook {
     pub(super) name: Str,
     /// The configuration's name.
     pub(super) configuration: Str,
-    /// The configuration's name, the webhook's, and its place among those of its name; of a file it begins with `manifest/`.
+    /// The configuration name, the webhook name, and its index among webhooks of that name; prefixed with `manifest/`
+    /// if loaded from a file.
     pub(super) key: String,
     pub(super) matches: Matches,
     pub(super) conditions: Conditions,
-    /// A call that comes to nothing is a refusal.
+    /// Whether a failed call rejects the write.
     pub(super) fail: bool,
-    /// It may be called for dry runs.
+    /// Whether it may be called for dry runs.
     pub(super) allows_dry_run: bool,
-    /// It is called again if others change the object after it.
+    /// Whether it is reinvoked if others later change the object.
     pub(super) again: bool,
     pub(super) timeout: Duration,
-    /// The first version of the review that both sides know.
+    /// The first review version that both sides support.
     pub(super) review: Option<Version>,
     pub(super) client: outbound::Webhook,
 }
@@ -74,12 +75,12 @@ impl Hook {
         }
     }
 
-    /// The webhooks of files.
+    /// Builds the webhooks from manifests.
     pub(super) fn all_of_files(loaded: &Loaded, callers: &Callers) -> Vec<Arc<Hook>> {
         loaded.objects.iter().flat_map(|configuration| Hook::all_of(configuration, "manifest/", callers)).collect()
     }
 
-    /// The webhooks of a configuration; `place` is where that stands, as keys begin.
+    /// Builds the webhooks of a configuration. `place` is the key prefix for its source.
     fn all_of(configuration: &Value, place: &str, callers: &Callers) -> Vec<Arc<Hook>> {
         let name = Meta::of(configuration).name();
         let webhooks = configuration.get("webhooks").and_then(Value::as_array).unwrap_or_default();
@@ -89,7 +90,7 @@ impl Hook {
             let number = places.entry(own).or_default();
             *number += 1;
             let key = format!("{place}{name}/{own}/{}", *number - 1);
-            // Without rules it is about nothing.
+            // A webhook without rules matches nothing.
             let has_rules = webhook.get("rules").and_then(Value::as_array).is_some_and(|rules| !rules.is_empty());
             has_rules.then(|| Arc::new(Hook::of(webhook, name, key, callers)))
         });
@@ -97,20 +98,20 @@ impl Hook {
     }
 }
 
-/// What calls are made with.
+/// The dependencies for calling webhooks.
 #[derive(Clone)]
 pub(super) struct Callers {
     pub(super) services: Arc<Resolver>,
-    /// As whom webhooks are called; `None`: as nobody.
+    /// The credentials for calling webhooks; `None` for anonymous calls.
     pub(super) users: Option<Arc<WebhookUsers>>,
-    /// Whether their conditions can ask about selectors.
+    /// Whether their conditions can authorize with selectors.
     pub(super) selectors: SelectorSupport,
 }
 
-/// The webhooks of one kind of configurations.
+/// The webhooks of one configuration kind.
 pub(super) struct WebhookSource {
     configurations: Arc<Lister>,
-    /// Webhooks of files.
+    /// The webhooks from manifests.
     files: Option<Arc<Static<Arc<Hook>>>>,
     callers: Callers,
     state: ArcSwapOption<State>,
@@ -120,16 +121,16 @@ pub(super) struct WebhookSource {
 
 type Hooks = Arc<Vec<Arc<Hook>>>;
 
-/// What the cache and the files held, and what was made of it.
+/// A snapshot of the cache and manifests, and the webhooks built from it.
 struct State {
     snapshot: Snapshot,
     files: Option<Hooks>,
     hooks: Hooks,
-    /// By the configuration's name.
+    /// The parsed configurations, by name.
     read: HashMap<Str, Read>,
 }
 
-/// What was read of a configuration, and from which uid and generation of it.
+/// A parsed configuration, with the UID and generation it came from.
 struct Read {
     generation: (Str, i64),
     hooks: Vec<Arc<Hook>>,
@@ -140,11 +141,11 @@ impl WebhookSource {
         WebhookSource { configurations, files, callers, state: ArcSwapOption::empty(), reading: Mutex::new(()) }
     }
 
-    /// The webhooks that may have a say in writes of a row, those of files first; `None` if there are none. About what
-    /// configures admission only those of files have: nobody may lock themselves out of that.
+    /// Returns the webhooks that may apply to writes of a row, manifest webhooks first; `None` if there are none. Only
+    /// manifest webhooks apply to admission configuration, to prevent lockout.
     ///
     /// # Errors
-    /// 503 and the like while the cache is not filled.
+    /// 503 or similar until the cache has synced.
     pub(super) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks>, Status> {
         let files = manifest::current(self.files.as_ref());
         if is_configuration(row) {
@@ -153,7 +154,7 @@ impl WebhookSource {
         self.configurations.ready().await?;
         let snapshot = self.configurations.cache().latest();
         if snapshot.is_empty() {
-            // Connections of webhooks that are gone are let go.
+            // Release the connections of deleted webhooks.
             if self.state.load().is_some() {
                 self.state.store(None);
             }
@@ -176,7 +177,7 @@ impl WebhookSource {
         if let Some(state) = before.as_ref().filter(|state| shows(state)) {
             return state.hooks.clone();
         }
-        // A configuration takes about as much time to look at as so many bytes of a document.
+        // Estimate the work per configuration as an equivalent object size in bytes.
         let state = offload::once(snapshot.len() << 10, || self.read(snapshot, files.clone(), before.as_deref()));
         let hooks = state.hooks.clone();
         self.state.store(Some(Arc::new(state)));

@@ -1,4 +1,4 @@
-//! The plugins of admission policies over objects in memory.
+//! The admission policy plugins, backed by in-memory objects.
 
 mod rows;
 
@@ -16,13 +16,13 @@ use registry::{
 };
 use storage::{Expect, Memory, Store};
 
-/// The plugin that judges writes.
+/// Returns the validating plugin.
 pub(crate) fn plugin(policies: &Policies) -> Arc<dyn Admission> {
     let found = policies.plugin("ValidatingAdmissionPolicy", &Manifests::none());
     found.expect("there are no files").expect("it is one of them")
 }
 
-/// The plugins, and all rows.
+/// Returns the plugins and all rows.
 pub(crate) async fn serving(objects: &[(&str, &str, Value)]) -> (Policies, Vec<Resource>) {
     let rows = rows::all();
     let store = Memory::new();

@@ -1,4 +1,4 @@
-//! Rows of built-in kinds, without rules of their own: policies look at objects, not at what makes them valid.
+//! Rows of built-in kinds without kind-specific rules, since policies do not depend on object validation.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use registry::{
     resource::{Availability, Conversion, Converter, Resource, Strategy, UnknownField},
 };
 
-/// Group, the versions with the one first that objects are stored in, plural, kind, and whether objects live in namespaces.
+/// Group, versions (storage version first), plural, kind, and whether the kind is namespaced.
 type Kind = (&'static str, &'static [&'static str], &'static str, &'static str, bool);
 
 const ADMISSION: &str = "admissionregistration.k8s.io";
 
-/// What policies are made of, what they need to know, and what is written in their presence.
+/// The policy kinds, the kinds they depend on, and the kinds the tests write.
 const KINDS: [Kind; 12] = [
     (ADMISSION, &["v1"], "validatingadmissionpolicies", "ValidatingAdmissionPolicy", false),
     (ADMISSION, &["v1"], "validatingadmissionpolicybindings", "ValidatingAdmissionPolicyBinding", false),
@@ -34,12 +34,12 @@ const KINDS: [Kind; 12] = [
     ("autoscaling", &["v2", "v1"], "horizontalpodautoscalers", "HorizontalPodAutoscaler", true),
 ];
 
-/// Has no rules of its own.
+/// A strategy with no kind-specific rules.
 struct Plain;
 
 impl Strategy for Plain {}
 
-/// Between versions that differ in their names alone, as far as these tests go.
+/// A conversion between versions that, for these tests, differ only in name.
 struct Renamed {
     stored: Str,
     served: Str,
@@ -60,7 +60,7 @@ impl Conversion for Renamed {
     }
 }
 
-/// The rows of all kinds.
+/// Returns the rows of all kinds.
 pub(crate) fn all() -> Vec<Resource> {
     KINDS.iter().flat_map(|kind| kind.1.iter().map(|version| row(kind, version))).collect()
 }

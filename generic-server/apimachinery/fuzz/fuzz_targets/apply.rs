@@ -1,5 +1,5 @@
-//! Any JSON text is a configuration that is applied to any object (a zero byte stands between them), and any object takes
-//! the place of another: the managers that result are well-formed.
+//! Applies an arbitrary JSON configuration to an arbitrary object (separated by a zero byte), and replaces one object
+//! with another. The resulting managed fields must be well-formed.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -37,7 +37,7 @@ fuzz_target!(|bytes: &[u8]| {
     if let Ok(set) = FieldSet::from_value(&config) {
         assert_eq!(FieldSet::from_value(&set.to_value()).as_ref(), Ok(&set));
     }
-    // Handlers bring both into their type first.
+    // Handlers coerce both to their type first.
     let (Ok((mut live, _)), Ok((mut config, _))) = (decode(schema, live), decode(schema, config)) else { return };
     for object in [&mut live, &mut config] {
         object.set(&["apiVersion"], kind.api_version());
@@ -51,7 +51,7 @@ fuzz_target!(|bytes: &[u8]| {
         reset: &ResetFields::None,
         versions: &OneVersion,
     };
-    // What is stored has been checked when it came.
+    // Stored objects were validated on write.
     if !is_valid(live.at(&["metadata", "managedFields"])) {
         return;
     }

@@ -1,6 +1,6 @@
-//! Any text is read or refused as a selector, a quantity, a duration, a time or a pattern, as a query, an Accept header, a
-//! Content-Type or a continue token; what is read is written as a text that says the same. The readers of requests are
-//! included by their files, which know nothing of the server around them.
+//! Parses an arbitrary string as a selector, quantity, duration, time, pattern, query, Accept header, Content-Type or
+//! continue token. Accepted input must format to an equivalent string. The request parsers are included as source
+//! files, which do not depend on the rest of the server.
 #![no_main]
 
 #[path = "../../../src/handlers/continue_token.rs"]
@@ -34,7 +34,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
     if let Ok(selector) = FieldSelector::parse(text) {
         let again = FieldSelector::parse(&selector.to_string()).expect("a selector");
-        assert_eq!(sorted(&again), sorted(&selector)); // terms stand in the order of their texts
+        assert_eq!(sorted(&again), sorted(&selector)); // terms are sorted by their source text
     }
     if let Ok(quantity) = Quantity::parse(text) {
         let canonical = quantity.text();
@@ -56,7 +56,7 @@ fuzz_target!(|bytes: &[u8]| {
     }
 });
 
-/// What stands around a request's body.
+/// Fuzzes the parts of a request other than its body.
 fn request(text: &str) {
     let query = Query::parse(text);
     for pair in text.split(['&', ';']) {
@@ -74,7 +74,7 @@ fn request(text: &str) {
         let _ = offer.has_media(text);
     }
     let _ = negotiate::request_media(Some(text), Offer::OBJECTS.media);
-    // Either the token, or what a token holds: nobody guesses base64.
+    // Use the input both as a token and as its payload: the fuzzer will not guess base64.
     for token in [text.to_owned(), URL_SAFE_NO_PAD.encode(text)] {
         if let Ok(open) = ContinueToken::open(&token) {
             assert!(open.start.split('/').all(|part| part != ".."));

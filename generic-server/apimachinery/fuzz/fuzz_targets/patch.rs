@@ -1,5 +1,5 @@
-//! Any two JSON texts (a zero byte stands between them) are a document and a patch; the first byte says of which kind. A
-//! patch is applied or refused, and what it makes can be written.
+//! Treats two arbitrary JSON inputs (separated by a zero byte) as a document and a patch; the first byte selects the
+//! patch type. If the patch applies, the result must be encodable.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -44,7 +44,7 @@ fuzz_target!(|bytes: &[u8]| {
     assert_eq!(json::encode(&document), before, "the document itself is left as it was");
 });
 
-/// What a patch has made is JSON.
+/// Asserts that a patch result is valid JSON.
 fn written(result: Option<Value>) {
     if let Some(value) = result {
         let text = json::encode(&value);

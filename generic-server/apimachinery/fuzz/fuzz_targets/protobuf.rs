@@ -1,5 +1,5 @@
-//! Any bytes are read or refused as a message of any built-in type (the first two bytes choose it); what is read is
-//! written and read again as it was.
+//! Decodes arbitrary bytes as a message of a built-in type (selected by the first two bytes). Accepted input must
+//! round-trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Any bytes are scanned without a panic, and what is found in JSON is what a reader finds.
+//! Scans arbitrary bytes. The scanner must not panic, and must agree with the decoder on valid JSON.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

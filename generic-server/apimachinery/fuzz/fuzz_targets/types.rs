@@ -1,5 +1,5 @@
-//! Any JSON text is read or refused as an object of any built-in type (the first two bytes choose it); what is read takes
-//! its defaults once, and is the same after a way through protobuf.
+//! Decodes arbitrary JSON as a built-in type (selected by the first two bytes). For accepted input, defaulting must be
+//! idempotent and a protobuf round trip lossless.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

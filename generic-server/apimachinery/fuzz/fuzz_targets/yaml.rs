@@ -1,4 +1,4 @@
-//! Any bytes are read or refused as YAML; what is read is written without a panic.
+//! Decodes arbitrary bytes as YAML. Accepted input must encode without a panic.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

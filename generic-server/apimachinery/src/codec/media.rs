@@ -10,12 +10,12 @@ pub enum Media {
     Yaml,
     /// `application/vnd.kubernetes.protobuf`
     Protobuf,
-    /// `application/cbor`, where the server has it
+    /// `application/cbor`, if enabled on the server
     Cbor,
 }
 
 impl Media {
-    /// The media type.
+    /// Returns the media type.
     pub const fn name(self) -> &'static str {
         match self {
             Media::Json => "application/json",
@@ -25,7 +25,7 @@ impl Media {
         }
     }
 
-    /// The media type of events, one after the other, as lists of what may be had name it.
+    /// Returns the media type of an event stream, as shown in lists of supported types.
     pub const fn stream_name(self) -> Option<&'static str> {
         match self {
             Media::Json => Some("application/json;stream=watch"),

@@ -7,7 +7,7 @@ use base64::{
     engine::{GeneralPurpose, GeneralPurposeConfig},
 };
 
-/// Padding is asked for, and what stands in the last character's unused bits is not looked at.
+/// A base64 engine that requires padding and ignores the unused bits of the last character.
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 
@@ -18,7 +18,7 @@ const DASHES: &[u8] = b"-----";
 /// A PEM block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Block<'a> {
-    /// What it says to be, as in `CERTIFICATE`.
+    /// The block type, such as `CERTIFICATE`.
     pub label: &'a [u8],
     /// Whether there are headers before its content.
     pub headers: bool,
@@ -40,7 +40,7 @@ pub fn blocks(text: &[u8]) -> impl Iterator<Item = Block<'_>> {
 pub fn first(text: &[u8]) -> Option<(Block<'_>, &[u8])> {
     let mut rest = text;
     loop {
-        // The first END, and the last BEGIN before it: one that is not ended does not hide the next.
+        // Use the first END and the last BEGIN before it, so that an unterminated block does not hide the next.
         let end = find(rest, END)?;
         let behind_end = end + END.len();
         let begin = rest[..end].windows(BEGIN.len()).rposition(|at| at == BEGIN);
@@ -54,15 +54,15 @@ pub fn first(text: &[u8]) -> Option<(Block<'_>, &[u8])> {
     }
 }
 
-/// Why something is no block.
+/// The outcome of failing to parse a block.
 enum Fault {
-    /// There may be one behind it.
+    /// A valid block may follow.
     Next,
-    /// There is none in the text.
+    /// The input contains no block.
     Nothing,
 }
 
-/// The block whose label begins at `inside` and whose END begins at `end`.
+/// Parses the block whose label starts at `inside` and whose END starts at `end`.
 fn block(text: &[u8], inside: usize, end: usize) -> Result<(Block<'_>, &[u8]), Fault> {
     let (line, consumed) = line(&text[inside..]);
     let label = line.strip_suffix(DASHES).ok_or(Fault::Next)?;
@@ -79,9 +79,9 @@ fn block(text: &[u8], inside: usize, end: usize) -> Result<(Block<'_>, &[u8]), F
         headers = true;
         at += consumed;
     }
-    // An empty block may end where its first line ends; behind headers there is a line's end of its own.
+    // An empty block may end right after its first line; headers must be followed by a separate line ending.
     if headers && end < at {
-        // What is read as headers may reach over the END, and over everything behind it.
+        // Header parsing may run past the END and everything after it.
         return Err(if end + END.len() < at { Fault::Nothing } else { Fault::Next });
     }
     let trailer = text[end + END.len()..].strip_prefix(label).and_then(|rest| rest.strip_prefix(DASHES));
@@ -96,7 +96,7 @@ fn block(text: &[u8], inside: usize, end: usize) -> Result<(Block<'_>, &[u8]), F
     Ok((Block { label, headers, der }, &trailer[consumed..]))
 }
 
-/// The first line, without spaces and tabs at its end, and how long it is with all that ends it.
+/// Returns the first line without trailing spaces and tabs, and its full length including the terminator.
 fn line(text: &[u8]) -> (&[u8], usize) {
     let (line, consumed) = match text.iter().position(|b| *b == b'\n') {
         Some(at) => (text[..at].strip_suffix(b"\r").unwrap_or(&text[..at]), at + 1),
@@ -114,7 +114,7 @@ fn find(text: &[u8], what: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// Blocks as `label[+]=content`, a plus for headers.
+    /// Checks the blocks, formatted as `label[+]=content` with a plus for headers.
     fn check(text: &str, expect: &str) {
         let shown = blocks(text.as_bytes()).map(|block| {
             let headers = if block.headers { "+" } else { "" };
@@ -156,10 +156,10 @@ mod tests {
             check(text, "");
             check(&format!("{text}{good}"), "B=b");
         }
-        // One that is not ended hides nothing; one line's end does not end two lines.
+        // An unterminated block does not hide the next, but two markers cannot share a line.
         check(&format!("-----BEGIN A-----\n{good}"), "B=b");
         check(&format!("-----BEGIN A-----{good}"), "");
-        // Unused bits are not looked at.
+        // Unused bits are ignored.
         check("-----BEGIN A-----\nYR==\n-----END A-----\n", "A=a");
     }
 

@@ -12,16 +12,16 @@ use crate::{
 /// An error parsing a document or reading its type. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
-    /// It begins as JSON, and is none.
+    /// Input that starts like JSON but is invalid.
     #[error("couldn't get version/kind; json parse error: {0}")]
     Json(JsonError),
-    /// It is no YAML.
+    /// Invalid YAML.
     #[error(transparent)]
     Yaml(YamlError),
-    /// It is a list or a scalar.
+    /// A list or scalar at the top level.
     #[error(transparent)]
     NotAnObject(NotAnObject),
-    /// Its apiVersion or kind is no text.
+    /// An apiVersion or kind that is not a string.
     #[error("couldn't get version/kind; json parse error: {0}")]
     Type(WrongType),
 }
@@ -30,15 +30,15 @@ pub enum DocumentError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no kind {} is registered for version {} in scheme {registry:?}", quote(.kind), quote(.api_version))]
 pub struct Unregistered {
-    /// What a document says that it is.
+    /// The document's declared API version.
     pub api_version: String,
-    /// What a document says that it is.
+    /// The document's declared kind.
     pub kind: String,
-    /// Where upstream has the registry.
+    /// The source location of upstream's scheme.
     pub registry: &'static str,
 }
 
-/// Whether a text is read as JSON.
+/// Returns whether the input is parsed as JSON.
 pub(super) fn is_json(text: &[u8]) -> bool {
     text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{')
 }
@@ -46,7 +46,7 @@ pub(super) fn is_json(text: &[u8]) -> bool {
 /// Parses a JSON or YAML document.
 ///
 /// # Errors
-/// It is no object. An empty text is none either.
+/// The input is empty or not an object.
 pub fn read_document(text: &[u8]) -> Result<Value, DocumentError> {
     let document = match is_json(text) {
         true => json::decode(text).map_err(DocumentError::Json)?,
@@ -58,7 +58,7 @@ pub fn read_document(text: &[u8]) -> Result<Value, DocumentError> {
 /// Returns a document's `apiVersion` or `kind`, or an empty string if it is absent.
 ///
 /// # Errors
-/// Something else stands there.
+/// The value is not a string.
 pub fn type_text<'a>(document: &'a Value, key: &str) -> Result<&'a str, DocumentError> {
     match document.get(key) {
         None | Some(Value::Null) => Ok(""),

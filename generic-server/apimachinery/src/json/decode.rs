@@ -14,11 +14,11 @@ use crate::{
 
 /// The maximum nesting depth of objects and lists in a [`Value`].
 ///
-/// Differs: the Go server goes on to 10,000 levels on stacks that grow; here every walk over a tree (and its drop) must
-/// fit a fixed one. Objects that people write stay below 50.
+/// Differs: the Go server allows 10,000 levels on growable stacks; here every tree traversal (including drop) must fit
+/// a fixed stack. Handwritten objects stay below 50.
 pub const MAX_DEPTH: usize = 512;
 
-/// How deep they may nest in a text.
+/// The maximum nesting depth in JSON input.
 const MAX_TEXT_DEPTH: usize = 10_000;
 
 /// Decodes one JSON document. The last duplicate field wins; invalid UTF-8 in strings becomes U+FFFD.
@@ -81,15 +81,15 @@ enum Open {
 struct Parser<'a, 's> {
     lexer: Lexer<'a>,
     open: Vec<Open>,
-    /// The members of all open objects and the items of all open lists, the innermost last. The last member waits for its
-    /// value while that is read.
+    /// The members and items of all open objects and lists, innermost last. The last member's value is pending while it
+    /// is parsed.
     stacks: Lent,
     has_duplicates: bool,
-    /// Objects under one name are merged.
+    /// Whether objects with a duplicate name are merged.
     merges: bool,
     /// The error for the first container that is too deep for a value.
     too_deep: Option<Fault>,
-    /// Set in the second pass, which finds out what a strict reader minds.
+    /// The state of the second pass, which collects strict decoding errors.
     strict: Option<Strict<'s>>,
 }
 
@@ -108,7 +108,7 @@ impl<'a, 's> Parser<'a, 's> {
 
     fn document(&mut self) -> Result<Value, Fault> {
         let root = loop {
-            // Goes down until a value is whole, then up through the containers that end with it.
+            // Descend until a value is complete, then ascend through the containers that end with it.
             if let Some(value) = self.value()?
                 && let Some(root) = self.put(value)?
             {
@@ -121,7 +121,7 @@ impl<'a, 's> Parser<'a, 's> {
         Ok(root)
     }
 
-    /// Reads a scalar or an empty container, or opens a container and gives `None`.
+    /// Reads a scalar or an empty container, or opens a container and returns `None`.
     #[inline]
     fn value(&mut self) -> Result<Option<Value>, Fault> {
         let value = match self.lexer.peek() {
@@ -218,7 +218,7 @@ impl<'a, 's> Parser<'a, 's> {
         Ok(())
     }
 
-    /// Gives a whole value to the innermost open container, and ends those that end after it. `Some` is the root.
+    /// Adds a complete value to the innermost open container and closes any that end after it. `Some` is the root.
     #[inline]
     fn put(&mut self, mut value: Value) -> Result<Option<Value>, Fault> {
         loop {
@@ -268,10 +268,10 @@ impl<'a, 's> Parser<'a, 's> {
         if self.open.len() >= MAX_DEPTH { Value::Null } else { Value::Object(map) }
     }
 
-    /// The path of the member whose name has just been read.
+    /// Returns the path of the member whose name was just read.
     fn path(&self) -> String {
         let mut path = String::new();
-        // The member that waits in an open object is the last one before those of the next open object.
+        // An open object's pending member is the last one before those of the next open object.
         let (mut members_end, mut items_end) = (self.stacks.members.len(), self.stacks.values.len());
         let mut steps: Vec<Result<&Str, usize>> = Vec::with_capacity(self.open.len());
         for open in self.open.iter().rev() {
@@ -300,10 +300,10 @@ impl<'a, 's> Parser<'a, 's> {
     }
 }
 
-/// Of members with one name: the last one, or, if they end in objects, these as one object. All of a name are joined at
-/// once: one by one would take a hostile text's square.
+/// Resolves duplicate members: the last wins, except that trailing objects are merged. All duplicates of a name are
+/// merged at once to avoid quadratic time on hostile input.
 fn merged(mut members: Vec<(Str, Value)>) -> Map {
-    members.sort_by(|a, b| a.0.cmp(&b.0)); // stable: of one name they stay in order
+    members.sort_by(|a, b| a.0.cmp(&b.0)); // stable: duplicate names keep their order
     let mut entries: Vec<(Str, Value)> = Vec::with_capacity(members.len());
     let mut rest = members.into_iter().peekable();
     while let Some((name, mut value)) = rest.next() {
@@ -410,7 +410,7 @@ mod tests {
         }
         assert_eq!((depth, at), (MAX_DEPTH, &Value::Null));
         assert!(decode_shallow(nest(10_001).as_bytes()).is_err());
-        // What is wrong further on is told first, as by a reader that goes deeper.
+        // A later error takes precedence, as it would in a parser with a higher depth limit.
         let error = decode((nest(9000) + "x").as_bytes()).expect_err("trailing");
         assert_eq!(error.to_string(), "invalid character 'x' after top-level value");
         let error = decode(r#"{"a":"#.repeat(100_000).as_bytes()).expect_err("too deep");

@@ -152,7 +152,7 @@ pub fn write_string(out: &mut Vec<u8>, s: &str) {
     out.push(b'"');
 }
 
-/// Bytes that may need an escape: controls, quotes, HTML's, and the first byte of U+2028 and U+2029.
+/// Bytes that may need escaping: control characters, quotes, HTML characters, and the first byte of U+2028 and U+2029.
 const STOPS: [bool; 256] = {
     let mut table = [false; 256];
     let mut i = 0;

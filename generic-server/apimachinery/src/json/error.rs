@@ -5,18 +5,18 @@ use std::fmt;
 /// A syntax error. Its message matches upstream's: `invalid character 'x' looking for beginning of value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JsonError {
-    /// The text ended inside a value, or is empty.
+    /// Input that is empty or ends inside a value.
     UnexpectedEnd,
-    /// A byte that the grammar does not allow where it stands.
+    /// A byte that the grammar does not allow at its position.
     Invalid {
         /// The byte; Go shows it as if it were a code point.
         byte: u8,
-        /// Where it stands: `in string literal`, `after array element`, …
+        /// The parsing context: `in string literal`, `after array element`, …
         context: Context,
         /// Its offset in bytes.
         offset: usize,
     },
-    /// A number beyond the range of a float, as it is written.
+    /// The literal of a number outside the float range.
     NumberRange(String),
 }
 
@@ -29,7 +29,7 @@ pub enum Context {
     Literal {
         /// The literal.
         word: &'static str,
-        /// The byte that should have been there.
+        /// The expected byte.
         expected: u8,
     },
 }

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use super::{JsonError, error::Context};
 use crate::{Str, Value};
 
-/// An error on its way out: small, so that what usually is there instead moves cheaply.
+/// An error, boxed so that successful results are cheap to move.
 pub(super) type Fault = Box<JsonError>;
 
 /// A cursor over a JSON text.
 pub(super) struct Lexer<'a> {
     bytes: &'a [u8],
-    /// The same bytes, when all of them are UTF-8; else strings are mended one by one.
+    /// The same bytes, if all valid UTF-8; otherwise each string is repaired individually.
     text: Option<&'a str>,
     pos: usize,
 }
@@ -21,7 +21,7 @@ impl<'a> Lexer<'a> {
         Lexer { bytes, text: std::str::from_utf8(bytes).ok(), pos: 0 }
     }
 
-    /// The next byte that is not white space, not consumed.
+    /// Returns the next non-whitespace byte without consuming it.
     #[inline]
     pub(super) fn peek(&mut self) -> Option<u8> {
         while let Some(&b) = self.bytes.get(self.pos) {
@@ -33,13 +33,13 @@ impl<'a> Lexer<'a> {
         None
     }
 
-    /// Consumes the byte that [`Lexer::peek`] showed.
+    /// Consumes the byte returned by [`Lexer::peek`].
     #[inline]
     pub(super) fn bump(&mut self) {
         self.pos += 1;
     }
 
-    /// Go's error for the byte at the cursor.
+    /// Builds Go's error for the byte at the cursor.
     #[cold]
     pub(super) fn refuse(&self, phrase: &'static str) -> Fault {
         self.refuse_in(Context::Plain(phrase))
@@ -53,7 +53,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// `true`, `false` or `null`; the cursor is on its first byte.
+    /// Reads `true`, `false` or `null`, starting at its first byte.
     pub(super) fn literal(&mut self, word: &'static str) -> Result<(), Fault> {
         for &expected in word.as_bytes() {
             if self.bytes.get(self.pos) != Some(&expected) {
@@ -64,7 +64,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// A string; the cursor is on its opening quote.
+    /// Reads a string, starting at its opening quote.
     #[inline]
     pub(super) fn string(&mut self) -> Result<Str, Fault> {
         self.pos += 1;
@@ -81,7 +81,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The rest of a string that has escapes or broken UTF-8; the cursor is on the first backslash or the end.
+    /// Reads the rest of a string with escapes or invalid UTF-8, starting at the first backslash or the end.
     #[cold]
     fn escaped_string(&mut self, start: usize) -> Result<String, Fault> {
         let mut out = String::from(self.slice(start, self.pos));
@@ -124,7 +124,8 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// What follows `\u`, with the second half of a pair. Lone surrogates become U+FFFD, as in Go.
+    /// Reads the digits after `\u`, including the second half of a surrogate pair. Lone surrogates become U+FFFD, as in
+    /// Go.
     fn code_point(&mut self) -> Result<char, Fault> {
         let first = self.hex4()?;
         if (0xd800..0xdc00).contains(&first) && self.bytes[self.pos..].starts_with(b"\\u") {
@@ -151,7 +152,7 @@ impl<'a> Lexer<'a> {
         Ok(n)
     }
 
-    /// A number; the cursor is on its sign or first digit.
+    /// Reads a number, starting at its sign or first digit.
     pub(super) fn number(&mut self) -> Result<Value, Fault> {
         let start = self.pos;
         let negative = self.bytes.get(self.pos) == Some(&b'-');
@@ -201,7 +202,7 @@ impl<'a> Lexer<'a> {
         Ok(())
     }
 
-    /// The bytes between two plain ASCII bytes, as text. Go puts U+FFFD for each byte that is not UTF-8.
+    /// Returns the bytes between two ASCII bytes as a string. As in Go, each invalid UTF-8 byte becomes U+FFFD.
     #[inline]
     fn slice(&self, start: usize, end: usize) -> Cow<'a, str> {
         match self.text {
@@ -221,8 +222,8 @@ pub(crate) fn mend_utf8(bytes: &[u8]) -> String {
     out
 }
 
-/// The first byte from `pos` on that ends a run of plain string bytes: a quote, a backslash, a control character, or
-/// the end. Eight bytes at a time.
+/// Returns the offset of the first quote, backslash or control character from `pos`, or the end of input. Scans eight
+/// bytes at a time.
 #[inline]
 pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
@@ -233,7 +234,7 @@ pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
         let control = word.wrapping_sub(ONES * 0x20) & !word & HIGHS;
         let stops = control | zeros(word ^ (ONES * 0x22)) | zeros(word ^ (ONES * 0x5c));
         if stops != 0 {
-            // Borrows spoil only bytes above the first true stop, so the lowest one is right.
+            // Borrows corrupt only bytes above the first real match, so the lowest one is correct.
             return pos + (stops.trailing_zeros() / 8) as usize;
         }
         pos += 8;

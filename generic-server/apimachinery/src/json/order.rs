@@ -4,11 +4,11 @@
 use super::encode::{encode_into, encode_pretty_into, new_line, write_string};
 use crate::{Map, Str, Value};
 
-/// The members of a Go struct in its order, with those of the structs in them. What has no order here is a map or an object
-/// of a resource, and is written by name.
+/// The member order of a Go struct and its nested structs. Values without an order are maps or resource objects, and
+/// are written sorted by name.
 struct Order(&'static [(&'static str, Option<&'static Order>)]);
 
-/// An order whose members say theirs behind a colon.
+/// Defines an order; a member's nested order follows a colon.
 macro_rules! order {
     ($name:ident: $($member:literal $(: $inner:ident)?),+ $(,)?) => {
         static $name: Order = Order(&[$(($member, order!(@inner $($inner)?))),+]);
@@ -83,7 +83,7 @@ order!(SELF: "userInfo": USER);
 order!(VERSION_INFO: "major", "minor", "emulationMajor", "emulationMinor", "minCompatibilityMajor",
     "minCompatibilityMinor", "gitVersion", "gitCommit", "gitTreeState", "buildDate", "goVersion", "compiler", "platform");
 
-/// The order of a document by its kind.
+/// Returns the member order for a document's kind.
 fn order_of(document: &Value) -> Option<&'static Order> {
     let text = |name: &str| document.get(name).and_then(Value::as_str).unwrap_or_default();
     Some(match (text("apiVersion"), text("kind")) {
@@ -146,7 +146,7 @@ pub enum Part {
     Row,
     /// A PartialObjectMetadata.
     Metadata,
-    /// An object of a resource, which is written by name.
+    /// A resource object, written sorted by name.
     Object,
 }
 
@@ -197,7 +197,7 @@ fn write(out: &mut Vec<u8>, value: &Value, order: Option<&'static Order>, level:
     }
 }
 
-/// The members in their order, and those that it does not name behind them.
+/// Returns the members in the given order, followed by any unlisted ones.
 fn sorted<'v>(
     members: &'v Map,
     order: &'static Order,

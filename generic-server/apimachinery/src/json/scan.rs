@@ -1,7 +1,7 @@
 //! Reads metadata and individual fields from a stored object's JSON without building a tree.
 //!
-//! It runs on every object when a watch cache loads. It trusts that the text once was a whole JSON value: what it skips
-//! it does not judge, but whatever the bytes are, it ends and does not panic.
+//! It runs on every object when a watch cache loads. It assumes the input is a complete JSON value and does not
+//! validate what it skips, but terminates without panicking on any input.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -22,11 +22,11 @@ pub struct MetaRef<'a> {
     pub deletion_timestamp: Option<Cow<'a, str>>,
     /// `metadata.labels`, as written.
     pub labels: Vec<(Cow<'a, str>, Cow<'a, str>)>,
-    /// Where the value of `metadata.annotations` stands in the text.
+    /// The byte range of the `metadata.annotations` value.
     pub annotations: Option<Range<usize>>,
-    /// Where the value of `metadata.resourceVersion` stands in the text, with its quotes.
+    /// The byte range of the `metadata.resourceVersion` value, including quotes.
     pub resource_version_range: Option<Range<usize>>,
-    /// Where the value of `metadata` stands in the text, from brace to brace.
+    /// The byte range of the `metadata` value, including braces.
     pub range: Range<usize>,
 }
 
@@ -69,7 +69,7 @@ pub fn metadata_and_fields<'a, S: AsRef<str>>(
 ) -> Option<(MetaRef<'a>, Vec<Option<&'a [u8]>>)> {
     let mut found: Vec<Option<Range<usize>>> = vec![None; paths.len()];
     let mut meta = None;
-    // As many as can be had; the rest of the text need not be looked at.
+    // Track the outstanding paths so that the scan can stop early.
     let mut wanted: Vec<usize> = (0..paths.len()).filter(|i| !paths[*i].is_empty()).collect();
     let mut top = Members::of(bytes, 0)?;
     while meta.is_none() || !wanted.is_empty() {
@@ -87,7 +87,7 @@ pub fn metadata_and_fields<'a, S: AsRef<str>>(
     Some((meta?, fields))
 }
 
-/// Looks below the value at `range` for those paths (`wanted`) of which `depth` steps lead here.
+/// Searches the value at `range` for the `wanted` paths, whose first `depth` steps lead to it.
 fn find<S: AsRef<str>>(
     bytes: &[u8],
     range: Range<usize>,
@@ -149,9 +149,9 @@ pub fn field<'a>(bytes: &'a [u8], path: &[&str]) -> Option<&'a [u8]> {
 /// One step of a path into a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
-    /// The member of an object that has this name; the last one, if it is repeated.
+    /// The object member with this name; the last one if duplicated.
     Member(&'a str),
-    /// The item of a list at this place.
+    /// The list item at this index.
     Item(usize),
 }
 
@@ -176,7 +176,7 @@ pub fn at<'a>(bytes: &'a [u8], steps: &[Step<'_>]) -> Option<&'a [u8]> {
     bytes.get(range)
 }
 
-/// Where the item at `index` stands of the list whose bracket is the first byte from `pos` on that is not white space.
+/// Returns the range of item `index` in the list that starts at `pos`, after any whitespace.
 fn item(bytes: &[u8], pos: usize, index: usize) -> Option<Range<usize>> {
     let mut items = Members { bytes, pos, first: true };
     items.eat(b'[')?;
@@ -237,7 +237,7 @@ pub fn with_resource_version(bytes: &[u8], meta: &MetaRef<'_>, version: u64) -> 
     out
 }
 
-/// The members of one object, in the order of the text. `None` from any of it means: malformed.
+/// The members of one object, in input order. `None` from any method means malformed input.
 struct Members<'a> {
     bytes: &'a [u8],
     pos: usize,
@@ -245,14 +245,14 @@ struct Members<'a> {
 }
 
 impl<'a> Members<'a> {
-    /// Of the object whose brace is the first byte from `pos` on that is not white space.
+    /// Opens the object that starts at `pos`, after any whitespace.
     fn of(bytes: &'a [u8], pos: usize) -> Option<Self> {
         let mut members = Members { bytes, pos, first: true };
         members.eat(b'{')?;
         Some(members)
     }
 
-    /// The next member's name and where its value stands; `Some(None)` at the end of the object.
+    /// Returns the next member's name and value range; `Some(None)` at the end of the object.
     fn next(&mut self) -> Option<Option<(Cow<'a, str>, Range<usize>)>> {
         match self.peek()? {
             b'}' => return Some(None),
@@ -286,7 +286,7 @@ impl<'a> Members<'a> {
     }
 }
 
-/// The end of the string that begins at `start`.
+/// Returns the end of the string that begins at `start`.
 #[inline]
 fn skip_string(bytes: &[u8], start: usize) -> Option<usize> {
     if bytes.get(start) != Some(&b'"') {
@@ -302,7 +302,7 @@ fn skip_string(bytes: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// The end of the value that begins at `start`.
+/// Returns the end of the value that begins at `start`.
 fn skip_value(bytes: &[u8], start: usize) -> Option<usize> {
     match *bytes.get(start)? {
         b'"' => skip_string(bytes, start),
@@ -338,7 +338,7 @@ fn skip_container(bytes: &[u8], start: usize) -> Option<usize> {
     }
 }
 
-/// The string that stands at `range`, with its quotes.
+/// Decodes the string at `range`, which includes its quotes.
 fn text_at(bytes: &[u8], range: Range<usize>) -> Option<Cow<'_, str>> {
     let quoted = bytes.get(range)?;
     let inner = quoted.strip_prefix(b"\"")?.strip_suffix(b"\"")?;

@@ -4,10 +4,10 @@ use std::{collections::HashSet, fmt};
 
 use crate::{Str, go_text::quote};
 
-/// As many findings as upstream collects.
+/// The maximum number of errors collected, as in upstream.
 const MAX_FINDINGS: usize = 100;
 
-/// Differs: upstream looks at repetitions of one finding without end; their paths may be long.
+/// Differs: upstream examines repeats of the same error without limit, although their paths may be long.
 const MAX_LOOKS: usize = 1000;
 
 /// A path counts as one more look for each multiple of this length, which bounds the total size of all paths.
@@ -16,14 +16,14 @@ const BYTES_PER_LOOK: usize = 1024;
 /// A strict decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Finding {
-    /// A member that its object has twice, by its path: `metadata.name`.
+    /// The path of a duplicate member: `metadata.name`.
     Duplicate(String),
-    /// A member that the type does not have, by its path: `spec.containers[0].port`.
+    /// The path of an unknown member: `spec.containers[0].port`.
     Unknown(String),
 }
 
 impl fmt::Display for Finding {
-    /// Upstream's text.
+    /// Formats upstream's message.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Finding::Duplicate(path) => write!(f, "duplicate field {}", quote(path)),
@@ -32,10 +32,10 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What the pass that notes findings remembers.
+/// The state of the strict decoding pass.
 pub(super) struct Strict<'s> {
     root: Expect<'s>,
-    /// Of each open container: what it is, and the names seen in it.
+    /// The expected type of each open container, and the names seen in it.
     open: Vec<(Expect<'s>, HashSet<Str>)>,
     noted: HashSet<Finding>,
     looks: usize,
@@ -44,13 +44,13 @@ pub(super) struct Strict<'s> {
 
 /// A type that describes the container structure of its values.
 pub trait Typed {
-    /// What a value of this type is.
+    /// Returns the container shape of this type.
     fn container(&self) -> Container<'_>;
 }
 
 /// The fields of an object's type.
 pub trait Fields {
-    /// The type of a field; `None` if there is none of this name.
+    /// Returns a field's type; `None` if there is no such field.
     fn field(&self, name: &str) -> Option<&dyn Typed>;
 }
 
@@ -61,26 +61,26 @@ pub enum Container<'s> {
     Object(&'s dyn Fields),
     /// A map or a list of these.
     Each(&'s dyn Typed),
-    /// Of no interest: no container, or read by code of its own, which is not strict.
+    /// An unchecked value: not a container, or read by a custom, non-strict decoder.
     Other,
 }
 
-/// What a container is to the type.
+/// The expected type of a container.
 #[derive(Clone, Copy)]
 enum Expect<'s> {
-    /// There is no type: only duplicates are minded.
+    /// No type; only duplicates are reported.
     Anything,
     Known(Container<'s>),
 }
 
 impl<'s> Strict<'s> {
-    /// Without a type all duplicates are found, and nothing is unknown.
+    /// Creates the state. Without a type, all duplicates are reported and no member is unknown.
     pub(super) fn new(of: Option<&'s dyn Typed>) -> Self {
         let root = of.map_or(Expect::Anything, |of| Expect::Known(of.container()));
         Strict { root, open: Vec::new(), noted: HashSet::new(), looks: 0, findings: Vec::new() }
     }
 
-    /// A container begins; `name` is its own in the object that holds it.
+    /// Enters a container; `name` is its name in the parent object.
     pub(super) fn enter(&mut self, name: Option<&Str>) {
         let of = |typed: &'s dyn Typed| Expect::Known(typed.container());
         let expect = match self.open.last() {
@@ -94,12 +94,12 @@ impl<'s> Strict<'s> {
         self.open.push((expect, HashSet::new()));
     }
 
-    /// The innermost container ends.
+    /// Leaves the innermost container.
     pub(super) fn leave(&mut self) {
         self.open.pop();
     }
 
-    /// A member's name has been read; `path` is its path.
+    /// Checks the member name just read at `path`.
     pub(super) fn member(&mut self, name: &Str, path: impl FnOnce() -> String) {
         let Some((expect, seen)) = self.open.last_mut() else { return };
         let finding: fn(String) -> Finding = match expect {

@@ -13,12 +13,12 @@ use crate::{Map, Str, Value};
 pub struct Meta<'a>(Option<&'a Map>);
 
 impl<'a> Meta<'a> {
-    /// Of an object; one without metadata reads as if all of it were absent.
+    /// Wraps an object's metadata. If it is missing, all fields read as absent.
     pub fn of(object: &'a Value) -> Self {
         Meta(object.get("metadata").and_then(Value::as_object))
     }
 
-    /// Of the metadata itself, as a pod template's.
+    /// Wraps bare metadata, such as a pod template's.
     pub fn new(metadata: &'a Value) -> Self {
         Meta(metadata.as_object())
     }
@@ -39,97 +39,97 @@ impl<'a> Meta<'a> {
         self.get(key).and_then(Value::as_array).unwrap_or_default()
     }
 
-    /// The name; empty if there is none.
+    /// Returns the name; empty if unset.
     pub fn name(self) -> &'a str {
         self.text("name")
     }
 
-    /// The name's beginning when the server is to make it; empty if there is none.
+    /// Returns the prefix for a server-generated name; empty if unset.
     pub fn generate_name(self) -> &'a str {
         self.text("generateName")
     }
 
-    /// The namespace; empty for cluster-scoped objects.
+    /// Returns the namespace; empty for cluster-scoped objects.
     pub fn namespace(self) -> &'a str {
         self.text("namespace")
     }
 
-    /// The uid; empty if there is none.
+    /// Returns the UID; empty if unset.
     pub fn uid(self) -> &'a str {
         self.text("uid")
     }
 
-    /// The resourceVersion; empty if there is none.
+    /// Returns the resourceVersion; empty if unset.
     pub fn resource_version(self) -> &'a str {
         self.text("resourceVersion")
     }
 
-    /// The generation; 0 if there is none.
+    /// Returns the generation; 0 if unset.
     pub fn generation(self) -> i64 {
         self.get("generation").and_then(Value::as_i64).unwrap_or(0)
     }
 
-    /// When it was created, as written.
+    /// Returns the unparsed creation timestamp.
     pub fn creation_timestamp(self) -> Option<&'a str> {
         self.get("creationTimestamp").and_then(Value::as_str)
     }
 
-    /// When it is to be gone, as written; set while it is being deleted.
+    /// Returns the unparsed deletion timestamp, which is set while the object is terminating.
     pub fn deletion_timestamp(self) -> Option<&'a str> {
         self.get("deletionTimestamp").and_then(Value::as_str)
     }
 
-    /// Whether it is being deleted.
+    /// Returns whether the object is being deleted.
     pub fn is_terminating(self) -> bool {
         self.deletion_timestamp().is_some()
     }
 
-    /// The grace period of the deletion.
+    /// Returns the deletion grace period.
     pub fn deletion_grace_period_seconds(self) -> Option<i64> {
         self.get("deletionGracePeriodSeconds").and_then(Value::as_i64)
     }
 
-    /// All labels.
+    /// Returns all labels.
     pub fn labels(self) -> Option<&'a Map> {
         self.map("labels")
     }
 
-    /// One label.
+    /// Returns a label's value.
     pub fn label(self, key: &str) -> Option<&'a str> {
         self.labels()?.get(key)?.as_str()
     }
 
-    /// All annotations.
+    /// Returns all annotations.
     pub fn annotations(self) -> Option<&'a Map> {
         self.map("annotations")
     }
 
-    /// One annotation.
+    /// Returns an annotation's value.
     pub fn annotation(self, key: &str) -> Option<&'a str> {
         self.annotations()?.get(key)?.as_str()
     }
 
-    /// The finalizers, in order.
+    /// Returns the finalizers, in order.
     pub fn finalizers(self) -> impl ExactSizeIterator<Item = &'a str> + Clone {
         self.list("finalizers").iter().map(|f| f.as_str().unwrap_or(""))
     }
 
-    /// Whether there is this finalizer.
+    /// Returns whether the finalizer is present.
     pub fn has_finalizer(self, finalizer: &str) -> bool {
         self.finalizers().any(|f| f == finalizer)
     }
 
-    /// The owners, in order.
+    /// Returns the owner references, in order.
     pub fn owner_references(self) -> impl ExactSizeIterator<Item = OwnerReference<'a>> + Clone {
         self.list("ownerReferences").iter().map(OwnerReference)
     }
 
-    /// The owner that controls it.
+    /// Returns the controlling owner.
     pub fn controller(self) -> Option<OwnerReference<'a>> {
         self.owner_references().find(|o| o.is_controller())
     }
 
-    /// The entries of managedFields.
+    /// Returns the managedFields entries.
     pub fn managed_fields(self) -> &'a [Value] {
         self.list("managedFields")
     }
@@ -148,32 +148,32 @@ impl<'a> OwnerReference<'a> {
         self.0.get(key).and_then(Value::as_bool).unwrap_or(false)
     }
 
-    /// The owner's apiVersion.
+    /// Returns the owner's apiVersion.
     pub fn api_version(self) -> &'a str {
         self.text("apiVersion")
     }
 
-    /// The owner's kind.
+    /// Returns the owner's kind.
     pub fn kind(self) -> &'a str {
         self.text("kind")
     }
 
-    /// The owner's name.
+    /// Returns the owner's name.
     pub fn name(self) -> &'a str {
         self.text("name")
     }
 
-    /// The owner's uid.
+    /// Returns the owner's UID.
     pub fn uid(self) -> &'a str {
         self.text("uid")
     }
 
-    /// Whether it controls the object.
+    /// Returns whether the owner controls the object.
     pub fn is_controller(self) -> bool {
         self.flag("controller")
     }
 
-    /// Whether its foreground deletion waits for the object.
+    /// Returns whether the owner's foreground deletion waits for the object.
     pub fn blocks_owner_deletion(self) -> bool {
         self.flag("blockOwnerDeletion")
     }
@@ -191,22 +191,22 @@ pub fn kind_of(object: &Value) -> GroupVersionKind {
 pub struct MetaMut<'a>(&'a mut Map);
 
 impl<'a> MetaMut<'a> {
-    /// Of an object; metadata that is not there is made.
+    /// Wraps an object's metadata, creating it if missing.
     pub fn of(object: &'a mut Value) -> Self {
         MetaMut(object.make_object().entry("metadata").make_object())
     }
 
-    /// Of the metadata itself.
+    /// Wraps bare metadata.
     pub fn new(metadata: &'a mut Value) -> Self {
         MetaMut(metadata.make_object())
     }
 
-    /// To read.
+    /// Returns a read-only view.
     pub fn as_meta(&self) -> Meta<'_> {
         Meta(Some(self.0))
     }
 
-    /// The members, for what has no method here.
+    /// Returns the raw members, for fields without an accessor.
     pub fn members(&mut self) -> &mut Map {
         self.0
     }
@@ -252,17 +252,17 @@ impl<'a> MetaMut<'a> {
         self.set_or_remove("generation", (generation != 0).then_some(generation));
     }
 
-    /// Sets the time of creation.
+    /// Sets the creation timestamp.
     pub fn set_creation_timestamp(&mut self, time: Timestamp) {
         self.set_text("creationTimestamp", time.text(TimeForm::Seconds));
     }
 
-    /// Sets or removes the time of deletion.
+    /// Sets or removes the deletion timestamp.
     pub fn set_deletion_timestamp(&mut self, time: Option<Timestamp>) {
         self.set_or_remove("deletionTimestamp", time.map(|t| t.text(TimeForm::Seconds)));
     }
 
-    /// Sets or removes the grace period of the deletion.
+    /// Sets or removes the deletion grace period.
     pub fn set_deletion_grace_period_seconds(&mut self, seconds: Option<i64>) {
         self.set_or_remove("deletionGracePeriodSeconds", seconds);
     }
@@ -277,7 +277,7 @@ impl<'a> MetaMut<'a> {
         self.0.entry("annotations").make_object().insert(key, Value::String(value.into()));
     }
 
-    /// Removes an annotation, and says whether it was there.
+    /// Removes an annotation and returns whether it was present.
     pub fn remove_annotation(&mut self, key: &str) -> bool {
         let Some(annotations) = self.0.get_mut("annotations").and_then(Value::as_object_mut) else { return false };
         let removed = annotations.remove(key).is_some();
@@ -293,7 +293,7 @@ impl<'a> MetaMut<'a> {
         self.set_or_remove("finalizers", (!list.is_empty()).then_some(list));
     }
 
-    /// Adds a finalizer behind the others, unless it is there.
+    /// Appends a finalizer unless it is already present.
     pub fn add_finalizer(&mut self, finalizer: &str) {
         if !self.as_meta().has_finalizer(finalizer) {
             let with = self.as_meta().finalizers().chain([finalizer]).map(Str::from).collect::<Vec<_>>();
@@ -301,7 +301,7 @@ impl<'a> MetaMut<'a> {
         }
     }
 
-    /// Removes a finalizer, and says whether it was there.
+    /// Removes a finalizer and returns whether it was present.
     pub fn remove_finalizer(&mut self, finalizer: &str) -> bool {
         let there = self.as_meta().has_finalizer(finalizer);
         if there {

@@ -1,7 +1,7 @@
 //! Validates domain-qualified names: `webhook.example.com`, `example.com/controller`.
 //!
-//! Other than the grammars of [`names`] these make field errors themselves, as upstream's do: what they
-//! show is not always the whole value.
+//! Unlike the checks in [`names`], these build field errors themselves, as upstream's do, because they do not always
+//! report the whole value.
 
 use std::fmt::Display;
 
@@ -41,7 +41,7 @@ fn domain(name: &str, least: usize, word: &str, path: impl Display + Copy) -> Ve
     vec![FieldError::invalid(path, name, detail)]
 }
 
-/// All messages in one error.
+/// Joins all messages into one error.
 fn joined(value: &str, messages: Vec<String>, path: impl Display) -> Vec<FieldError> {
     if messages.is_empty() { Vec::new() } else { vec![FieldError::invalid(path, value, messages.join(","))] }
 }

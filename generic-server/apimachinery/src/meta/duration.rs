@@ -9,13 +9,13 @@ use super::go_text::quote;
 #[error("time: {what} duration {text}")]
 pub struct DurationError {
     what: String,
-    text: String, // in quotes
+    text: String, // quoted
 }
 
 /// A signed duration in nanoseconds, limited to about 292 years.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GoDuration {
-    /// The whole span.
+    /// The total duration.
     pub nanoseconds: i64,
 }
 
@@ -31,17 +31,17 @@ const UNITS: [(&str, u64); 8] = [
 ];
 
 impl GoDuration {
-    /// A number of seconds.
+    /// Creates a duration from seconds.
     pub fn from_secs(seconds: i64) -> Self {
         Self { nanoseconds: seconds.saturating_mul(1_000_000_000) }
     }
 
-    /// The span as the standard library has it; `None` if negative.
+    /// Converts to a standard library duration; `None` if negative.
     pub fn to_std(self) -> Option<std::time::Duration> {
         Some(std::time::Duration::from_nanos(u64::try_from(self.nanoseconds).ok()?))
     }
 
-    /// Reads a text: a sign, then numbers with units, fractions allowed; `0` needs no unit.
+    /// Parses a sign followed by numbers with units. Fractions are allowed, and `0` needs no unit.
     pub fn parse(text: &str) -> Result<Self, DurationError> {
         let fail = |what: &str| DurationError { what: what.to_owned(), text: quote(text) };
         let invalid = || fail("invalid");
@@ -93,7 +93,7 @@ fn split_digits<'a>(rest: &mut &'a str) -> &'a str {
     digits
 }
 
-/// `0.digits × size` in floating point, as Go computes it; digits that do not fit a u64 do not count.
+/// Computes `0.digits × size` in floating point, as Go does, ignoring digits that overflow a u64.
 fn part(digits: &str, size: u64) -> u64 {
     let (mut number, mut scale) = (0u64, 1f64);
     for c in digits.bytes() {

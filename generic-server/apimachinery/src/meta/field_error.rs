@@ -10,28 +10,28 @@ use crate::{Str, Value};
 pub enum FieldErrorKind {
     /// A reference to something that does not exist.
     NotFound,
-    /// A value is missing.
+    /// A missing value.
     Required,
-    /// A value that must be unique is there twice.
+    /// A duplicate of a value that must be unique.
     Duplicate,
-    /// A malformed or unfitting value.
+    /// A malformed or unsuitable value.
     Invalid,
-    /// A value that is not one of an enumeration.
+    /// A value outside an enumeration.
     NotSupported,
     /// A value that is well formed but not permitted here.
     Forbidden,
-    /// Text that is too long; the value is not shown.
+    /// A string that is too long; the value is not shown.
     TooLong,
     /// A list or map with too many items.
     TooMany,
-    /// A fault that the client did not cause.
+    /// An error that the client did not cause.
     Internal,
     /// A value of the wrong JSON type.
     TypeInvalid,
 }
 
 impl FieldErrorKind {
-    /// The name that a cause carries as its reason.
+    /// Returns the reason used in a status cause.
     pub fn reason(self) -> &'static str {
         match self {
             Self::NotFound => "FieldValueNotFound",
@@ -47,7 +47,7 @@ impl FieldErrorKind {
         }
     }
 
-    /// The words that open the message.
+    /// Returns the message prefix.
     pub fn text(self) -> &'static str {
         match self {
             Self::NotFound => "Not found",
@@ -70,17 +70,17 @@ impl FieldErrorKind {
 /// The offending value shown in an error.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BadValue {
-    /// None is shown.
+    /// No value.
     Omitted,
-    /// Text in quotes, numbers and booleans plain, anything else as compact JSON.
+    /// A value shown quoted if a string, bare if a number or boolean, and otherwise as compact JSON.
     Value(Value),
-    /// Shown as it is: what upstream prints of a type with its own text (quantities, times), or JSON whose members
-    /// have another order or other names than in the API.
+    /// A preformatted value: upstream's output for a type with custom formatting (quantities, times), or JSON whose
+    /// member order or names differ from the API's.
     Verbatim(Arc<str>),
 }
 
 impl BadValue {
-    /// A value that is shown as `text`, without quotes.
+    /// Creates a value displayed as `text`, without quotes.
     pub fn verbatim(text: impl Into<Arc<str>>) -> Self {
         Self::Verbatim(text.into())
     }
@@ -113,20 +113,21 @@ impl fmt::Display for BadValue {
 /// A validation error for one field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
-    /// What kind of fault.
+    /// The kind of error.
     pub kind: FieldErrorKind,
     /// The path; `<nil>` for the object itself, as upstream prints it.
     pub field: String,
     /// The value at the path.
     pub value: BadValue,
-    /// What the kind alone does not say; may be empty.
+    /// Additional detail; may be empty.
     pub detail: String,
-    /// The write leaves it as it was before: its author is warned, and the write goes on.
+    /// Whether the write leaves the value unchanged, and so proceeds with a warning.
     pub tolerated: bool,
 }
 
 impl FieldError {
-    /// An error of any kind. `field` is a [`Path`](crate::value::Path) or its text; the empty path reads `<nil>`.
+    /// Creates an error of any kind. `field` is a [`Path`](crate::value::Path) or its string form; an empty path
+    /// displays as `<nil>`.
     pub fn new(
         kind: FieldErrorKind,
         field: impl fmt::Display,
@@ -181,7 +182,7 @@ impl FieldError {
         Self::new(FieldErrorKind::NotFound, field, value, "")
     }
 
-    /// `Too long: may not be more than N bytes`; of a limit below zero nothing is said.
+    /// `Too long: may not be more than N bytes`; a negative limit is omitted.
     pub fn too_long(field: impl fmt::Display, max_bytes: impl TryInto<i64>) -> Self {
         let detail = match max_bytes.try_into().unwrap_or(i64::MAX) {
             ..=-1 => "value is too long".to_owned(),
@@ -191,7 +192,7 @@ impl FieldError {
         Self::new(FieldErrorKind::TooLong, field, BadValue::Omitted, detail)
     }
 
-    /// `Too many: 9: must have at most 8 items`; of a limit below zero nothing is said.
+    /// `Too many: 9: must have at most 8 items`; a negative limit is omitted.
     pub fn too_many(field: impl fmt::Display, actual: usize, max: impl TryInto<i64>) -> Self {
         let actual = i64::try_from(actual).unwrap_or(i64::MAX);
         let detail = match max.try_into().unwrap_or(i64::MAX) {
@@ -207,7 +208,7 @@ impl FieldError {
         Self::new(FieldErrorKind::Internal, field, BadValue::Omitted, detail.to_string())
     }
 
-    /// The message without the path, as causes carry it.
+    /// Returns the message without the path, as used in causes.
     pub fn body(&self) -> String {
         let mut out = self.kind.text().to_owned();
         if self.kind.shows_value() && self.value != BadValue::Omitted {
@@ -230,12 +231,12 @@ impl fmt::Display for FieldError {
 
 impl std::error::Error for FieldError {}
 
-/// So many bytes of errors are shown. A list has as many errors as items, and each of them may show the whole list.
+/// The maximum size of reported errors, in bytes. A list can have one error per item, each printing the whole list.
 const MAX_TEXT: usize = 4 << 20;
 
 /// Returns the leading errors that fit the size limit for a response. Only hostile objects reach the limit.
 ///
-/// Differs: upstream shows them all, whatever that takes.
+/// Differs: upstream reports all errors regardless of size.
 pub fn shown(errors: &[FieldError]) -> &[FieldError] {
     let mut left = MAX_TEXT;
     let fits = |error: &FieldError| {

@@ -8,40 +8,40 @@ use super::{
 /// A URL parse error. Displays the part of Go's message after `parse "URL": `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// A control character stands in it.
+    /// A control character in the URL.
     #[error("net/url: invalid control character in URL")]
     ControlCharacter,
-    /// There is no text, where a request's URL is read.
+    /// An empty request URL.
     #[error("empty url")]
     Empty,
-    /// It is neither an absolute URL nor an absolute path, where a request's URL is read.
+    /// A request URL that is neither an absolute URL nor an absolute path.
     #[error("invalid URI for request")]
     NoRequestUri,
-    /// A relative path whose first part would be taken for a scheme.
+    /// A relative path whose first segment would be mistaken for a scheme.
     #[error("first path segment in URL cannot contain colon")]
     ColonInFirstSegment,
-    /// It begins with a colon.
+    /// A leading colon.
     #[error("missing protocol scheme")]
     NoScheme,
-    /// What stands before `@`.
+    /// Invalid user info before `@`.
     #[error("net/url: invalid userinfo")]
     UserInfo,
-    /// The address of the host is not closed.
+    /// A missing closing bracket in the host.
     #[error("missing ']' in host")]
     NoBracket,
-    /// Brackets where no IPv6 address is.
+    /// Brackets without an IPv6 address.
     #[error("invalid IP-literal")]
     IpLiteral,
-    /// What stands in brackets is no address.
+    /// An invalid address in brackets.
     #[error("invalid host: {0}")]
     Address(AddrError),
-    /// What follows the host is no port.
+    /// An invalid port.
     #[error("invalid port {} after host", quote(.0))]
     Port(String),
-    /// A character that cannot stand in a host.
+    /// A character not allowed in a host.
     #[error("invalid character {} in host name", quote(.0))]
     HostCharacter(String),
-    /// No escape, or none that can stand there.
+    /// An escape that is malformed or not allowed at its position.
     #[error("invalid URL escape {}", quote(.0))]
     Escape(String),
 }
@@ -49,27 +49,27 @@ pub enum UrlError {
 /// The components of a URL. Only the host is unescaped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GoUrl<'a> {
-    /// In lower case; empty for a reference without one.
+    /// The lowercase scheme; empty for a reference without one.
     pub scheme: String,
-    /// What stands before `@` in front of the host.
+    /// The user info before `@`.
     pub user: Option<&'a str>,
-    /// With the port, if it has one.
+    /// The host, including any port.
     pub host: String,
-    /// As it is written. With a scheme and without a slash at its start it is opaque.
+    /// The raw path. It is opaque if there is a scheme and no leading slash.
     pub path: &'a str,
-    /// Behind the question mark.
+    /// The part after the question mark.
     pub query: &'a str,
-    /// Behind the `#`; it belongs to the rest where a URL is read as a request's.
+    /// The part after `#`; not split off in a request URL.
     pub fragment: &'a str,
-    /// `scheme:rest`, without a slash behind the colon.
+    /// Whether the form is `scheme:rest`, with no slash after the colon.
     pub is_opaque: bool,
 }
 
 impl<'a> GoUrl<'a> {
-    /// Reads an absolute or relative URL.
+    /// Parses an absolute or relative URL.
     ///
     /// # Errors
-    /// Why it is none.
+    /// The string is not a valid URL.
     pub fn parse(text: &'a str) -> Result<Self, UrlError> {
         let (rest, fragment) = text.split_once('#').unwrap_or((text, ""));
         let url = Self::read(rest, false)?;
@@ -77,10 +77,10 @@ impl<'a> GoUrl<'a> {
         Ok(GoUrl { fragment, ..url })
     }
 
-    /// Reads the URL of a request: an absolute one, or an absolute path.
+    /// Parses a request URL: an absolute URL or an absolute path.
     ///
     /// # Errors
-    /// Why it is none.
+    /// The string is not a valid request URI.
     pub fn parse_request_uri(text: &'a str) -> Result<Self, UrlError> {
         Self::read(text, true)
     }
@@ -122,13 +122,13 @@ impl<'a> GoUrl<'a> {
         Ok(url)
     }
 
-    /// The host without its port, and without the brackets of an IPv6 address.
+    /// Returns the host without the port or IPv6 brackets.
     pub fn hostname(&self) -> &str {
         let name = self.split_port().0;
         name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name)
     }
 
-    /// The port; empty if there is none.
+    /// Returns the port; empty if absent.
     pub fn port(&self) -> &str {
         self.split_port().1
     }
@@ -140,7 +140,7 @@ impl<'a> GoUrl<'a> {
         }
     }
 
-    /// The path, with what cannot stand there escaped. An opaque URL has none.
+    /// Returns the escaped path; empty for an opaque URL.
     pub fn escaped_path(&self) -> String {
         if self.is_opaque {
             return String::new();
@@ -152,7 +152,7 @@ impl<'a> GoUrl<'a> {
         escape_path(&unescape(self.path))
     }
 
-    /// The URL that a reference means that was found at this one, an absolute URL: without dots in its path.
+    /// Resolves a reference against this absolute URL, removing dot segments.
     pub fn join(&self, reference: &GoUrl<'_>) -> String {
         let GoUrl { path, query, .. } = reference;
         let behind = |path: &str, query: &str| match query {
@@ -192,7 +192,7 @@ pub fn escape_path(path: &[u8]) -> String {
     out
 }
 
-/// A path without `.` and `..`.
+/// Removes `.` and `..` segments from a path.
 fn clean_path(path: &str) -> String {
     if !path.split('/').any(|step| matches!(step, "." | "..")) {
         return path.to_owned();
@@ -211,7 +211,7 @@ fn clean_path(path: &str) -> String {
     format!("/{}{}", steps.join("/"), if is_folder && !steps.is_empty() { "/" } else { "" })
 }
 
-/// Whether a byte stands for itself everywhere in a URL.
+/// Returns whether a byte is unreserved in URLs.
 fn is_plain(b: u8) -> bool {
     b.is_ascii_alphanumeric() || b"-_.~".contains(&b)
 }
@@ -257,7 +257,7 @@ fn check_user(user: &str) -> Result<(), UrlError> {
     check_escapes(user)
 }
 
-/// A host with its port, unescaped.
+/// Parses and unescapes a host and port.
 fn read_host(scheme: &str, host: &str) -> Result<String, UrlError> {
     let port_at = match host.rfind('[') {
         Some(0) => {
@@ -287,7 +287,7 @@ fn check_port(text: &str) -> Result<(), UrlError> {
     if is_port { Ok(()) } else { Err(UrlError::Port(text.to_owned())) }
 }
 
-/// A host's text, in which only what is not ASCII can be escaped; what follows `%25` is a zone, in which more can.
+/// Unescapes a host. Only non-ASCII bytes may be escaped, except in the zone after `%25`, which allows more.
 fn host_text(host: &str) -> Result<String, UrlError> {
     check_escapes(host)?;
     let zone = host.find("%25").unwrap_or(host.len());

@@ -45,12 +45,12 @@ pub struct GvkRef<'a> {
 }
 
 impl<'a> GvkRef<'a> {
-    /// A group, version and kind.
+    /// Creates a group, version and kind.
     pub const fn new(group: &'a str, version: &'a str, kind: &'a str) -> Self {
         GvkRef { group, version, kind }
     }
 
-    /// With names of its own.
+    /// Returns an owned copy.
     pub fn to_owned(self) -> GroupVersionKind {
         GroupVersionKind::new(self.group, self.version, self.kind)
     }
@@ -61,7 +61,7 @@ impl<'a> GvkRef<'a> {
 pub struct GroupResource {
     /// The group; empty for core.
     pub group: Str,
-    /// The plural name, and after a slash a subresource: `pods`, `pods/status`.
+    /// The plural name, with an optional subresource: `pods`, `pods/status`.
     pub resource: Str,
 }
 
@@ -70,22 +70,22 @@ pub struct GroupResource {
 pub struct GrRef<'a> {
     /// The group; empty for core.
     pub group: &'a str,
-    /// The plural name, and after a slash a subresource: `pods`, `pods/status`.
+    /// The plural name, with an optional subresource: `pods`, `pods/status`.
     pub resource: &'a str,
 }
 
 impl<'a> GrRef<'a> {
-    /// A group and resource.
+    /// Creates a group and resource.
     pub const fn new(group: &'a str, resource: &'a str) -> Self {
         GrRef { group, resource }
     }
 
-    /// With names of its own.
+    /// Returns an owned copy.
     pub fn to_owned(self) -> GroupResource {
         GroupResource::new(self.group, self.resource)
     }
 
-    /// The resource in a version.
+    /// Returns the resource in the given version.
     pub const fn in_version(self, version: &'a str) -> GvrRef<'a> {
         GvrRef { group: self.group, version, resource: self.resource }
     }
@@ -103,12 +103,12 @@ pub struct GvrRef<'a> {
 }
 
 impl<'a> GvrRef<'a> {
-    /// A group, version and resource.
+    /// Creates a group, version and resource.
     pub const fn new(group: &'a str, version: &'a str, resource: &'a str) -> Self {
         GvrRef { group, version, resource }
     }
 
-    /// With names of its own.
+    /// Returns an owned copy.
     pub fn to_owned(self) -> GroupVersionResource {
         GroupVersionResource::new(self.group, self.version, self.resource)
     }
@@ -131,12 +131,12 @@ pub struct GroupVersionResource {
 pub struct BadGroupVersion(pub String);
 
 impl GroupVersion {
-    /// A group and version.
+    /// Creates a group version.
     pub fn new(group: impl Into<Str>, version: impl Into<Str>) -> Self {
         Self { group: group.into(), version: version.into() }
     }
 
-    /// Reads an apiVersion. No text, and a lone slash, are the empty group version.
+    /// Parses an apiVersion. An empty string or a lone slash is the empty group version.
     pub fn parse(api_version: &str) -> Result<Self, BadGroupVersion> {
         if matches!(api_version, "" | "/") {
             return Ok(Self::default());
@@ -148,91 +148,91 @@ impl GroupVersion {
         }
     }
 
-    /// A kind of this group version.
+    /// Returns a kind in this group version.
     pub fn kind(&self, kind: impl Into<Str>) -> GroupVersionKind {
         GroupVersionKind { group: self.group.clone(), version: self.version.clone(), kind: kind.into() }
     }
 
-    /// A resource of this group version.
+    /// Returns a resource in this group version.
     pub fn resource(&self, resource: impl Into<Str>) -> GroupVersionResource {
         GroupVersionResource { group: self.group.clone(), version: self.version.clone(), resource: resource.into() }
     }
 
-    /// The text of `apiVersion`.
+    /// Returns the `apiVersion` string.
     pub fn api_version(&self) -> Str {
         if self.group.is_empty() { self.version.clone() } else { smol_str::format_smolstr!("{self}") }
     }
 }
 
 impl GroupKind {
-    /// A group and kind.
+    /// Creates a group and kind.
     pub fn new(group: impl Into<Str>, kind: impl Into<Str>) -> Self {
         Self { group: group.into(), kind: kind.into() }
     }
 }
 
 impl GroupVersionKind {
-    /// A group, version and kind.
+    /// Creates a group, version and kind.
     pub fn new(group: impl Into<Str>, version: impl Into<Str>, kind: impl Into<Str>) -> Self {
         Self { group: group.into(), version: version.into(), kind: kind.into() }
     }
 
-    /// From an object's `apiVersion` and `kind`. An apiVersion that does not parse leaves group and version empty, as
-    /// upstream's FromAPIVersionAndKind has it.
+    /// Parses an object's `apiVersion` and `kind`. An invalid apiVersion leaves the group and version empty, as in
+    /// upstream's FromAPIVersionAndKind.
     pub fn from_api_version(api_version: &str, kind: impl Into<Str>) -> Self {
         GroupVersion::parse(api_version).unwrap_or_default().kind(kind)
     }
 
-    /// The same names, borrowed.
+    /// Returns a borrowed view.
     pub fn as_ref(&self) -> GvkRef<'_> {
         GvkRef::new(&self.group, &self.version, &self.kind)
     }
 
-    /// Without the version.
+    /// Returns the group and kind.
     pub fn group_kind(&self) -> GroupKind {
         GroupKind { group: self.group.clone(), kind: self.kind.clone() }
     }
 
-    /// Without the kind.
+    /// Returns the group and version.
     pub fn group_version(&self) -> GroupVersion {
         GroupVersion { group: self.group.clone(), version: self.version.clone() }
     }
 
-    /// The text of `apiVersion`.
+    /// Returns the `apiVersion` string.
     pub fn api_version(&self) -> Str {
         self.group_version().api_version()
     }
 }
 
 impl GroupResource {
-    /// A group and resource.
+    /// Creates a group and resource.
     pub fn new(group: impl Into<Str>, resource: impl Into<Str>) -> Self {
         Self { group: group.into(), resource: resource.into() }
     }
 
-    /// The same names, borrowed.
+    /// Returns a borrowed view.
     pub fn as_ref(&self) -> GrRef<'_> {
         GrRef::new(&self.group, &self.resource)
     }
 
-    /// Whether both names are empty: what a path that is no resource has.
+    /// Returns whether both names are empty, as for a non-resource path.
     pub fn is_empty(&self) -> bool {
         self.group.is_empty() && self.resource.is_empty()
     }
 }
 
 impl GroupVersionResource {
-    /// A group, version and resource.
+    /// Creates a group, version and resource.
     pub fn new(group: impl Into<Str>, version: impl Into<Str>, resource: impl Into<Str>) -> Self {
         Self { group: group.into(), version: version.into(), resource: resource.into() }
     }
 
-    /// Without the version.
+    /// Returns the group and resource.
     pub fn group_resource(&self) -> GroupResource {
         GroupResource { group: self.group.clone(), resource: self.resource.clone() }
     }
 
-    /// Without the resource.
+    /// Returns the group and version.
     pub fn group_version(&self) -> GroupVersion {
         GroupVersion { group: self.group.clone(), version: self.version.clone() }
     }

@@ -10,7 +10,7 @@ use crate::Value;
 pub enum IntOrPercent {
     /// A number.
     Int(i64),
-    /// A percentage of something.
+    /// A percentage.
     Percent(i64),
 }
 
@@ -20,7 +20,7 @@ pub enum IntOrPercent {
 pub struct NotAPercentage(String);
 
 impl IntOrPercent {
-    /// From a number or a text like `25%`.
+    /// Parses a number or a string such as `25%`.
     pub fn from_value(value: &Value) -> Result<Self, NotAPercentage> {
         if let Some(number) = value.as_i64() {
             return Ok(Self::Int(number));
@@ -35,12 +35,12 @@ impl IntOrPercent {
         })
     }
 
-    /// The number, or the share of `total`, with its fraction rounded up.
+    /// Returns the number, or the percentage of `total` rounded up.
     pub fn rounded_up(self, total: i64) -> i64 {
         self.scaled(total, f64::ceil)
     }
 
-    /// The number, or the share of `total`, with its fraction cut off downwards.
+    /// Returns the number, or the percentage of `total` rounded down.
     pub fn rounded_down(self, total: i64) -> i64 {
         self.scaled(total, f64::floor)
     }

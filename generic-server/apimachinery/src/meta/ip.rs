@@ -1,7 +1,7 @@
 //! Parses and validates IP addresses and CIDRs in API fields.
 //!
-//! Two readers exist upstream: a strict one for what is written now, and a sloppy one that older objects were written by
-//! (leading zeros are read as decimal). What only the sloppy one reads is refused with its own message.
+//! Upstream has two parsers: a strict one for new values, and a sloppy one that older objects were accepted by (leading
+//! zeros are decimal). Input that only the sloppy one accepts is rejected with a distinct message.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -10,7 +10,7 @@ use super::go_text::quote;
 /// An address family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Family {
-    /// IPv4, and IPv4 mapped into IPv6.
+    /// IPv4, including IPv4-mapped IPv6.
     V4,
     /// IPv6.
     V6,
@@ -19,11 +19,11 @@ pub enum Family {
 /// A field's constraints on an address or CIDR, beyond syntax.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct IpRules {
-    /// What the sloppy reader reads is fine.
+    /// Whether to accept anything the sloppy parser does.
     pub sloppy: bool,
-    /// It must be written as the server would write it.
+    /// Whether the canonical form is required.
     pub canonical: bool,
-    /// It must be of this family.
+    /// The required IP family.
     pub family: Option<Family>,
 }
 
@@ -39,7 +39,7 @@ pub fn parse_sloppy(text: &str) -> Option<IpAddr> {
     groups.join(":").parse().ok().map(IpAddr::V6)
 }
 
-/// A group of an IPv6 address without superfluous zeros; the last one may be an IPv4 address.
+/// Strips leading zeros from an IPv6 group; the last group may be an IPv4 address.
 fn without_zeros(group: &str) -> Option<String> {
     if group.contains('.') {
         return parse_v4_sloppy(group).map(|ip| ip.to_string());
@@ -151,14 +151,14 @@ pub fn non_special_ip(text: &str) -> Vec<String> {
 /// An address and a prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Cidr {
-    /// The address, with whatever bits stand behind the prefix.
+    /// The address, including any host bits.
     pub ip: IpAddr,
     /// The length of the prefix in bits, at most 32 or 128.
     pub prefix: u8,
 }
 
 impl Cidr {
-    /// Reads a CIDR; leading zeros are decimal.
+    /// Parses a CIDR; leading zeros are decimal.
     pub fn parse_sloppy(text: &str) -> Option<Self> {
         let (ip, prefix) = text.split_once('/')?;
         let ip = parse_sloppy(ip)?;
@@ -166,7 +166,7 @@ impl Cidr {
         (prefix <= if ip.is_ipv4() { 32 } else { 128 }).then_some(Self { ip, prefix })
     }
 
-    /// The network's first address.
+    /// Returns the network's first address.
     pub fn network(self) -> IpAddr {
         let prefix = u32::from(self.prefix);
         match self.ip {
@@ -177,12 +177,12 @@ impl Cidr {
         }
     }
 
-    /// Whether an address lies in the network.
+    /// Returns whether the network contains an address.
     pub fn contains(self, ip: IpAddr) -> bool {
         ip.is_ipv4() == self.ip.is_ipv4() && Cidr { ip, ..self }.network() == self.network()
     }
 
-    /// The network's text, as Go writes it.
+    /// Formats the network as Go does.
     fn network_text(self) -> String {
         let network = self.network();
         match unmapped(network) {
@@ -191,7 +191,7 @@ impl Cidr {
         }
     }
 
-    /// The text of the address and its prefix, as Go writes those of an interface.
+    /// Formats the address and prefix as Go does for an interface.
     pub fn interface_text(self) -> String {
         let bits = i16::from(self.prefix);
         let prefix = if is_mapped(self.ip) && bits > 32 { bits - 96 } else { bits };

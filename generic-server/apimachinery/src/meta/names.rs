@@ -43,7 +43,7 @@ fn alnum_lower(c: u8) -> bool {
     c.is_ascii_lowercase() || c.is_ascii_digit()
 }
 
-/// Whether `text` is not empty, its ends satisfy `end`, and what lies between satisfies `middle` or `end`.
+/// Returns whether `text` is non-empty, its first and last bytes satisfy `end`, and the rest satisfy `middle` or `end`.
 fn framed(text: &[u8], end: fn(u8) -> bool, middle: fn(u8) -> bool) -> bool {
     match text {
         [] => false,
@@ -366,7 +366,7 @@ pub fn condition_reason(text: &str) -> Vec<String> {
     vec![regex_message(message, "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?", examples)]
 }
 
-/// A generateName's dash at the end is followed by letters later on: it is checked as if they were there.
+/// Validates a name, treating a generateName's trailing dash as if the generated suffix followed it.
 fn unmasked(name: &str, prefix: bool, rule: fn(&str) -> Vec<String>) -> Vec<String> {
     match name.strip_suffix('-') {
         Some(stem) if prefix && !stem.is_empty() => {
@@ -414,13 +414,13 @@ pub fn name_is_path_segment(name: &str, prefix: bool) -> Vec<String> {
 
 /// Generates a name from the first 58 bytes of a generateName and five random characters, at most 63 bytes in total.
 pub fn generate_name(base: &str) -> String {
-    // Each RandomState has keys of its own, from the system's randomness: enough for names, and no dependency.
+    // Each RandomState has its own system-seeded keys, which is random enough for names and avoids a dependency.
     let random = std::hash::RandomState::new().build_hasher().finish();
     name_with_suffix(base, random)
 }
 
 fn name_with_suffix(base: &str, mut random: u64) -> String {
-    const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789"; // no vowels, nothing that looks like something else
+    const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789"; // no vowels or look-alike characters
     const SUFFIX: usize = 5;
     let mut out = base[..base.floor_char_boundary(63 - SUFFIX)].to_owned();
     for _ in 0..SUFFIX {

@@ -8,11 +8,11 @@ use super::go_text::quote;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ParseAddr({}): {reason}{}", quote(.text), place(.at))]
 pub struct AddrError {
-    /// The text.
+    /// The input.
     pub text: String,
-    /// What is wrong with it: one of Go's fixed phrases.
+    /// The reason, as one of Go's fixed phrases.
     pub reason: &'static str,
-    /// The part of the text from where it is wrong; empty where Go does not tell it.
+    /// The input from the error position on; empty if Go does not report it.
     pub at: String,
 }
 
@@ -20,28 +20,28 @@ pub struct AddrError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("netip.ParsePrefix({}): {reason}", quote(.text))]
 pub struct PrefixError {
-    /// The text.
+    /// The input.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason.
     pub reason: PrefixFault,
 }
 
 /// The cause of a prefix parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PrefixFault {
-    /// Nothing parts the address from its length.
+    /// A missing slash between the address and the prefix length.
     #[error("no '/'")]
     NoSlash,
-    /// What stands before the slash.
+    /// An invalid address before the slash.
     #[error(transparent)]
     Address(AddrError),
-    /// The address has a zone.
+    /// An address with a zone.
     #[error("IPv6 zones cannot be present in a prefix")]
     Zone,
-    /// The address has fewer bits.
+    /// A prefix length longer than the address.
     #[error("prefix length out of range")]
     Range,
-    /// What stands behind the slash is no number.
+    /// A prefix length that is not a number.
     #[error("bad bits after slash: {}", quote(.0))]
     Bits(String),
 }
@@ -50,13 +50,13 @@ fn place(at: &str) -> String {
     if at.is_empty() { String::new() } else { format!(" (at {})", quote(at)) }
 }
 
-/// Why a text is no address: what is wrong, and the part of the text from where it is, if that is told.
+/// An address parse error: the reason, and the input from the error position on, if reported.
 type Fault<'a> = (&'static str, &'a str);
 
 /// Parses an address and its zone, which is empty if absent.
 ///
 /// # Errors
-/// Why it is none.
+/// The string is not a valid address.
 pub fn parse_addr(text: &str) -> Result<(IpAddr, &str), AddrError> {
     let parsed = match text.bytes().find(|b| matches!(b, b'.' | b':' | b'%')) {
         Some(b'.') => v4(text).map(|octets| (Ipv4Addr::from(octets).into(), "")),
@@ -70,7 +70,7 @@ pub fn parse_addr(text: &str) -> Result<(IpAddr, &str), AddrError> {
 /// Parses an address and its prefix length.
 ///
 /// # Errors
-/// Why it is none.
+/// The string is not a valid prefix.
 pub fn parse_prefix(text: &str) -> Result<(IpAddr, u8), PrefixError> {
     prefix(text).map_err(|reason| PrefixError { text: text.to_owned(), reason })
 }
@@ -130,7 +130,7 @@ fn v6_with_zone(text: &str) -> Result<(IpAddr, &str), Fault<'_>> {
     v6(address).map(|octets| (Ipv6Addr::from(octets).into(), zone))
 }
 
-/// The first group of digits: its value and length.
+/// Parses the first group of digits, returning its value and length.
 fn group(text: &str) -> Result<(u16, usize), Fault<'_>> {
     let length = text.bytes().take_while(u8::is_ascii_hexdigit).count();
     match length {
@@ -142,7 +142,7 @@ fn group(text: &str) -> Result<(u16, usize), Fault<'_>> {
 
 fn v6(text: &str) -> Result<[u8; 16], Fault<'_>> {
     let mut bytes: Vec<u8> = Vec::with_capacity(16);
-    // Where the zeros go that `::` stands for.
+    // The position of the zeros that `::` expands to.
     let mut gap = None;
     let mut rest = text;
     if let Some(behind) = text.strip_prefix("::") {

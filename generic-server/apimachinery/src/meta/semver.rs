@@ -12,7 +12,7 @@ pub struct Version {
     pre: Vec<Part>,
 }
 
-/// A part of what tells a pre-release.
+/// A pre-release identifier.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Number(u64),
@@ -22,58 +22,58 @@ enum Part {
 /// A version parse error. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
-    /// There is no text.
+    /// An empty string.
     #[error("Version string empty")]
     Empty,
-    /// There are fewer than three parts.
+    /// Fewer than three components.
     #[error("No Major.Minor.Patch elements found")]
     TooFewParts,
-    /// A part that is to be a number has other characters, or none.
+    /// A numeric component that is empty or contains non-digits.
     #[error("Invalid character(s) found in {} number {}", .part.to_ascii_lowercase(), quote(.text))]
     NoNumber {
         /// `Major`, `Minor` or `Patch`.
         part: &'static str,
-        /// What stands there.
+        /// The invalid input.
         text: String,
     },
-    /// A number is filled up with zeros.
+    /// A number with leading zeros.
     #[error("{part} number must not contain leading zeroes {}", quote(.text))]
     LeadingZero {
         /// `Major`, `Minor` or `Patch`.
         part: &'static str,
-        /// What stands there.
+        /// The invalid input.
         text: String,
     },
-    /// A number has more than 64 bits.
+    /// A number that exceeds 64 bits.
     #[error("strconv.ParseUint: parsing {}: value out of range", quote(.0))]
     OutOfRange(String),
-    /// A part of what tells a pre-release is empty.
+    /// An empty pre-release identifier.
     #[error("Prerelease is empty")]
     EmptyPreRelease,
-    /// A number of a pre-release is filled up with zeros.
+    /// A numeric pre-release identifier with leading zeros.
     #[error("Numeric PreRelease version must not contain leading zeroes {}", quote(.0))]
     PreReleaseLeadingZero(String),
-    /// A part of what tells a pre-release has characters that cannot stand there.
+    /// A pre-release identifier with invalid characters.
     #[error("Invalid character(s) found in prerelease {}", quote(.0))]
     PreRelease(String),
-    /// A part of what tells the build is empty.
+    /// An empty build identifier.
     #[error("Build meta data is empty")]
     EmptyBuild,
-    /// A part of what tells the build has characters that cannot stand there.
+    /// A build identifier with invalid characters.
     #[error("Invalid character(s) found in build meta data {}", quote(.0))]
     Build(String),
 }
 
 impl Version {
-    /// Reads a version.
+    /// Parses a version.
     ///
     /// # Errors
-    /// Why it is none.
+    /// The string is not a valid version.
     pub fn parse(text: &str) -> Result<Version, VersionError> {
         parse(text)
     }
 
-    /// Which comes first; a pre-release comes before its release.
+    /// Compares by precedence; a pre-release sorts before its release.
     pub fn compare(&self, other: &Version) -> Ordering {
         self.numbers.cmp(&other.numbers).then_with(|| match (self.pre.is_empty(), other.pre.is_empty()) {
             (true, false) => Ordering::Greater,

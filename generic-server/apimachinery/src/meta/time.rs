@@ -22,12 +22,12 @@ pub struct Timestamp {
 pub enum TimeForm {
     /// metav1.Time: whole seconds are written; fractions are read and dropped.
     Seconds,
-    /// metav1.MicroTime: six digits of a fraction are written, and must be there when read.
+    /// metav1.MicroTime: six fractional digits are written, and required when parsing.
     Micros,
 }
 
 impl TimeForm {
-    /// Go's layout, which error texts name.
+    /// Returns Go's layout, as shown in errors.
     fn layout(self) -> &'static str {
         match self {
             TimeForm::Seconds => "2006-01-02T15:04:05Z07:00",
@@ -40,42 +40,42 @@ impl Timestamp {
     /// The zero time of Go, 0001-01-01T00:00:00Z, which the API writes as `null`.
     pub const ZERO: Timestamp = Timestamp { seconds: -62_135_596_800, nanos: 0 };
 
-    /// From seconds since 1970, and nanoseconds (below 1e9) after that second.
+    /// Creates a timestamp from Unix seconds and subsecond nanoseconds (below 1e9).
     pub fn new(seconds: i64, nanos: u32) -> Self {
         Self { seconds, nanos: nanos.min(999_999_999) }
     }
 
-    /// The present.
+    /// Returns the current time.
     pub fn now() -> Self {
         SystemTime::now().into()
     }
 
-    /// Seconds since 1970.
+    /// Returns the seconds since the Unix epoch.
     pub fn seconds(self) -> i64 {
         self.seconds
     }
 
-    /// Nanoseconds after the second.
+    /// Returns the subsecond nanoseconds.
     pub fn nanos(self) -> u32 {
         self.nanos
     }
 
-    /// This many seconds later.
+    /// Returns the time this many seconds later.
     pub fn plus_seconds(self, seconds: i64) -> Self {
         Self { seconds: self.seconds.saturating_add(seconds), ..self }
     }
 
-    /// Without the fraction of the second.
+    /// Truncates to whole seconds.
     pub fn truncated(self) -> Self {
         Self { nanos: 0, ..self }
     }
 
-    /// Reads a text of one of the forms.
+    /// Parses a string in the given form.
     pub fn parse(text: &str, form: TimeForm) -> Result<Self, TimeError> {
         Reader { text, rest: text, form }.read()
     }
 
-    /// The text of one of the forms.
+    /// Formats the time in the given form.
     pub fn text(self, form: TimeForm) -> String {
         let days = self.seconds.div_euclid(86_400);
         let of_day = self.seconds.rem_euclid(86_400);
@@ -85,7 +85,7 @@ impl Timestamp {
             let fraction = if form == TimeForm::Micros { format!(".{:06}", self.nanos / 1000) } else { String::new() };
             return format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z");
         }
-        // By hand: every object has a few times.
+        // Formatted by hand because every object has several timestamps.
         let mut text = *b"0000-00-00T00:00:00.000000Z";
         put_digits(&mut text[..4], year);
         for (at, number) in [(5, month), (8, day), (11, hour), (14, minute), (17, second)] {
@@ -108,7 +108,7 @@ fn put_digits(place: &mut [u8], number: i64) {
 }
 
 impl fmt::Display for Timestamp {
-    /// The text of [`TimeForm::Seconds`].
+    /// Formats as [`TimeForm::Seconds`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text(TimeForm::Seconds))
     }
@@ -138,16 +138,16 @@ impl From<Timestamp> for SystemTime {
     }
 }
 
-/// Days since 1970 of a date of the Gregorian calendar.
+/// Converts a Gregorian date to days since 1970.
 fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = year - i64::from(month <= 2); // years begin in March, so that the leap day is the last
+    let year = year - i64::from(month <= 2); // years start in March, so the leap day comes last
     let era = year.div_euclid(400);
     let of_era = year.rem_euclid(400);
     let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
     era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
 }
 
-/// Year, month and day of a number of days since 1970.
+/// Converts days since 1970 to year, month and day.
 fn civil(days: i64) -> (i64, i64, i64) {
     let days = days + 719_468;
     let era = days.div_euclid(146_097);
@@ -169,7 +169,7 @@ fn days_in(year: i64, month: i64) -> i64 {
     }
 }
 
-/// Text in quotes as Go's time package puts it: bytes beyond ASCII and control characters in hexadecimal.
+/// Quotes a string as Go's time package does, hex-escaping non-ASCII bytes and control characters.
 fn quoted(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.bytes() {
@@ -183,7 +183,7 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// Reads element after element, each named in errors by its part of Go's layout.
+/// A parser that reads one element at a time, naming each in errors by its part of Go's layout.
 struct Reader<'a> {
     text: &'a str,
     rest: &'a str,
@@ -225,7 +225,7 @@ impl<'a> Reader<'a> {
         TimeError(format!("{text} as {layout}: cannot parse {} as {}", quoted(at), quoted(element)))
     }
 
-    /// The first `len` bytes, which the caller knows to be ASCII.
+    /// Consumes the first `len` bytes, which must be ASCII.
     fn take(&mut self, len: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at(len);
         self.rest = rest;
@@ -244,7 +244,7 @@ impl<'a> Reader<'a> {
         Ok(self.take(4).parse().expect("four digits"))
     }
 
-    /// Two digits, or one where it need not be two.
+    /// Reads two digits, or one if the width is not fixed.
     fn number(
         &mut self,
         element: &str,
@@ -260,7 +260,7 @@ impl<'a> Reader<'a> {
         if range.contains(&number) { Ok(number) } else { Err(self.plain(&format!("{name} out of range"))) }
     }
 
-    /// Nanoseconds. A fraction may stand where the layout has none; digits beyond nine are cut off.
+    /// Reads the fraction as nanoseconds. It is accepted even if the layout has none, and truncated to nine digits.
     fn fraction(&mut self) -> Result<u32, TimeError> {
         let point = self.rest.starts_with(['.', ',']);
         let len = if point { digits(&self.rest[1..]) } else { 0 };
@@ -275,7 +275,7 @@ impl<'a> Reader<'a> {
         Ok(number.fold(0, |n, c| n * 10 + u32::from(c - b'0')))
     }
 
-    /// Seconds east of Greenwich.
+    /// Reads the zone offset, in seconds east of UTC.
     fn offset(&mut self) -> Result<i64, TimeError> {
         if let Some(rest) = self.rest.strip_prefix('Z') {
             self.rest = rest;

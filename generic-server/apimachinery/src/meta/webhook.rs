@@ -14,7 +14,7 @@ pub fn validate_client_config(config: &Value, at: &Path<'_>) -> Vec<FieldError> 
     }
 }
 
-/// A URL that a webhook can have: `https://host[/path]`, and nothing more.
+/// Validates a webhook URL, which must be exactly of the form `https://host[/path]`.
 fn validate_url(text: &str, at: &Path<'_>) -> Vec<FieldError> {
     const FORM: &str = "; desired format: https://host[/path]";
     let url = match GoUrl::parse(text) {
@@ -47,7 +47,7 @@ fn validate_url(text: &str, at: &Path<'_>) -> Vec<FieldError> {
     errors
 }
 
-/// A service of the cluster, with a path below it. Upstream takes the name for the namespace and the other way round.
+/// Validates a service reference and its path. Upstream swaps the name and namespace in its errors.
 fn validate_service(service: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let text = |key: &str| service.str_at(&[key]).unwrap_or_default();
     let mut errors = Vec::new();
@@ -76,7 +76,8 @@ fn validate_service_path(path: &str, at: &Path<'_>) -> Vec<FieldError> {
     if !path.starts_with('/') {
         errors.push(invalid("must start with a '/'".to_owned()));
     }
-    // Upstream drops the first byte, whatever it is: of a letter of several bytes something is left, which is no name.
+    // Upstream drops the first byte unconditionally, so a multibyte character leaves a remainder that is an invalid
+    // name.
     let mut letters = path.chars();
     let left = letters.next().filter(|first| !first.is_ascii()).map_or("", |_| "\u{fffd}");
     let steps = format!("{left}{}", letters.as_str());

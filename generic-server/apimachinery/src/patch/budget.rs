@@ -7,11 +7,11 @@ use crate::{Value, json::MAX_DEPTH};
 /// The total size, as JSON, of all values that `copy` operations of one patch may duplicate. Upstream's limit.
 const MAX_COPIED_BYTES: usize = 3 * 1024 * 1024;
 
-/// How many list items and object members all operations of one patch may look at or shift. Enough for 10,000
-/// operations on lists of 10,000 items; about half a second of work.
+/// The maximum number of list items and object members that one patch may visit or shift. Enough for 10,000 operations
+/// on lists of 10,000 items; about half a second of work.
 const MAX_WORK: usize = 100_000_000;
 
-/// The running account of one patch.
+/// The resources used so far by one patch.
 #[derive(Default)]
 pub(crate) struct Budget {
     copied: usize,
@@ -19,7 +19,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Charges the shifting of `items`.
+    /// Charges for shifting `items`.
     pub(crate) fn charge(&mut self, items: usize) -> Result<(), PatchError> {
         self.work = self.work.saturating_add(items);
         if self.work > MAX_WORK {
@@ -28,7 +28,7 @@ impl Budget {
         Ok(())
     }
 
-    /// Charges a copy of `value`, by the size of its JSON.
+    /// Charges for copying `value`, by its JSON size.
     pub(crate) fn charge_copy(&mut self, value: &Value) -> Result<(), PatchError> {
         let left = MAX_COPIED_BYTES - self.copied;
         match json_size(value, left) {
@@ -42,8 +42,8 @@ impl Budget {
         }
     }
 
-    /// Refuses `value` if at depth `at` it would reach deeper than any document may; charges the look at it. Without this,
-    /// copies into themselves double the depth, and a later walk overflows the stack.
+    /// Rejects `value` if placing it at depth `at` would exceed the depth limit, and charges for the check. Otherwise
+    /// copying a value into itself doubles its depth, and a later traversal overflows the stack.
     pub(crate) fn check_depth(&mut self, value: &Value, at: usize) -> Result<(), PatchError> {
         let mut seen = 0;
         let fits = at <= MAX_DEPTH && fits_depth(value, MAX_DEPTH - at, &mut seen);
@@ -61,7 +61,7 @@ fn fits_depth(value: &Value, left: usize, seen: &mut usize) -> bool {
     }
 }
 
-/// The size of a value's JSON (escapes not counted), or none if it is above `limit`; stops as soon as that is known.
+/// Returns a value's JSON size, ignoring escapes, or none as soon as it exceeds `limit`.
 fn json_size(value: &Value, limit: usize) -> Option<usize> {
     fn walk(value: &Value, left: &mut usize) -> Option<()> {
         let own = match value {

@@ -12,7 +12,7 @@ pub fn go_format(value: &Value) -> String {
     out
 }
 
-/// As Go's `%s` prints a value: what is no text is marked as such (`%!s(int64=7)`).
+/// Formats a value like Go's `%s`, which flags non-strings (`%!s(int64=7)`).
 pub(super) fn go_format_verb_s(value: &Value) -> String {
     match value {
         Value::Null => "%!s(<nil>)".into(),
@@ -23,7 +23,7 @@ pub(super) fn go_format_verb_s(value: &Value) -> String {
     }
 }
 
-/// Longer texts are cut; a Status is no place for a megabyte.
+/// The length in bytes at which output is truncated, to keep a Status small.
 const MAX: usize = 64 * 1024;
 
 fn write(out: &mut String, value: &Value) {
@@ -34,7 +34,7 @@ fn write(out: &mut String, value: &Value) {
         Value::Null => out.push_str("<nil>"),
         Value::Bool(b) => out.push_str(if *b { "true" } else { "false" }),
         Value::Int(i) => {
-            let _ = write!(out, "{i}"); // a String takes everything
+            let _ = write!(out, "{i}"); // writing to a String cannot fail
         }
         Value::Float(f) => out.push_str(&go_text::float(*f)),
         Value::String(s) => out.push_str(s),

@@ -86,7 +86,7 @@ pub fn repeated(found: &[String]) -> impl Iterator<Item = String> {
     found.iter().filter(known).map(|text| format!("json patch {text}"))
 }
 
-/// What Go's decoder calls a value.
+/// Returns the name that Go's decoder uses for a value's type.
 pub(super) fn go_json_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -106,7 +106,7 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, PatchError> {
     Err(PatchError::Unprocessable(text.into()))
 }
 
-/// Upstream's words for what is wrong with an operation, which only policies' users see.
+/// Rewrites an operation's error as upstream's message, which only policy users see.
 fn explained(op: &str, path: &str, error: PatchError) -> PatchError {
     let PatchError::Unprocessable(why) = error else { return error };
     PatchError::Unprocessable(match why.starts_with(MISSING_PATH) {
@@ -116,7 +116,7 @@ fn explained(op: &str, path: &str, error: PatchError) -> PatchError {
     })
 }
 
-/// The same of an operation with two paths. `shown`: which of them the error names.
+/// Rewrites the error of an operation with two paths. `shown` is the path named in the message.
 fn transferred(op: &str, (which, path): (&str, &str), shown: &str, error: PatchError) -> PatchError {
     let PatchError::Unprocessable(why) = error else { return error };
     PatchError::Unprocessable(match (why.starts_with(MISSING_PATH), op, which) {
@@ -127,10 +127,10 @@ fn transferred(op: &str, (which, path): (&str, &str), shown: &str, error: PatchE
     })
 }
 
-/// What is said of a path whose parent is not there.
+/// The message for a path whose parent is missing.
 const MISSING_PATH: &str = "doc is missing path: ";
 
-/// The document while it is patched.
+/// The document being patched.
 struct Work {
     doc: Value,
     budget: Budget,
@@ -175,7 +175,7 @@ impl Work {
         }
     }
 
-    /// The value at a path; none for an object's absent member, an error if the parent is absent.
+    /// Returns the value at a path; none if an object member is absent, or an error if the parent is.
     fn read(&self, path: &str) -> Result<Option<&Value>, PatchError> {
         let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}{path:?}"));
         let (parents, key) = split(path).ok_or_else(missing)?;
@@ -186,7 +186,7 @@ impl Work {
         child(at, &unescape(key))
     }
 
-    /// The container that a path's last step is in, for writing, that step, and the depth of what stands there.
+    /// Returns a path's mutable parent container, its last segment, and the target's depth.
     fn parent<'p>(&mut self, path: &'p str) -> Result<(&mut Value, Str, usize), PatchError> {
         let missing = || PatchError::Unprocessable(format!("{MISSING_PATH}{path:?}"));
         let (parents, key): (_, &'p str) = split(path).ok_or_else(missing)?;
@@ -280,7 +280,7 @@ impl Work {
         Ok(())
     }
 
-    /// Absent and null are one: as members, and as what a test expects.
+    /// Runs a test operation. Absent equals null, in both the member and the expected value.
     fn test(&self, path: &str, expected: Option<&Value>) -> Result<(), PatchError> {
         let found = if path.is_empty() { Some(&self.doc) } else { self.read(path)? };
         if found.unwrap_or(&Value::Null) == expected.unwrap_or(&Value::Null) {
@@ -295,7 +295,7 @@ fn is_container(value: &Value) -> bool {
     matches!(value, Value::Object(_) | Value::Array(_))
 }
 
-/// The steps before the last, and the last. What stands before the first slash is of no account, as upstream reads it.
+/// Splits a path into its parent segments and the last one. As in upstream, anything before the first slash is ignored.
 fn split(path: &str) -> Option<(impl Iterator<Item = &str>, &str)> {
     let (_, steps) = path.split_once('/')?;
     let (parents, key) = match steps.rsplit_once('/') {
@@ -305,7 +305,7 @@ fn split(path: &str) -> Option<(impl Iterator<Item = &str>, &str)> {
     Some((parents.into_iter().flat_map(|p| p.split('/')), key))
 }
 
-/// `~1` is a slash, `~0` a tilde.
+/// Unescapes `~1` to a slash and `~0` to a tilde.
 fn unescape(step: &str) -> Str {
     if step.contains('~') { step.replace("~1", "/").replace("~0", "~").into() } else { step.into() }
 }
@@ -318,12 +318,12 @@ fn child<'v>(container: &'v Value, key: &str) -> Result<Option<&'v Value>, Patch
     }
 }
 
-/// The index of an item that is there; negative ones count from the end.
+/// Parses the index of an existing item; negative indices count from the end.
 fn existing_index(key: &str, len: usize) -> Result<usize, PatchError> {
     index(key, len, len)
 }
 
-/// The index at which an item may be inserted: the list's length is one, and so `-1` means the end.
+/// Parses an insertion index. The list's length is valid, so `-1` means the end.
 fn insertion_index(key: &str, len: usize) -> Result<usize, PatchError> {
     index(key, len + 1, len + 1)
 }

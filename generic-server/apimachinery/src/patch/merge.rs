@@ -7,9 +7,9 @@ use crate::{Map, Str, Value};
 
 /// Merges `patch` into `doc`: null removes a field, objects are merged, and any other value replaces the old one.
 ///
-/// What replaces something other than an object loses its nulls, in lists too; what replaces an object with a list
-/// keeps them (both as upstream has it). A patch that is neither object nor list is refused with 400. A list becomes the
-/// document: the caller finds it to be no object.
+/// As in upstream, a value that replaces a non-object has its nulls removed, even inside lists, while a list that
+/// replaces an object keeps them. A patch that is neither an object nor a list is rejected with 400. A list replaces
+/// the document, which the caller then detects as a non-object.
 pub fn apply(doc: &Value, patch: &Value) -> Result<Value, PatchError> {
     match patch {
         Value::Object(members) => match doc {

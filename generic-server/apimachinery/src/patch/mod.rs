@@ -1,7 +1,7 @@
 //! Patches: JSON Patch, JSON Merge Patch, Strategic Merge Patch, server-side apply.
 //!
-//! Every function here is pure: a document and a patch go in, the patched document comes out and shares what did not
-//! change. Decoding the request and judging the result (unknown fields, validation) is the caller's.
+//! All functions are pure: they take a document and a patch, and return a patched document that shares the unchanged
+//! parts. The caller decodes the request and checks the result (unknown fields, validation).
 
 mod budget;
 mod gofmt;
@@ -22,28 +22,27 @@ pub enum PatchError {
     /// 400 `BadRequest` with this message.
     #[error("{0}")]
     BadRequest(String),
-    /// 422 `Invalid` with a general message and empty details: upstream keeps the cause to
-    /// itself. The text here is for logs.
+    /// 422 `Invalid` with a generic message and empty details, since upstream hides the cause. The string is for logs.
     #[error("{0}")]
     Unprocessable(String),
     /// 413 `RequestEntityTooLarge`; the message is the text after `Request entity too large: `.
     #[error("{0}")]
     TooLarge(String),
-    /// 422 `Invalid` of an object without kind or name: the field `patch` has an invalid value.
+    /// 422 `Invalid` for the field `patch`, without a kind or name.
     #[error("patch: Invalid value: {value:?}: {detail}")]
     Invalid {
         /// The patch as it is shown to the client.
         value: String,
-        /// What is wrong with it.
+        /// The error detail.
         detail: String,
     },
-    /// 500 without a reason, with this message. Upstream answers so to many malformed strategic merge patches.
+    /// 500 with this message and no reason: upstream's response to many malformed strategic merge patches.
     #[error("{0}")]
     Internal(String),
 }
 
 impl PatchError {
-    /// The HTTP status code.
+    /// Returns the HTTP status code.
     pub fn code(&self) -> u16 {
         match self {
             PatchError::BadRequest(_) => 400,

@@ -14,11 +14,11 @@ use crate::{
 pub struct RequestInfo {
     /// The path, decoded.
     pub path: Str,
-    /// Whether the path names a resource (in a group version), rather than something else.
+    /// Whether the path names a resource in a group version.
     pub is_resource: bool,
-    /// The verb. For paths that are no resource see [`RequestInfo::verb_name`].
+    /// The verb. For non-resource paths, see [`RequestInfo::verb_name`].
     pub verb: Verb,
-    /// `api`, `apis` or nothing.
+    /// `api`, `apis` or empty.
     pub prefix: Str,
     /// The API group.
     pub group: Str,
@@ -32,55 +32,55 @@ pub struct RequestInfo {
     pub subresource: Str,
     /// The object's name (for a collection request, the name its field selector pins).
     pub name: Str,
-    /// The lower-case HTTP method, the verb of a path that is no resource.
+    /// The lowercase HTTP method, which is the verb for non-resource paths.
     pub method: Str,
-    /// What stands below the subresource (proxy paths).
+    /// The rest of the path after the subresource (proxy paths).
     pub rest: Str,
     /// The collection or object named by the path alone.
     pub route: Route,
-    /// What a collection request's field selector asks for; none of it where the selector cannot be read.
+    /// The field selector terms of a collection request; empty if the selector is invalid.
     pub field_selector: Vec<Term>,
-    /// The same of its label selector.
+    /// The label selector requirements of a collection request; empty if the selector is invalid.
     pub label_selector: Vec<Requirement>,
 }
 
 /// The shape of a resource path, whether or not the resource exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Route {
-    /// No resource path.
+    /// A non-resource path.
     #[default]
     None,
     /// A collection in all namespaces, or of a cluster-scoped resource.
     Cluster,
     /// A collection or object below `namespaces/NAME/`.
     Namespaced,
-    /// Segments that no resource path has (empty ones, too many).
+    /// A path with empty or too many segments.
     Malformed,
 }
 
 impl RequestInfo {
-    /// The resource in its version.
+    /// Returns the group, version and resource.
     pub fn gvr(&self) -> GvrRef<'_> {
         GvrRef::new(&self.group, &self.version, &self.resource)
     }
 
-    /// Whether only objects whose field has this value are asked for.
+    /// Returns whether the request selects only objects whose field has this value.
     pub fn pins(&self, field: &str, value: &str) -> bool {
         self.field_selector.iter().any(|term| term.equal && term.field == field && term.value == value)
     }
 
-    /// Says no more what a collection is selected by.
+    /// Clears the field and label selectors.
     pub fn forget_selectors(&mut self) {
         self.field_selector.clear();
         self.label_selector.clear();
     }
 
-    /// The verb as RBAC names it: the resource verb, or the lower-case method of other paths.
+    /// Returns the RBAC verb: the resource verb, or the lowercase method for other paths.
     pub fn verb_name(&self) -> &str {
         if self.is_resource && self.verb != Verb::Other { self.verb.name() } else { &self.method }
     }
 
-    /// Whether the request names one object (rather than a collection).
+    /// Returns whether the request names one object rather than a collection.
     pub fn has_name_in_path(&self) -> bool {
         !matches!(self.verb, Verb::List | Verb::Watch | Verb::DeleteCollection | Verb::Create)
             || !self.subresource.is_empty()

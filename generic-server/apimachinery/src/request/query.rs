@@ -7,7 +7,7 @@ use crate::Str;
 pub struct Query(Vec<(Str, Str)>);
 
 impl Query {
-    /// Reads a query as Go's url.ParseQuery does: pairs that do not decode, or hold a semicolon, are left out.
+    /// Parses a query as Go's url.ParseQuery does, dropping pairs that fail to decode or contain a semicolon.
     pub fn parse(query: &str) -> Self {
         let decode = |text: &str| {
             let text = text.replace('+', " ");
@@ -26,22 +26,22 @@ impl Query {
         )
     }
 
-    /// The first value of `key`.
+    /// Returns the first value of `key`.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().find(|(k, _)| k == key).map(|(_, v)| v.as_str())
     }
 
-    /// All values of `key`.
+    /// Returns all values of `key`.
     pub fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.0.iter().filter(move |(k, _)| k == key).map(|(_, v)| v.as_str())
     }
 
-    /// Whether `key` is there at all.
+    /// Returns whether `key` is present.
     pub fn has(&self, key: &str) -> bool {
         self.get(key).is_some()
     }
 
-    /// A boolean as upstream's conversion reads it: absent, `false` and `0` are false, all else is true.
+    /// Parses a boolean as upstream's conversion does: absent, `false` and `0` are false; anything else is true.
     pub fn flag(&self, key: &str) -> bool {
         self.get(key).is_some_and(|v| !matches!(v, "false" | "0") && !v.eq_ignore_ascii_case("false"))
     }

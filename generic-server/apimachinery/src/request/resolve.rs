@@ -39,12 +39,12 @@ pub fn resolve(method: &str, path: &str, query: &Query) -> RequestInfo {
         "PATCH" => Verb::Patch,
         "DELETE" => Verb::Delete,
         _ => {
-            info.method = Str::default(); // of a resource, other methods ask for nothing that has a name
+            info.method = Str::default(); // other methods have no verb name on a resource
             Verb::Other
         }
     };
     let mut deprecated_watch = false;
-    // With any method, as upstream: the routes have only GET.
+    // As in upstream, this applies to any method, although the routes serve only GET.
     if parts.first() == Some(&"watch") && parts.len() > 1 {
         deprecated_watch = true;
         parts.remove(0);
@@ -81,10 +81,10 @@ pub fn resolve(method: &str, path: &str, query: &Query) -> RequestInfo {
     } else if info.name.is_empty() && info.verb == Verb::Delete {
         info.verb = Verb::DeleteCollection;
     }
-    // Paths that begin with `watch` do not say reliably what is selected of.
+    // Selectors are not reliable on paths that begin with `watch`.
     if !deprecated_watch && matches!(info.verb, Verb::List | Verb::Watch | Verb::DeleteCollection) {
         if let Some(selector) = query.get("fieldSelector") {
-            // Only what began as a GET takes the name for its own, as upstream.
+            // As in upstream, only GET requests take the name from the selector.
             if info.verb != Verb::DeleteCollection {
                 info.name = pinned_name(selector).unwrap_or_default();
             }
@@ -108,7 +108,8 @@ pub fn resource_info(verb: &str, of: GvrRef<'_>) -> RequestInfo {
     }
 }
 
-/// The name that a field selector pins, if it does: authorization by resource name then applies to the collection.
+/// Returns the name that a field selector pins, if any, so that authorization by resource name applies to the
+/// collection.
 fn pinned_name(selector: &str) -> Option<Str> {
     let selector = FieldSelector::parse(selector).ok()?;
     let name = selector.requires_exact_match("metadata.name")?;

@@ -22,7 +22,7 @@ pub enum Verb {
     Update,
     /// GET with `watch=true`, or below `/watch/`
     Watch,
-    /// Requests that are handed on: proxy, exec, logs …
+    /// Forwarded requests: proxy, exec, logs …
     Connect,
     /// HEAD, OPTIONS and others that no resource serves
     #[default]
@@ -42,7 +42,7 @@ impl Verb {
         Verb::Watch,
     ];
 
-    /// The name in discovery, RBAC and metrics.
+    /// Returns the name used in discovery, RBAC and metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Verb::Create => "create",
@@ -58,7 +58,7 @@ impl Verb {
         }
     }
 
-    /// Whether the verb changes nothing.
+    /// Returns whether the verb is read-only.
     pub const fn is_read_only(self) -> bool {
         matches!(self, Verb::Get | Verb::List | Verb::Watch)
     }
@@ -75,14 +75,14 @@ impl fmt::Display for Verb {
 pub struct Verbs(u16);
 
 impl Verbs {
-    /// What most stored resources serve.
+    /// The verbs of most stored resources.
     pub const STANDARD: Verbs = Verbs(0xff);
-    /// What a status subresource serves.
+    /// The verbs of a status subresource.
     pub const STATUS: Verbs = Verbs::of(&[Verb::Get, Verb::Patch, Verb::Update]);
-    /// What a review or another virtual resource serves.
+    /// The verbs of a review or other virtual resource.
     pub const CREATE: Verbs = Verbs::of(&[Verb::Create]);
 
-    /// The set of these verbs.
+    /// Creates a set from these verbs.
     pub const fn of(verbs: &[Verb]) -> Verbs {
         let (mut bits, mut i) = (0, 0);
         while i < verbs.len() {
@@ -92,17 +92,17 @@ impl Verbs {
         Verbs(bits)
     }
 
-    /// Whether the set has `verb`.
+    /// Returns whether the set contains `verb`.
     pub const fn contains(self, verb: Verb) -> bool {
         self.0 & (1 << verb as u16) != 0
     }
 
-    /// The set without `verb`.
+    /// Returns the set without `verb`.
     pub const fn without(self, verb: Verb) -> Verbs {
         Verbs(self.0 & !(1 << verb as u16))
     }
 
-    /// The verbs in discovery's order.
+    /// Returns the verbs in discovery order.
     pub fn iter(self) -> impl Iterator<Item = Verb> {
         Verb::ALL.into_iter().filter(move |v| self.contains(*v))
     }

@@ -11,7 +11,8 @@ use crate::Value;
 /// defaults, and removes unknown fields and meaningless nulls. Returns the removed fields in upstream's strict decoding
 /// order: root metadata, the rest of the object, embedded metadata.
 ///
-/// Nothing is copied when nothing changes. An error says what upstream says after `cannot be handled as a KIND: `.
+/// Copies nothing if nothing changes. An error holds the part of upstream's message after `cannot be handled as a KIND:
+/// `.
 pub fn read_custom(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
     read(schema, value, drop_nulls)
 }

@@ -6,7 +6,7 @@ use crate::Value;
 /// Applies defaults to absent fields in every object present, including nested objects, list items and map values. A
 /// `null` in a non-nullable field counts as absent. Copies nothing if no field is missing.
 ///
-/// Defaults are themselves filled in, as upstream does: the default of a member may be an object with members that have some.
+/// Defaults apply recursively, as upstream: a default may be an object whose members have defaults.
 pub fn apply_defaults(schema: &Schema, value: &mut Value) {
     if lacks(schema, value) {
         fill(schema, value);
@@ -20,12 +20,12 @@ pub fn drop_nulls(schema: &Schema, value: &mut Value) {
     }
 }
 
-/// Whether there is anything in a value to look at: `null`, which may stand for a default, or members and items.
+/// Returns whether a value needs visiting: it is a container, or a `null` that a default may replace.
 fn is_open(value: &Value) -> bool {
     matches!(value, Value::Null | Value::Array(_) | Value::Object(_))
 }
 
-/// Whether the default takes the place of `null`.
+/// Returns whether the default replaces `null`.
 fn replaces(schema: &Schema) -> bool {
     !schema.nullable
 }
@@ -34,7 +34,7 @@ fn default_of(schema: &Schema) -> Option<&Value> {
     schema.default.as_ref().filter(|d| !d.is_null())
 }
 
-/// The default of an object's member. One of Go's zeros changes nothing in a built-in type that leaves zeros out.
+/// Returns a member's default. A Go zero value has no effect in a built-in type that omits zero values.
 fn member_default<'a>(object: &Object, field: &'a Field) -> Option<&'a Value> {
     let left_out = object.definition.is_some() && !field.pointer && !field.keep;
     let is_zero = |default: &Value| match default {
@@ -66,7 +66,7 @@ fn lacks(schema: &Schema, value: &Value) -> bool {
     }
 }
 
-/// Items and values of maps are there, so that only `null` can stand for one that is missing.
+/// Returns whether a list item or map value needs defaulting. These are never absent, so only `null` counts as missing.
 fn lacks_item(schema: &Schema, value: &Value) -> bool {
     if value.is_null() { replaces(schema) && default_of(schema).is_some() } else { lacks(schema, value) }
 }
@@ -111,7 +111,7 @@ fn fill_item(schema: &Schema, value: &mut Value) {
     fill(schema, value);
 }
 
-/// Whether `null` means nothing to a schema.
+/// Returns whether the schema neither allows nor defaults `null`.
 fn stray(schema: &Schema) -> bool {
     !schema.nullable && default_of(schema).is_none()
 }

@@ -11,8 +11,7 @@ use crate::{
 /// Coerces the metadata of embedded resources to ObjectMeta and returns the sorted paths of unknown fields. Copies
 /// nothing if nothing changes.
 ///
-/// Errors are those with which upstream refuses to decode the object: metadata of wrong types, an apiVersion or kind that
-/// is no string.
+/// Fails where upstream fails to decode the object: on mistyped metadata, or a non-string apiVersion or kind.
 pub fn coerce_embedded(schema: &Schema, value: &mut Value) -> Result<Vec<String>, FieldError> {
     let mut unknown = Vec::new();
     coerce(schema, false, value, &Path::ROOT, &mut unknown)?;
@@ -20,7 +19,7 @@ pub fn coerce_embedded(schema: &Schema, value: &mut Value) -> Result<Vec<String>
     Ok(unknown)
 }
 
-/// The schemas of what an object or list holds.
+/// Returns the schema of a container's child.
 fn child<'s>(schema: &'s Schema, name: &str) -> Option<(&'s Schema, bool)> {
     match &schema.shape {
         Shape::Object(object) => match object.field(name) {
@@ -39,7 +38,7 @@ fn items(schema: &Schema) -> Option<&Schema> {
     }
 }
 
-/// Whether there is an embedded resource at or below a node; most schemas have none.
+/// Returns whether there is an embedded resource at or below a node. Most schemas have none.
 fn embeds(schema: &Schema) -> bool {
     if schema.plain {
         return false;
@@ -160,7 +159,7 @@ pub(super) fn check_resource(members: &Map, at: &Path<'_>) -> Vec<FieldError> {
     if let Some(metadata) = members.get("metadata").filter(|m| !m.is_null()) {
         let mut metadata = metadata.clone();
         if metadata.str_at(&["name"]).is_none_or(str::is_empty) && metadata.as_object().is_some() {
-            metadata.set(&["name"], "fakename"); // a name may be missing, and this one is never shown
+            metadata.set(&["name"], "fakename"); // the name is optional; this placeholder is never shown
         }
         let namespaced = metadata.str_at(&["namespace"]).is_some_and(|n| !n.is_empty());
         let path = at.field("metadata");

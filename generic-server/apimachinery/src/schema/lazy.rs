@@ -15,7 +15,7 @@ type Make = Box<dyn FnOnce() -> Schema + Send>;
 pub struct LazySchema(Arc<LazyLock<Schema, Make>>);
 
 impl LazySchema {
-    /// A schema that `make` gives when it is first asked for.
+    /// Creates a schema that `make` builds on first use.
     pub fn new(make: impl FnOnce() -> Schema + Send + 'static) -> Self {
         LazySchema(Arc::new(LazyLock::new(Box::new(make))))
     }
@@ -43,6 +43,6 @@ impl Default for LazySchema {
 
 impl fmt::Debug for LazySchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("LazySchema") // to show it would be to ask for it
+        f.write_str("LazySchema") // printing the schema would force it
     }
 }

@@ -15,9 +15,9 @@ pub enum Flavor {
 /// Options for rendering built-in definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Telling {
-    /// In which OpenAPI.
+    /// The OpenAPI version.
     pub flavor: Flavor,
-    /// Whether members name the values that they may have (the gate OpenAPIEnums).
+    /// Whether members list their allowed values (feature gate OpenAPIEnums).
     pub enums: bool,
 }
 
@@ -39,11 +39,11 @@ pub struct CustomKind<'a> {
     pub version: &'a str,
     /// The kind.
     pub kind: &'a str,
-    /// The kind of lists of it.
+    /// The list kind.
     pub list_kind: &'a str,
     /// The resource's plural name.
     pub plural: &'a str,
-    /// `selectableFields` of the version, as the CRD has them.
+    /// The version's `selectableFields`, as given in the CRD.
     pub selectable_fields: &'a [Value],
 }
 
@@ -59,7 +59,7 @@ fn target(name: &str, flavor: Flavor) -> Value {
     format!("{place}{name}").into()
 }
 
-/// A reference; beside other members OpenAPI 3 allows it only inside of `allOf`.
+/// Builds a reference. With sibling members, OpenAPI 3 allows it only inside `allOf`.
 fn reference(name: &str, flavor: Flavor, beside_others: bool) -> Vec<(Str, Value)> {
     let reference = (Str::from("$ref"), target(name, flavor));
     match flavor {
@@ -68,7 +68,7 @@ fn reference(name: &str, flavor: Flavor, beside_others: bool) -> Vec<(Str, Value
     }
 }
 
-/// The definition that a shape is, if it is one.
+/// Returns the definition that a shape corresponds to, if any.
 fn definition_of(shape: &Shape) -> Option<TypeId> {
     let name = match shape {
         Shape::Ref(id) => return Some(*id),
@@ -121,7 +121,7 @@ pub fn definition(id: TypeId, telling: impl Into<Telling>, prose: Prose<'_>) -> 
                 out.insert("properties", properties);
             }
             let mut required: Vec<&Field> = object.fields.iter().filter(|f| f.required).collect();
-            // The order of the Go struct, which is that of the protobuf fields but for apiVersion and kind.
+            // Use Go struct order, which matches protobuf field order except for apiVersion and kind.
             let order = REORDERED.iter().find(|(name, _)| *name == builtin::type_name(id)).map(|(_, order)| *order);
             let place = |f: &Field| order.and_then(|order| order.iter().position(|name| f.name == *name));
             let number = |f: &Field| f.proto.as_ref().map(|p| p.number);
@@ -150,14 +150,14 @@ fn gvk(GvkRef { group, version, kind }: GvkRef<'_>) -> Value {
     object! { "group" => group, "kind" => kind, "version" => version }
 }
 
-/// Types whose members stand otherwise in Go than in protobuf.
+/// Types whose field order differs between Go and protobuf.
 const REORDERED: [(&str, &[&str]); 3] = [
     ("HTTPIngressPath", &["pathType", "backend"]),
     ("CustomResourceDefinitionNames", &["plural", "kind"]),
     ("APIResource", &["name", "singularName", "namespaced", "kind", "verbs"]),
 ];
 
-/// The definitions that are no objects with members.
+/// Builds a definition that is not an object with members.
 fn special(id: TypeId, shape: &Shape, flavor: Flavor) -> Vec<(Str, Value)> {
     let either = |a: &str, b: &str| vec![("oneOf".into(), array![object! { "type" => a }, object! { "type" => b }])];
     let typed = |name: &str| vec![(Str::from("type"), Value::from(name))];
@@ -183,7 +183,7 @@ fn field(field: &Field, telling: Telling, prose: Option<Str>) -> Value {
     }
     let is_map = matches!(schema.shape, Shape::Map(_) | Shape::Ref(_));
     let list_type = match &schema.list_type {
-        // Bytes are a list, too.
+        // Bytes also count as a list.
         ListType::Atomic if schema.atomic && !is_map => Some("atomic"),
         ListType::Atomic => None,
         ListType::Set => Some("set"),
@@ -205,7 +205,7 @@ fn field(field: &Field, telling: Telling, prose: Option<Str>) -> Value {
     if let [(key, wrapped)] = &out[..]
         && key == "allOf"
     {
-        return wrapped.as_array().and_then(<[Value]>::first).cloned().unwrap_or_default(); // nothing stands beside it
+        return wrapped.as_array().and_then(<[Value]>::first).cloned().unwrap_or_default(); // it has no siblings
     }
     Value::Object(Map::from_entries(out))
 }
@@ -222,7 +222,7 @@ fn patch_members(patch: &PatchStrategy) -> Vec<(Str, Value)> {
     out
 }
 
-/// Type, format, default and values of a place.
+/// Builds the type, format, default and enum values of a node.
 fn place(schema: &Schema, telling: Telling, member: bool) -> Vec<(Str, Value)> {
     let mut out = match definition_of(&schema.shape) {
         Some(id) => reference(&builtin::name(id), telling.flavor, member),
@@ -237,7 +237,7 @@ fn place(schema: &Schema, telling: Telling, member: bool) -> Vec<(Str, Value)> {
     out
 }
 
-/// A member's prose, which names the values that it may have.
+/// Returns a member's description with its allowed values appended.
 fn described(prose: Option<Str>, values: &[Value]) -> Option<Str> {
     if values.is_empty() {
         return prose;
@@ -274,7 +274,7 @@ fn shape(shape: &Shape, telling: Telling) -> Vec<(Str, Value)> {
 }
 
 impl CustomKind<'_> {
-    /// The definition's name: the group's labels in reverse, version and kind (`dev.example.v1.Clock`).
+    /// Returns the definition name: reversed group labels, version and kind (`dev.example.v1.Clock`).
     pub fn definition_name(&self, kind: &str) -> String {
         let labels: Vec<&str> = self.group.rsplit('.').collect();
         format!("{}.{}.{kind}", labels.join("."), self.version)
@@ -289,7 +289,7 @@ impl CustomKind<'_> {
         }
     }
 
-    /// The kind, with the `openAPIV3Schema` of its version (decoded as JSONSchemaProps), if it has one.
+    /// Builds the kind's schema from its version's `openAPIV3Schema` (decoded as JSONSchemaProps), if any.
     pub fn schema(&self, props: Option<&Value>, flavor: Flavor, prose: Prose<'_>) -> Value {
         let preserving = |p: &Value| p.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(true));
         let mut out = match props {
@@ -299,14 +299,14 @@ impl CustomKind<'_> {
                 properties.extend(type_meta(flavor, prose, OBJECT_META));
                 out
             }
-            // Members would make kubectl refuse all others.
+            // Listing any properties would make kubectl reject all others.
             _ => Map::from_entries(vec![("type".into(), "object".into())]),
         };
         self.extend(self.kind, &mut out);
         Value::Object(out)
     }
 
-    /// The kind of lists.
+    /// Builds the list kind's schema.
     pub fn list_schema(&self, flavor: Flavor, prose: Prose<'_>) -> Value {
         let item = Map::from_entries(reference(&self.definition_name(self.kind), flavor, false));
         let mut properties: Map = type_meta(flavor, prose, LIST_META).into_iter().collect();
@@ -328,9 +328,9 @@ impl CustomKind<'_> {
     }
 }
 
-/// apiVersion, kind and metadata.
+/// Builds the apiVersion, kind and metadata properties.
 fn type_meta(flavor: Flavor, prose: Prose<'_>, metadata: &str) -> Vec<(Str, Value)> {
-    // Any kind's members have this prose.
+    // These descriptions are the same for every kind.
     let kind = if metadata == LIST_META { "ConfigMapList" } else { "ConfigMap" };
     let model = builtin::by_gvk(GvkRef::new("", "v1", kind)).expect("the table has ConfigMap and its list");
     let described = |name: &'static str, mut entries: Vec<(Str, Value)>| {
@@ -345,7 +345,8 @@ fn type_meta(flavor: Flavor, prose: Prose<'_>, metadata: &str) -> Vec<(Str, Valu
     ]
 }
 
-/// A node of a CRD's schema as published: as written, but for what v2 cannot say and what embedded resources imply.
+/// Builds the published form of a CRD schema node, dropping what v2 cannot express and adding what embedded resources
+/// imply.
 fn custom_node(props: &Value, flavor: Flavor, prose: Prose<'_>) -> Map {
     let mut out = props.as_object().cloned().unwrap_or_default();
     let preserving = props.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(true));
@@ -392,18 +393,18 @@ fn custom_node(props: &Value, flavor: Flavor, prose: Prose<'_>) -> Map {
     out
 }
 
-/// What kind and apiVersion are to an embedded resource.
+/// The descriptions of an embedded resource's kind and apiVersion.
 const EMBEDDED: [(&str, &str); 2] = [
     ("kind", "kind is a string value representing the type of this object. In CamelCase."),
     ("apiVersion", "apiVersion defines the versioned schema of this representation of an object."),
 ];
 
-/// Where the conventions tell of a member.
+/// Returns a member's anchor in the API conventions.
 fn anchor(member: &str) -> &'static str {
     if member == "kind" { "#types-kinds" } else { "#resources" }
 }
 
-/// Says in alternatives what the extension says, unless the schema does already.
+/// Spells out the int-or-string extension as alternatives, unless the schema already does.
 fn say_int_or_string(schema: &mut Map) {
     let types = array![object! { "type" => "integer" }, object! { "type" => "string" }];
     let first = schema.get("allOf").and_then(Value::as_array).and_then(<[Value]>::first);

@@ -25,18 +25,18 @@ fn run(spec: Spec<'_>, value: &mut Value) -> Vec<String> {
     removed
 }
 
-/// What a place specifies; below a value without a schema nothing is specified.
+/// The schema at a location. Nothing is specified below a value without a schema.
 #[derive(Clone, Copy)]
 struct Spec<'a> {
     schema: Option<&'a Schema>,
     root: bool,
 }
 
-/// What becomes of a member.
+/// How pruning treats a member.
 enum Fate<'a> {
-    /// It stays as it is.
+    /// Kept unchanged.
     Keep,
-    /// It stays, pruned in turn.
+    /// Kept and pruned recursively.
     Prune(Spec<'a>),
     Remove,
 }
@@ -54,7 +54,7 @@ impl<'a> Spec<'a> {
         self.fate_of(name, field)
     }
 
-    /// What becomes of a member, given what the object's shape says of it.
+    /// Decides how to treat a member, given its declaration in the object's shape.
     fn fate_of(self, name: &str, field: Option<&'a Field>) -> Fate<'a> {
         let Some(schema) = self.schema else { return Fate::Remove };
         let embedded = self.root || schema.embedded_resource;
@@ -73,7 +73,7 @@ impl<'a> Spec<'a> {
         }
     }
 
-    /// What the items of a list are; `None` if they stay as they are.
+    /// Returns the spec for list items, or `None` if they are kept unchanged.
     fn items(self) -> Option<Spec<'a>> {
         match self.schema {
             Some(Schema { shape: Shape::List(items), .. }) => Some(Spec::part(Some(items))),

@@ -20,12 +20,12 @@ pub fn in_document_order(text: &[u8], mut errors: Vec<String>) -> Vec<String> {
     errors
 }
 
-/// A walk over JSON that was read before, and so is well formed; anything else ends it.
+/// A scan over JSON that was already parsed and is therefore well-formed. Malformed input ends it.
 struct Scan<'a> {
     text: &'a [u8],
     at: usize,
     path: String,
-    /// Where each path was met first and second.
+    /// The offsets of each path's first and second occurrence.
     met: HashMap<String, Vec<usize>>,
 }
 
@@ -58,7 +58,7 @@ impl Scan<'_> {
         }
     }
 
-    /// The text of a string, quotes included.
+    /// Scans a string and returns its range, including the quotes.
     fn string(&mut self) -> Option<std::ops::Range<usize>> {
         let start = self.at;
         self.at += 1;
@@ -73,7 +73,7 @@ impl Scan<'_> {
         Some(start..self.at)
     }
 
-    /// After an opening bracket or a comma: whether another entry follows.
+    /// Returns whether another entry follows an opening bracket or a comma.
     fn more(&mut self, close: u8) -> Option<bool> {
         match self.skip_space()? {
             b if b == close => {

@@ -12,46 +12,46 @@ pub struct TypeId(pub u16);
 /// A schema node: a shape and the attributes that apply where it is used.
 #[derive(Clone, Debug, Default)]
 pub struct Schema {
-    /// What values look like.
+    /// The shape of values.
     pub shape: Shape,
-    /// `null` is kept as a value (CRDs' `nullable`).
+    /// Whether `null` is kept as a value (`nullable` in CRDs).
     pub nullable: bool,
     /// The static default of an absent value.
     pub default: Option<Value>,
-    /// The values that are allowed, if they are listed.
+    /// The allowed values, if enumerated.
     pub enumeration: Vec<Value>,
     /// How a list merges in server-side apply.
     pub list_type: ListType,
-    /// An object (or map) that server-side apply treats as one value. Of a list: that it is atomic is written, not implied.
+    /// Whether server-side apply treats an object or map as one value. For a list, whether it is explicitly atomic.
     pub atomic: bool,
-    /// A place whose members server-side apply tells apart, though its definition is one value.
+    /// Whether server-side apply tracks members individually here, although the definition is atomic.
     pub granular: bool,
     /// How strategic merge patch treats a list or object.
     pub patch: Option<Box<PatchStrategy>>,
-    /// Unknown members below are kept (`x-kubernetes-preserve-unknown-fields`).
+    /// Whether unknown members below are kept (`x-kubernetes-preserve-unknown-fields`).
     pub preserve_unknown_fields: bool,
     /// A whole object with apiVersion, kind and metadata (`x-kubernetes-embedded-resource`).
     pub embedded_resource: bool,
-    /// What only CRDs' schemas say: value validation, CEL rules, documentation.
+    /// The CRD-only parts: value validation, CEL rules and documentation.
     pub validation: Option<Box<Validation>>,
-    /// Known of CRDs' schemas: neither here nor below is an embedded resource or a list that is a set or a map, and nothing
-    /// below has a default. Walks that look for those need not go on.
+    /// For CRD schemas, whether there is no embedded resource, set or map list at or below this node, and no default
+    /// below it. Traversals that look for those can stop here.
     pub plain: bool,
 }
 
 /// The structure of a node's values.
 #[derive(Clone, Debug, Default)]
 pub enum Shape {
-    /// Anything at all (`JSON`, `RawExtension`, a schema without a type).
+    /// Any value (`JSON`, `RawExtension`, an untyped schema).
     #[default]
     Any,
     /// An object with known members, and perhaps others.
     Object(Arc<Object>),
-    /// An object whose keys are data.
+    /// An object with arbitrary keys.
     Map(Arc<Schema>),
     /// A list.
     List(Arc<Schema>),
-    /// Text.
+    /// A string.
     String(StringFormat),
     /// An integer.
     Integer(IntFormat),
@@ -65,7 +65,7 @@ pub enum Shape {
     Quantity,
     /// A JSON Schema, or one of its short forms (the members `items`, `additionalProperties`, `dependencies` of CRDs' schemas).
     SchemaOr(ShortForm),
-    /// A definition of the facts table.
+    /// A reference to a definition in the facts table.
     Ref(TypeId),
 }
 
@@ -83,7 +83,7 @@ pub enum ShortForm {
 /// The format of a built-in string field whose Go type parses it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StringFormat {
-    /// Any text.
+    /// Any string.
     #[default]
     Plain,
     /// Base64 (Go's `[]byte`).
@@ -92,7 +92,7 @@ pub enum StringFormat {
     Time,
     /// `metav1.MicroTime`: RFC 3339, microseconds.
     MicroTime,
-    /// `metav1.Duration`: Go's duration text.
+    /// `metav1.Duration`: a Go duration string.
     Duration,
 }
 
@@ -104,9 +104,9 @@ pub enum IntFormat {
     Int64,
     /// 32 bits.
     Int32,
-    /// 32 bits without a sign (`uint32`), in protobuf only.
+    /// Unsigned 32 bits (`uint32`), in protobuf only.
     Uint32,
-    /// 8 bits without a sign.
+    /// Unsigned 8 bits.
     Uint8,
 }
 
@@ -121,9 +121,9 @@ pub struct Object {
     pub message: Option<Str>,
     /// Protobuf fields that hold an embedded message whose fields are members of this object in JSON.
     pub embedded: Vec<Embedded>,
-    /// The definition of the facts table that this is; none in CRDs' schemas.
+    /// The object's definition in the facts table; absent in CRD schemas.
     pub definition: Option<TypeId>,
-    /// The Go type of what is in no table (`v1.Issuer`: a struct of a configuration file), for errors.
+    /// The Go type name shown in errors for types outside the table, such as the configuration struct `v1.Issuer`.
     pub go_type: Option<Str>,
     /// `x-kubernetes-unions`, as published.
     pub unions: Option<Value>,
@@ -138,13 +138,13 @@ pub struct Field {
     pub schema: Schema,
     /// OpenAPI's `required`.
     pub required: bool,
-    /// Built-ins: zero and absent are two values (Go holds a pointer). A scalar that is not is always written in protobuf.
+    /// For built-ins, whether zero differs from absent (a Go pointer). Protobuf always encodes non-pointer scalars.
     pub pointer: bool,
-    /// Built-ins: written in JSON even when it is zero, or `null` if there is no value (no `omitempty`).
+    /// For built-ins, whether JSON includes the field even if zero, or as `null` if unset (no `omitempty`).
     pub keep: bool,
-    /// Built-ins: a list that is there and empty is not one that is absent, to the kind's defaults.
+    /// For built-ins, whether defaulting distinguishes an empty list from an absent one.
     pub tells_empty: bool,
-    /// Its protobuf field, if it has one of its own.
+    /// The member's own protobuf field, if any.
     pub proto: Option<ProtoField>,
 }
 
@@ -164,19 +164,19 @@ pub struct Embedded {
 pub struct ProtoField {
     /// The field number.
     pub number: u32,
-    /// The type as the .proto has it: `string`, `repeated Container`, `map<string,bytes>`, `.k8s.io.….Time`.
+    /// The type as written in the .proto: `string`, `repeated Container`, `map<string,bytes>`, `.k8s.io.….Time`.
     pub type_name: Str,
 }
 
 /// `x-kubernetes-list-type` and its keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum ListType {
-    /// One value.
+    /// A list treated as a single value.
     #[default]
     Atomic,
-    /// Scalars, each its own item.
+    /// Scalars, tracked individually.
     Set,
-    /// Objects, found by these members.
+    /// Objects, keyed by these members.
     Map(Vec<Str>),
 }
 
@@ -189,7 +189,7 @@ pub struct PatchStrategy {
     pub replace: bool,
     /// Only the members named in `$retainKeys` survive.
     pub retain_keys: bool,
-    /// The member that names a list's items; none for lists of scalars.
+    /// The member that identifies list items; absent for lists of scalars.
     pub merge_key: Option<Str>,
 }
 
@@ -232,7 +232,7 @@ pub struct Validation {
     pub min_properties: Option<i64>,
     /// `required`, in the order written
     pub required: Vec<Str>,
-    /// `allOf`: value validation only, as structural schemas have it
+    /// `allOf`: value validation only, as structural schemas require
     pub all_of: Vec<Schema>,
     /// `oneOf`
     pub one_of: Vec<Schema>,
@@ -249,13 +249,13 @@ pub struct Validation {
 }
 
 impl Schema {
-    /// A node of a plain shape.
+    /// Creates a node with only a shape.
     pub fn of(shape: Shape) -> Self {
         Schema { shape, ..Schema::default() }
     }
 
-    /// The schema itself, or the definition that it refers to. What is said about the place (defaults, list types,
-    /// patch strategies) is on the reference; whether an object is atomic may be on either.
+    /// Returns the referenced definition, or the schema itself. Use-site properties (defaults, list types, patch
+    /// strategies) are on the reference; object atomicity may be on either.
     pub fn resolve(&self) -> &Schema {
         match self.shape {
             Shape::Ref(id) => super::builtin::schema(id),
@@ -263,7 +263,7 @@ impl Schema {
         }
     }
 
-    /// The object behind this node, if it is one with known members.
+    /// Returns the object that this node resolves to, if it has known members.
     pub fn as_object(&self) -> Option<&Object> {
         match &self.resolve().shape {
             Shape::Object(object) => Some(object),
@@ -273,19 +273,19 @@ impl Schema {
 }
 
 impl Object {
-    /// The members of a value, each with what is known of it. Both are sorted, so that one pass joins them.
+    /// Pairs a value's members with their declarations. Both are sorted, so this takes one pass.
     pub fn join<'a>(&'a self, members: &'a Map) -> impl Iterator<Item = (&'a Str, &'a Value, Option<&'a Field>)> {
         let mut fields = FieldsInOrder::of(self);
         members.iter().map(move |(name, value)| (name, value, fields.find(name)))
     }
 
-    /// The member called `name`.
+    /// Returns the member called `name`.
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.fields.binary_search_by(|f| order(&f.name, name)).ok().map(|i| &self.fields[i])
     }
 }
 
-/// The members of an object, to be asked for in the order of their names.
+/// A cursor for looking up an object's members in name order.
 #[derive(Clone, Copy)]
 pub(crate) struct FieldsInOrder<'a>(&'a [Field]);
 
@@ -294,7 +294,7 @@ impl<'a> FieldsInOrder<'a> {
         FieldsInOrder(&object.fields)
     }
 
-    /// The member called `name`, which is greater than the name asked for before.
+    /// Returns the member called `name`, which must sort after the previous name looked up.
     pub(crate) fn find(&mut self, name: &str) -> Option<&'a Field> {
         if self.0.first().is_some_and(|next| next.name.as_str() < name) {
             self.0 = &self.0[self.0.partition_point(|f| f.name.as_str() < name)..];

@@ -4,10 +4,10 @@ use std::{cmp::Ordering, sync::Arc};
 
 use super::{Str, Value};
 
-/// In so few members a key is found sooner one by one than by halves.
+/// The size up to which linear search beats binary search.
 const FEW: usize = 16;
 
-/// The order of two keys. Their first bytes settle it most of the time, without a call.
+/// Compares two keys. The first byte usually decides, which avoids a call.
 #[inline]
 pub(crate) fn order(a: &str, b: &str) -> Ordering {
     a.as_bytes().first().cmp(&b.as_bytes().first()).then_with(|| a.cmp(b))
@@ -15,20 +15,20 @@ pub(crate) fn order(a: &str, b: &str) -> Ordering {
 
 /// An object's fields, sorted by key. Lookups use binary search; clones share storage.
 ///
-/// One insertion costs O(n): whoever builds or merges many members uses [`Map::from_entries`] or [`Map::extend`].
+/// Insertion is O(n); use [`Map::from_entries`] or [`Map::extend`] to build or merge many members.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Map(Arc<Vec<(Str, Value)>>);
 
 impl Map {
-    /// The empty map; allocates nothing worth counting.
+    /// Creates an empty map, with negligible allocation.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// From entries in any order. Of entries with one key the last wins, as in Go's decoder.
+    /// Builds a map from unordered entries. The last duplicate key wins, as in Go's decoder.
     pub fn from_entries(mut entries: Vec<(Str, Value)>) -> Self {
         if !entries.is_sorted_by(|a, b| a.0 < b.0) {
-            entries.sort_by(|a, b| a.0.cmp(&b.0)); // stable: of equal keys the last written stays last
+            entries.sort_by(|a, b| a.0.cmp(&b.0)); // stable: duplicate keys keep their order
             let mut kept: Vec<(Str, Value)> = Vec::with_capacity(entries.len());
             for entry in entries {
                 match kept.last_mut() {
@@ -41,39 +41,39 @@ impl Map {
         Map(Arc::new(entries))
     }
 
-    /// From entries that are sorted by key, each key once.
+    /// Builds a map from entries with sorted, unique keys.
     pub fn from_sorted(entries: Vec<(Str, Value)>) -> Self {
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "sorted by key");
         Map(Arc::new(entries))
     }
 
-    /// Where the member is, or where it would be.
+    /// Returns the member's index, or its insertion point.
     fn find(&self, key: &str) -> Result<usize, usize> {
         self.0.binary_search_by(|(k, _)| order(k, key))
     }
 
-    /// Where the member is. Most maps are small, and most keys are told apart by their lengths.
+    /// Returns the member's index. Most maps are small, and most keys differ in length.
     fn position(&self, key: &str) -> Option<usize> {
         if self.0.len() <= FEW { self.0.iter().position(|(k, _)| k.as_str() == key) } else { self.find(key).ok() }
     }
 
-    /// The member `key`.
+    /// Returns the member `key`.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.position(key).map(|i| &self.0[i].1)
     }
 
-    /// The member `key` for writing. A miss does not unshare the map.
+    /// Returns the member `key` mutably. A miss does not unshare the map.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let i = self.position(key)?;
         Some(&mut Arc::make_mut(&mut self.0)[i].1)
     }
 
-    /// Whether there is a member `key`.
+    /// Returns whether the map contains `key`.
     pub fn contains_key(&self, key: &str) -> bool {
         self.position(key).is_some()
     }
 
-    /// The member `key` for writing, made as `null` if absent.
+    /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
         let entries = Arc::make_mut(&mut self.0);
         let i = match entries.binary_search_by(|(k, _)| order(k, key)) {
@@ -86,7 +86,7 @@ impl Map {
         &mut entries[i].1
     }
 
-    /// Sets a member and returns what it was.
+    /// Sets a member and returns its previous value.
     pub fn insert(&mut self, key: impl Into<Str>, value: impl Into<Value>) -> Option<Value> {
         let (key, value) = (key.into(), value.into());
         match self.find(&key) {
@@ -104,7 +104,7 @@ impl Map {
         Some(Arc::make_mut(&mut self.0).remove(i).1)
     }
 
-    /// Keeps the members for which `keep` holds. Nothing is copied when all stay.
+    /// Retains the members for which `keep` holds. Copies nothing if none is removed.
     pub fn retain(&mut self, mut keep: impl FnMut(&str, &Value) -> bool) {
         if self.0.iter().any(|(k, v)| !keep(k, v)) {
             Arc::make_mut(&mut self.0).retain(|(k, v)| keep(k, v));
@@ -118,42 +118,42 @@ impl Map {
         *self = Map::from_entries(entries);
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are no members.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The members, by key.
+    /// Iterates over the members in key order.
     pub fn iter(&self) -> std::slice::Iter<'_, (Str, Value)> {
         self.0.iter()
     }
 
-    /// The members for writing; keys stay as they are.
+    /// Iterates over the members, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Str, &mut Value)> {
         Arc::make_mut(&mut self.0).iter_mut().map(|(k, v)| (&*k, v))
     }
 
-    /// The keys, sorted.
+    /// Iterates over the keys in order.
     pub fn keys(&self) -> impl Iterator<Item = &Str> {
         self.0.iter().map(|(k, _)| k)
     }
 
-    /// The values, in the order of their keys.
+    /// Iterates over the values in key order.
     pub fn values(&self) -> impl Iterator<Item = &Value> {
         self.0.iter().map(|(_, v)| v)
     }
 
-    /// Whether two maps are the same allocation, and so equal without a look inside.
+    /// Returns whether two maps share an allocation, which implies equality.
     pub fn shares(&self, other: &Map) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The entries; copies only if the map is shared.
+    /// Returns the entries, copying only if the map is shared.
     pub fn into_entries(self) -> Vec<(Str, Value)> {
         Arc::try_unwrap(self.0).unwrap_or_else(|shared| (*shared).clone())
     }

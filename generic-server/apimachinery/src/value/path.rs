@@ -35,27 +35,27 @@ impl<'a> Path<'a> {
     /// The empty path.
     pub const ROOT: Path<'static> = Path { parent: None, step: Step::Root };
 
-    /// `self.name`
+    /// Returns the path `self.name`.
     pub fn field(&'a self, name: &'a str) -> Path<'a> {
         Path { parent: Some(self), step: Step::Field(name) }
     }
 
-    /// `self[i]`
+    /// Returns the path `self[i]`.
     pub fn index(&'a self, i: usize) -> Path<'a> {
         Path { parent: Some(self), step: Step::Index(i) }
     }
 
-    /// `self[key]`
+    /// Returns the path `self[key]`.
     pub fn key(&'a self, key: &'a str) -> Path<'a> {
         Path { parent: Some(self), step: Step::Key(key) }
     }
 
-    /// Whether this is the empty path.
+    /// Returns whether this is the empty path.
     pub fn is_root(&self) -> bool {
         matches!(self.step, Step::Root)
     }
 
-    /// The steps from the root, owned.
+    /// Returns the owned segments, starting at the root.
     pub fn segments(&self) -> Vec<Segment> {
         let mut out = self.parent.map_or_else(Vec::new, Path::segments);
         match self.step {

@@ -7,7 +7,7 @@ use std::{
 
 use super::Value;
 
-/// How many values are compared one by one before they are hashed.
+/// The number of values searched linearly before switching to hashing.
 const FEW: usize = 16;
 
 /// A set of the items seen so far. Short lists, the common case, need no hashing; long ones take linear time.
@@ -23,7 +23,7 @@ impl<T> Default for Seen<T> {
 }
 
 impl<T: Eq + Hash + Copy> Seen<T> {
-    /// Adds a value; whether it is new.
+    /// Adds a value and returns whether it is new.
     pub fn insert(&mut self, value: T) -> bool {
         if self.contains(value) {
             return false;
@@ -36,7 +36,7 @@ impl<T: Eq + Hash + Copy> Seen<T> {
         true
     }
 
-    /// Whether a value came by.
+    /// Returns whether a value has been seen.
     pub fn contains(&self, value: T) -> bool {
         self.few.contains(&value) || self.many.contains(&value)
     }
@@ -56,7 +56,7 @@ impl<T: Eq + Hash + Copy> FromIterator<T> for Seen<T> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Content<'a>(pub &'a Value);
 
-// A document holds no NaN, which alone is not itself.
+// Documents never contain NaN, the only value not equal to itself.
 impl Eq for Content<'_> {}
 
 impl Hash for Content<'_> {
@@ -66,7 +66,7 @@ impl Hash for Content<'_> {
             Value::Null => {}
             Value::Bool(b) => b.hash(state),
             Value::Int(i) => i.hash(state),
-            // Both zeros are equal.
+            // Positive and negative zero are equal.
             Value::Float(f) => (if *f == 0.0 { 0.0 } else { *f }).to_bits().hash(state),
             Value::String(text) => text.hash(state),
             Value::Array(items) => {

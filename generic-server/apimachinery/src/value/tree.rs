@@ -6,7 +6,7 @@ use super::{Map, Str};
 
 /// A JSON value. Cloning is O(1): arrays and objects are shared and copied when one of the owners writes to them.
 ///
-/// Numbers are what Kubernetes reads: an `i64` when the text is an integer that fits, an `f64` otherwise.
+/// Numbers are parsed as in Kubernetes: an `i64` if the literal is an integer that fits, otherwise an `f64`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
     /// `null`
@@ -18,41 +18,41 @@ pub enum Value {
     Int(i64),
     /// Any other number; never NaN or infinite when it came from a document.
     Float(f64),
-    /// Text.
+    /// A string.
     String(Str),
-    /// A list; shared until written.
+    /// A copy-on-write list.
     Array(Arc<Vec<Value>>),
-    /// An object; shared until written.
+    /// A copy-on-write object.
     Object(Map),
 }
 
 impl Value {
-    /// The empty object.
+    /// Creates an empty object.
     pub fn object() -> Self {
         Value::Object(Map::new())
     }
 
-    /// The member `key` of an object; `None` for any other value.
+    /// Returns the member `key` of an object, or `None` for any other value.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.as_object()?.get(key)
     }
 
-    /// The member `key` for writing; `None` if absent or not an object.
+    /// Returns the member `key` mutably, or `None` if it is absent or this is not an object.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         self.as_object_mut()?.get_mut(key)
     }
 
-    /// The value at the end of a chain of object members.
+    /// Returns the value at a path of keys.
     pub fn at(&self, keys: &[&str]) -> Option<&Value> {
         keys.iter().try_fold(self, |v, k| v.get(k))
     }
 
-    /// The text at the end of a chain of object members.
+    /// Returns the string at a path of keys.
     pub fn str_at(&self, keys: &[&str]) -> Option<&str> {
         self.at(keys)?.as_str()
     }
 
-    /// The value at the end of a chain of members for writing. Members that are missing or not objects become objects.
+    /// Returns the value at a path of keys mutably. Missing or non-object parents become objects.
     pub fn at_mut(&mut self, keys: &[&str]) -> &mut Value {
         let mut v = self;
         for k in keys {
@@ -61,15 +61,15 @@ impl Value {
         v
     }
 
-    /// Sets the value at the end of a chain of members; missing members on the way become objects.
+    /// Sets the value at a path of keys, creating missing parent objects.
     pub fn set(&mut self, keys: &[&str], value: impl Into<Value>) {
         *self.at_mut(keys) = value.into();
     }
 
-    /// Removes the member at the end of a chain and returns it.
+    /// Removes and returns the member at a path of keys.
     pub fn remove_at(&mut self, keys: &[&str]) -> Option<Value> {
         let (last, parents) = keys.split_last()?;
-        self.at(keys)?; // looks before it writes: a miss must not unshare the tree
+        self.at(keys)?; // check first: a miss must not unshare the tree
         let mut v = self;
         for k in parents {
             v = v.get_mut(k)?;
@@ -77,7 +77,7 @@ impl Value {
         v.as_object_mut()?.remove(last)
     }
 
-    /// Turns anything else into an empty object, and gives the object for writing.
+    /// Returns the object mutably, first replacing a non-object with an empty object.
     pub fn make_object(&mut self) -> &mut Map {
         if !matches!(self, Value::Object(_)) {
             *self = Value::object();
@@ -88,7 +88,7 @@ impl Value {
         }
     }
 
-    /// The text of a string.
+    /// Returns the string, if this is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::String(s) => Some(s),
@@ -96,7 +96,7 @@ impl Value {
         }
     }
 
-    /// The shared text of a string.
+    /// Returns the shared string, if this is one.
     pub fn as_shared_str(&self) -> Option<&Str> {
         match self {
             Value::String(s) => Some(s),
@@ -104,7 +104,7 @@ impl Value {
         }
     }
 
-    /// An integer, also one that is written as a float without a fraction.
+    /// Returns the value as an integer, also accepting a float without a fraction.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Value::Int(i) => Some(*i),
@@ -113,7 +113,7 @@ impl Value {
         }
     }
 
-    /// Any number, as a float.
+    /// Returns any number as a float.
     pub fn as_f64(&self) -> Option<f64> {
         match self {
             Value::Int(i) => Some(*i as f64),
@@ -122,7 +122,7 @@ impl Value {
         }
     }
 
-    /// A boolean.
+    /// Returns the boolean, if this is one.
     pub fn as_bool(&self) -> Option<bool> {
         match self {
             Value::Bool(b) => Some(*b),
@@ -130,7 +130,7 @@ impl Value {
         }
     }
 
-    /// The items of a list.
+    /// Returns the items of a list.
     pub fn as_array(&self) -> Option<&[Value]> {
         match self {
             Value::Array(a) => Some(a),
@@ -138,7 +138,7 @@ impl Value {
         }
     }
 
-    /// The items of a list for writing.
+    /// Returns the items of a list mutably.
     pub fn as_array_mut(&mut self) -> Option<&mut Vec<Value>> {
         match self {
             Value::Array(a) => Some(Arc::make_mut(a)),
@@ -146,7 +146,7 @@ impl Value {
         }
     }
 
-    /// The members of an object.
+    /// Returns the members of an object.
     pub fn as_object(&self) -> Option<&Map> {
         match self {
             Value::Object(m) => Some(m),
@@ -154,7 +154,7 @@ impl Value {
         }
     }
 
-    /// The members of an object for writing.
+    /// Returns the members of an object mutably.
     pub fn as_object_mut(&mut self) -> Option<&mut Map> {
         match self {
             Value::Object(m) => Some(m),
@@ -162,12 +162,12 @@ impl Value {
         }
     }
 
-    /// Whether this is `null`.
+    /// Returns whether this is `null`.
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }
 
-    /// The JSON Schema name of the value's type: `null boolean integer number string array object`.
+    /// Returns the JSON Schema type name: `null boolean integer number string array object`.
     pub fn type_name(&self) -> &'static str {
         match self {
             Value::Null => "null",
@@ -185,9 +185,9 @@ impl Value {
         std::mem::take(self)
     }
 
-    /// Equality as equality.Semantic.DeepEqual has it, of decoded values: a member that is null or an empty list is one that is absent.
-    /// An empty object is not: below decoded types it is a struct that is there, for maps that are empty have gone. The two values
-    /// themselves may also be an empty object and nothing.
+    /// Compares decoded values like equality.Semantic.DeepEqual. A member that is null or an empty list equals an
+    /// absent one. An empty object does not: decoding drops empty maps, so it is a struct that is present. At the top
+    /// level, an empty object also counts as absent.
     pub fn semantic_eq(&self, other: &Value) -> bool {
         let blank = |v: &Value| is_blank(v) || v.as_object().is_some_and(crate::Map::is_empty);
         (blank(self) && blank(other)) || self.inner_eq(other)
@@ -209,7 +209,7 @@ impl Value {
     }
 }
 
-/// Whether a member is as good as absent.
+/// Returns whether a member is equivalent to an absent one.
 fn is_blank(value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -289,7 +289,7 @@ macro_rules! object {
     }};
 }
 
-/// Builds a list value of anything that turns into values: `array!["a", 1, object! {}]`.
+/// Builds a list value from anything convertible to values: `array!["a", 1, object! {}]`.
 #[macro_export]
 macro_rules! array {
     ($($value:expr),* $(,)?) => {

@@ -1,4 +1,4 @@
-//! Values of built-in types, made of their schemas.
+//! Generates values of built-in types from their schemas.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use apimachinery::{
 };
 use proptest::{prelude::*, sample::select};
 
-/// An object of these members.
+/// Builds an object from its members.
 pub(crate) fn object(members: Vec<(String, Value)>) -> Value {
     Value::Object(members.into_iter().map(|(name, value)| (Str::from(name), value)).collect::<Map>())
 }
 
-/// Values of a built-in type's schema, in the form in which Go keeps them.
+/// Generates values of a built-in type's schema, normalized as in Go.
 pub(crate) fn typed(schema: &'static Schema, depth: u32) -> BoxedStrategy<Value> {
     match &schema.resolve().shape {
         Shape::Object(of) => {
@@ -30,7 +30,7 @@ pub(crate) fn typed(schema: &'static Schema, depth: u32) -> BoxedStrategy<Value>
         }
         Shape::Map(values) => {
             let values: &'static Schema = Box::leak(Box::new((**values).clone()));
-            // A list without items as a map's value is lost on the way: it is an empty message.
+            // An empty list as a map value does not round-trip: it is an empty message.
             let value = typed(values, depth).prop_filter("items", |v| v.as_array() != Some(&[]));
             prop::collection::vec(("[a-z]{1,8}", value), 0..3).prop_map(object).boxed()
         }
@@ -61,7 +61,7 @@ pub(crate) fn typed(schema: &'static Schema, depth: u32) -> BoxedStrategy<Value>
     }
 }
 
-/// apiVersion and kind are in the envelope, not in the message.
+/// Returns whether a field is in the protobuf message; apiVersion and kind are in the envelope instead.
 fn is_in_message(object: &Object, field: &Field) -> bool {
     field.proto.is_some() || !(object.embedded.is_empty() || matches!(field.name.as_str(), "apiVersion" | "kind"))
 }

@@ -19,29 +19,29 @@ use tokio::{
 use super::{MAX_WAITING, throttle::Throttle};
 use crate::metrics::Metrics;
 
-/// The plugin that upstream counts what finds no room under.
+/// The plugin label under which upstream counts buffer overflows.
 const PLUGIN: &str = "buffered";
 
 /// Batching settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Batching {
-    /// Events that wait at most.
+    /// The maximum number of buffered events.
     pub buffer: usize,
-    /// Events of a batch at most.
+    /// The maximum number of events per batch.
     pub max_size: usize,
     /// How long a batch waits to fill.
     pub max_wait: Duration,
-    /// Batches per second, and at once.
+    /// The rate in batches per second, and the burst.
     pub throttle: Option<(f64, u64)>,
 }
 
-/// Takes batches.
+/// A consumer of batches.
 #[async_trait]
 pub(super) trait Sink: Send + Sync {
-    /// Delivers one, as far as that can be done; counts what is lost.
+    /// Delivers a batch on a best-effort basis and counts lost events.
     async fn take(&self, batch: Vec<Bytes>);
 
-    /// How many batches may be under way at once.
+    /// Returns the maximum number of batches in flight.
     fn at_once(&self) -> usize;
 }
 
@@ -54,7 +54,7 @@ pub(super) struct Batches {
     metrics: Metrics,
 }
 
-/// An event that waits, and its share of the bytes that may.
+/// A queued event and its share of the byte budget.
 struct Held {
     line: Bytes,
     waiting: Arc<AtomicUsize>,
@@ -65,7 +65,7 @@ impl Held {
         let size = line.len();
         let before = waiting.fetch_add(size, Relaxed);
         let held = Held { line, waiting: waiting.clone() };
-        // One alone may be larger than everything.
+        // A single event may exceed the whole budget.
         if before > 0 && before + size > MAX_WAITING { Err(held.line.clone()) } else { Ok(held) }
     }
 }
@@ -97,7 +97,7 @@ impl Batches {
         self.metrics.lost(PLUGIN, 1, why);
     }
 
-    /// Takes no more, and waits until all that was taken is delivered or lost.
+    /// Stops accepting events and waits until all accepted ones are delivered or lost.
     pub(super) async fn close(&self) {
         self.closing.notify_one();
         if let Some(worker) = self.worker.lock().await.take()
@@ -112,7 +112,7 @@ struct Worker {
     batching: Batching,
     max_bytes: usize,
     events: mpsc::Receiver<Held>,
-    /// What would have made the last batch too large.
+    /// The event that did not fit in the previous batch.
     left: Option<Held>,
     throttle: Option<Throttle>,
     sink: Arc<dyn Sink>,
@@ -143,17 +143,17 @@ impl Worker {
             };
             if most == 1 { deliver.await } else { drop(tokio::spawn(deliver)) }
         }
-        // All slots are free: nothing is under way.
+        // Once all slots are free, nothing is in flight.
         let _ = self.slots.acquire_many(most).await;
     }
 
-    /// The next batch: full, or what there is when it has waited long enough or there will be no more.
+    /// Collects the next batch until it is full, its wait expires or the queue closes.
     async fn collect(&mut self) -> Vec<Held> {
         let mut batch: Vec<Held> = self.left.take().into_iter().collect();
         let mut bytes: usize = batch.iter().map(|held| held.line.len()).sum();
         let until = Instant::now() + self.batching.max_wait;
         while batch.len() < self.batching.max_size {
-            // A batch of one waits for nothing but its event.
+            // A batch of one needs no timer.
             let timed = self.batching.max_size > 1;
             let next = tokio::select! {
                 biased;

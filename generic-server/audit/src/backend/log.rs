@@ -1,8 +1,8 @@
 //! The log backend: writes lines in order, combining those that accumulate during a write.
 //!
-//! What somebody waits for and can be written at once is written by whoever brings it: a line costs a microsecond then, and a
-//! thread that had to be woken would cost many. A thread writes the rest: what nobody waits for, what is not for a regular
-//! file (a pipe's reader may be slow), what is large or begins a new file, and everything for a while once the disk was slow.
+//! Awaited lines are written inline by the caller where possible: that takes a microsecond per line, while waking a
+//! thread takes many. A background thread writes the rest: lines that are not awaited, do not go to a regular file (a
+//! pipe's reader may be slow), are large or start a new file, and all lines for a while after a slow write.
 
 use std::{
     fs::{File, OpenOptions},
@@ -28,7 +28,7 @@ const PLUGIN: &str = "log";
 pub enum Format {
     /// JSON.
     Json,
-    /// Text.
+    /// Plain text.
     Legacy,
 }
 
@@ -43,12 +43,12 @@ pub struct Log {
 struct Shared {
     state: Mutex<State>,
     wake: Condvar,
-    /// Taken by the one who writes.
+    /// The writer, locked by the thread that is writing.
     writer: Mutex<Writer>,
     metrics: Metrics,
 }
 
-/// Ends the thread.
+/// A guard that stops the thread on drop.
 struct Owned(Arc<Shared>);
 
 impl Drop for Owned {
@@ -58,16 +58,16 @@ impl Drop for Owned {
     }
 }
 
-/// Lines that nobody waits for are gathered so long: those of one request are mostly written together, and under load the
-/// thread is not woken for each.
+/// How long unawaited lines are buffered, so that a request's lines are usually written together and the thread is not
+/// woken per line under load.
 const LINGER: Duration = Duration::from_millis(5);
 
-/// No more is written by who brings it.
+/// The maximum size of an inline write, in bytes.
 const AT_ONCE: usize = 64 << 10;
-/// So often whoever writes what he has brought writes what others have brought meanwhile.
+/// The maximum number of rounds in which an inline writer flushes lines queued in the meantime.
 const ROUNDS: usize = 4;
-/// What takes longer has no place among requests: the next lines are the thread's. (On a busy machine whoever writes may have to
-/// wait some milliseconds for a processor.)
+/// The inline write duration above which later lines go to the thread. On a busy machine, a writer may wait several
+/// milliseconds for a CPU.
 const SLOW: Duration = Duration::from_millis(10);
 const SLOW_FOR: Duration = Duration::from_secs(2);
 
@@ -77,45 +77,45 @@ struct State {
     /// The number of writes that have started. Each takes all pending entries.
     writes: u64,
     bytes: usize,
-    /// Somebody waits for one of those.
+    /// Whether a caller is waiting for a pending entry.
     is_urgent: bool,
     rest: Rest,
     ended: bool,
-    /// Somebody writes.
+    /// Whether a write is in progress.
     is_writing: bool,
-    /// So much can be written at once, in bytes.
+    /// The number of bytes that can be written inline.
     room: usize,
-    /// The disk is slow until then.
+    /// The time until which the disk is considered slow.
     slow_until: Option<Instant>,
 }
 
 impl State {
-    /// Whether who brings lines may write them, with all that waits.
+    /// Returns whether the caller may write all pending lines inline.
     fn can_write_at_once(&self) -> bool {
         let is_slow = || self.slow_until.is_some_and(|until| Instant::now() < until);
         !self.is_writing && self.bytes <= self.room && !is_slow()
     }
 }
 
-/// What the thread does when it does not write.
+/// The idle state of the thread.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Rest {
-    /// Nothing: it writes, or is about to.
+    /// Writing, or about to write.
     #[default]
     No,
-    /// It gathers lines, for a while.
+    /// Briefly collecting lines.
     Gathers,
-    /// It has nothing to do.
+    /// Asleep with no work.
     Sleeps,
 }
 
-/// Lines, and who waits for them.
+/// Lines and their waiter, if any.
 struct Entry {
     lines: Vec<Bytes>,
     done: Option<oneshot::Sender<bool>>,
 }
 
-/// Writing takes as long as it takes: the queue before it is bounded.
+/// Returns a far-future deadline. Writes need no timeout because their queue is bounded.
 fn far() -> Instant {
     Instant::now() + Duration::from_secs(365 * 24 * 60 * 60)
 }
@@ -125,18 +125,18 @@ fn lock(shared: &Shared) -> MutexGuard<'_, State> {
 }
 
 impl Log {
-    /// To standard output.
+    /// Creates a log that writes to standard output.
     ///
     /// # Errors
-    /// No thread can be started.
+    /// The thread cannot be spawned.
     pub fn stdout(format: Format, metrics: &Metrics) -> io::Result<Self> {
         Self::start(Target::Stdout(io::stdout()), format, metrics)
     }
 
-    /// To a file, which is made if it is not there.
+    /// Creates a log that writes to a file, creating the file if needed.
     ///
     /// # Errors
-    /// The file cannot be made or opened, or no thread can be started.
+    /// The file cannot be created or opened, or the thread cannot be spawned.
     pub fn file(file: LogFile, format: Format, metrics: &Metrics) -> io::Result<Self> {
         file.ensure()?;
         let target = match file.max_bytes {
@@ -166,7 +166,7 @@ impl Log {
         self.format
     }
 
-    /// Writes lines behind those before them; `waits`: whether somebody wants to know what came of it.
+    /// Appends lines in order. `waits` is whether the caller awaits the result.
     pub(super) fn push(&self, lines: Vec<Bytes>, waits: bool) -> Ack {
         let size: usize = lines.iter().map(Bytes::len).sum();
         let mut state = lock(&self.shared);
@@ -228,7 +228,7 @@ impl Drop for Flush {
 }
 
 impl Shared {
-    /// Lets the state go, and wakes the thread.
+    /// Releases the state lock and optionally wakes the thread.
     fn let_go(&self, mut state: MutexGuard<'_, State>, wakes: bool) {
         if wakes {
             state.rest = Rest::No;
@@ -274,14 +274,14 @@ impl Shared {
         state
     }
 
-    /// The thread: writes what nobody else does.
+    /// Runs the background thread, which writes everything not written inline.
     fn run(&self) {
         while let Some(state) = self.next() {
             drop(self.write_pending(state));
         }
     }
 
-    /// Waits for entries; `None` when there will be no more.
+    /// Waits for entries. Returns `None` when there will be no more.
     fn next(&self) -> Option<MutexGuard<'_, State>> {
         let mut state = lock(self);
         let mut until = Instant::now() + LINGER;
@@ -312,12 +312,12 @@ enum Target {
 struct Writer {
     target: Target,
     metrics: Metrics,
-    /// The last line was not written whole.
+    /// Whether the last line was only partially written.
     is_torn: bool,
 }
 
 impl Writer {
-    /// How much can be written without waiting for anything but the disk.
+    /// Returns how many bytes can be written without blocking on anything but the disk.
     fn room(&self) -> usize {
         match &self.target {
             Target::Stdout(_) => 0,
@@ -335,9 +335,9 @@ impl Writer {
     /// Writes entries, notifies their waiters, and returns their size in bytes.
     fn write(&mut self, entries: Vec<Entry>) -> usize {
         let mut written = 0;
-        // What fits into the file together is written together.
+        // Lines that fit in the same file are written together.
         let lines: Vec<&Bytes> = entries.iter().flat_map(|entry| &entry.lines).collect();
-        let mut failures = Vec::new(); // their numbers, rising
+        let mut failures = Vec::new(); // line indices, ascending
         while written < lines.len() {
             let (count, result) = self.write_some(&lines[written..]);
             if let Err(error) = result {
@@ -357,13 +357,13 @@ impl Writer {
                 taken = false;
             }
             if let Some(done) = entry.done {
-                let _ = done.send(taken); // whoever waited may have gone
+                let _ = done.send(taken); // the waiter may be gone
             }
         }
         size
     }
 
-    /// Writes some of these lines; how many, and what came of it.
+    /// Writes a prefix of the lines, and returns its length and the result.
     fn write_some(&mut self, lines: &[&Bytes]) -> (usize, io::Result<()>) {
         const TOGETHER: usize = 64;
         let (count, file): (usize, &mut dyn Write) = match &mut self.target {
@@ -379,13 +379,13 @@ impl Writer {
     }
 }
 
-/// Writes lines; where the last attempt has left a part of one, that is ended first.
+/// Writes lines, first terminating any partial line left by the previous attempt.
 fn write_whole(file: &mut dyn Write, lines: &[&Bytes], is_torn: &mut bool) -> io::Result<()> {
     let head: &[u8] = if *is_torn { b"\n" } else { b"" };
     let mut slices: Vec<IoSlice<'_>> =
         std::iter::once(head).chain(lines.iter().map(|line| &***line)).map(IoSlice::new).collect();
     let mut slices = &mut slices[..];
-    IoSlice::advance_slices(&mut slices, 0); // empty ones at the front
+    IoSlice::advance_slices(&mut slices, 0); // skip leading empty slices
     while !slices.is_empty() {
         match file.write_vectored(slices) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
@@ -423,7 +423,7 @@ mod tests {
         for max_bytes in [None, Some(1 << 20)] {
             let folder = tempfile::tempdir().expect("a folder");
             let log = log(folder.path(), max_bytes);
-            // A file that is set aside one day is opened by the thread.
+            // A rotating file is opened by the thread.
             drop(log.push(line("first".to_owned()), true));
             while fs_text(folder.path()).is_empty() {
                 thread::yield_now();
@@ -471,7 +471,7 @@ mod tests {
                 let log = log.clone();
                 scope.spawn(move || {
                     for number in 0..LINES {
-                        // Some wait, some do not, and some bring much.
+                        // Mix awaited, unawaited and large writes.
                         let text =
                             format!("{writer} {number} {}", "x".repeat(if number % 500 == 7 { AT_ONCE } else { 9 }));
                         drop(log.push(line(text), number % 3 == 0));

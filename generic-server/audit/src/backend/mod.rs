@@ -22,28 +22,28 @@ use crate::{
     metrics::Metrics,
 };
 
-/// How much may wait for one backend.
+/// The maximum number of bytes queued per backend.
 pub(crate) const MAX_WAITING: usize = 64 << 20;
-/// How long the end of the server waits for a backend.
+/// How long shutdown waits for a backend.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// The delivery mode of a backend.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Mode {
-    /// Beside the requests; what finds no room is lost.
+    /// Asynchronous delivery; events are dropped when the buffer is full.
     Batch(Batching),
-    /// Before the answer; what fails is lost.
+    /// Delivery before the response; events are dropped on failure.
     Blocking,
-    /// The same, and a request whose first event fails is refused.
+    /// Blocking delivery that also rejects a request if its first event fails.
     BlockingStrict,
 }
 
 /// Size limits, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Longer events go without their bodies, or not at all.
+    /// The maximum event size. Larger events lose their bodies or are dropped.
     pub event: usize,
-    /// Batches are cut to this.
+    /// The size at which batches are split.
     pub batch: usize,
 }
 
@@ -63,7 +63,7 @@ enum Feed {
 pub enum Output {
     /// A file, or standard output.
     Log(Log),
-    /// Somebody else's server.
+    /// An external server.
     Webhook(Webhook),
 }
 
@@ -87,7 +87,7 @@ impl Output {
 }
 
 impl Backend {
-    /// A backend. Call it within a runtime.
+    /// Creates a backend. Must be called within a runtime.
     pub fn new(output: Output, mode: Mode, limits: Option<Limits>, metrics: &Metrics) -> Self {
         let feed = match mode {
             Mode::Batch(batching) => {
@@ -112,13 +112,13 @@ impl Backend {
         self.output.takes_text()
     }
 
-    /// Takes an event, or loses and counts it.
+    /// Accepts an event, or drops and counts it.
     pub(crate) fn push(&self, event: &Prepared, metrics: &Metrics) -> Ack {
         let line = match self.fitting(event) {
             Ok(line) => line,
             Err((plugin, why)) => {
                 metrics.lost(plugin, 1, &why);
-                // What is cut away is no failure of the backend's; what cannot be written is one.
+                // Truncation is not a backend failure, but an event that cannot be written is.
                 let strict = matches!(self.feed, Feed::Blocking { strict: true });
                 return Ack::taken(!strict || plugin == TRUNCATE);
             }
@@ -130,7 +130,7 @@ impl Backend {
             }
             Feed::Blocking { strict } => {
                 let ack = match &self.output {
-                    // Lines are written in order: the last event of a request waits for those before it.
+                    // Lines are written in order, so waiting for a request's last event covers the earlier ones.
                     Output::Log(log) => log.push(vec![line], *strict || event.stage != Stage::RequestReceived),
                     Output::Webhook(webhook) => webhook.push(line),
                 };
@@ -139,7 +139,7 @@ impl Backend {
         }
     }
 
-    /// The text of an event that the backend takes.
+    /// Returns the encoding of an event that the backend accepts.
     fn fitting(&self, event: &Prepared) -> Result<Bytes, (&'static str, String)> {
         let whole = match (&event.line, self.limits) {
             (Ok(line), Some(limits)) if line.len() > limits.event => {

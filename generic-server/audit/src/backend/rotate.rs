@@ -17,15 +17,15 @@ use flate2::{Compression, write::GzEncoder};
 /// The path and rotation settings of a log file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogFile {
-    /// The file that is written.
+    /// The path of the active file.
     pub path: PathBuf,
-    /// The size after which it is set aside; none: never.
+    /// The size at which the file is rotated; never if unset.
     pub max_bytes: Option<u64>,
-    /// Days that files are kept that were set aside; 0: for ever.
+    /// The number of days to keep rotated files; 0 means forever.
     pub max_age_days: u64,
-    /// How many are kept; 0: all.
+    /// The number of rotated files to keep; 0 means all.
     pub max_backups: usize,
-    /// Whether they are compressed.
+    /// Whether rotated files are compressed.
     pub compress: bool,
 }
 
@@ -33,7 +33,7 @@ const COMPRESSED: &str = ".gz";
 const DAY: i64 = 24 * 60 * 60;
 
 impl LogFile {
-    /// Makes the file and its folder where they are not there yet.
+    /// Creates the file and its directory if missing.
     pub(super) fn ensure(&self) -> io::Result<()> {
         if let Some(folder) = self.path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
@@ -45,7 +45,7 @@ impl LogFile {
         self.path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
-    /// The name before and behind the time of a file that was set aside.
+    /// Returns the parts of a rotated file's name before and after the timestamp.
     fn name_parts(&self) -> (String, String) {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let (stem, extension) = match name.rfind('.') {
@@ -55,7 +55,7 @@ impl LogFile {
         (format!("{stem}-"), extension.to_owned())
     }
 
-    /// A name that no file has yet.
+    /// Returns an unused path for a rotated file.
     fn aside(&self) -> PathBuf {
         let (before, behind) = self.name_parts();
         let mut now = Timestamp::now();
@@ -69,7 +69,7 @@ impl LogFile {
         }
     }
 
-    /// The files that were set aside, the newest first: their names, and when.
+    /// Returns the names and timestamps of rotated files, newest first.
     fn set_aside(&self) -> io::Result<Vec<(String, Timestamp)>> {
         let (before, behind) = self.name_parts();
         let mut found = Vec::new();
@@ -88,7 +88,7 @@ impl LogFile {
         Ok(found)
     }
 
-    /// Removes files that are too many or too old, and compresses the others.
+    /// Removes excess and expired files, and compresses the rest.
     fn tidy(&self) -> io::Result<()> {
         if self.max_backups == 0 && self.max_age_days == 0 && !self.compress {
             return Ok(());
@@ -116,7 +116,7 @@ impl LogFile {
     }
 }
 
-/// `2006-01-02T15-04-05.000`
+/// Formats a time as `2006-01-02T15-04-05.000`.
 fn stamp(time: Timestamp) -> String {
     let seconds = time.text(TimeForm::Seconds);
     format!("{}.{:03}", seconds.trim_end_matches('Z').replace(':', "-"), time.nanos() / 1_000_000)
@@ -130,7 +130,7 @@ fn time_of_stamp(stamp: &str) -> Option<Timestamp> {
     Some(Timestamp::new(whole.seconds(), millis * 1_000_000))
 }
 
-/// Replaces a file by a compressed one.
+/// Replaces a file with a compressed copy.
 fn compress(path: &Path) -> io::Result<()> {
     let mut target = path.as_os_str().to_owned();
     target.push(COMPRESSED);
@@ -146,19 +146,19 @@ fn compress(path: &Path) -> io::Result<()> {
     match write() {
         Ok(()) => fs::remove_file(path),
         Err(error) => {
-            let _ = fs::remove_file(&target); // the source is still there
+            let _ = fs::remove_file(&target); // the source still exists
             Err(error)
         }
     }
 }
 
-/// Such a file, open.
+/// An open rotating log file.
 pub(super) struct Rotating {
     options: LogFile,
     max: u64,
-    /// Opened when it is written first, and again after an error.
+    /// The file, opened on first write and reopened after an error.
     file: Option<File>,
-    /// It is open, and no pipe or device.
+    /// Whether the file is open and not a pipe or device.
     is_regular: bool,
     size: u64,
     tidy: SyncSender<()>,
@@ -166,7 +166,7 @@ pub(super) struct Rotating {
 
 impl Rotating {
     pub(super) fn new(options: LogFile) -> io::Result<Self> {
-        // One request is enough: whatever was set aside meanwhile is looked at.
+        // One pending request is enough, since it covers all files rotated in the meantime.
         let (tidy, requests) = sync_channel(1);
         let of_thread = options.clone();
         thread::Builder::new()
@@ -176,12 +176,12 @@ impl Rotating {
         Ok(Rotating { options, max, file: None, is_regular: false, size: 0, tidy })
     }
 
-    /// How much the file takes, if it is open and a regular one, in bytes.
+    /// Returns the remaining capacity in bytes, if the file is open and regular.
     pub(super) fn room(&self) -> u64 {
         if self.is_regular { self.max - self.size.min(self.max) } else { 0 }
     }
 
-    /// Finds a place for lines: how many of them fit, and the file. An error is about so many of them.
+    /// Makes room for lines, and returns how many fit and the file. An error includes the number of lines affected.
     pub(super) fn room_for(&mut self, lines: &[&Bytes]) -> Result<(usize, &mut dyn Write), (usize, io::Error)> {
         let first = lines.first().map_or(0, |line| line.len() as u64);
         if first > self.max {
@@ -227,11 +227,11 @@ impl Rotating {
         self.file = None;
         self.is_regular = false;
         self.open_new()?;
-        let _ = self.tidy.try_send(()); // a request that waits already is enough
+        let _ = self.tidy.try_send(()); // one pending request is enough
         Ok(())
     }
 
-    /// Sets the file aside, if there is one, and begins another one like it.
+    /// Rotates out the current file, if any, and creates a new one like it.
     fn open_new(&mut self) -> io::Result<()> {
         let path = &self.options.path;
         let mut mode = 0o600;
@@ -247,7 +247,7 @@ impl Rotating {
         }
         let file = OpenOptions::new().create(true).truncate(true).write(true).mode(mode).open(path)?;
         if let Some((uid, gid)) = owner {
-            // Where this may not be done the file is this server's, which is no reason to lose events.
+            // If this is not permitted, the server owns the file, which is no reason to drop events.
             let _ = std::os::unix::fs::fchown(&file, Some(uid), Some(gid));
         }
         self.is_regular = file.metadata().is_ok_and(|file| file.is_file());

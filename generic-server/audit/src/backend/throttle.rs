@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Limits a rate.
+/// A rate limiter.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     per_second: f64,
@@ -14,7 +14,7 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// A full bucket.
+    /// Creates a full bucket.
     pub(crate) fn new(per_second: f64, burst: u64) -> Self {
         let burst = burst as f64;
         Throttle { per_second, burst, tokens: burst, counted: Instant::now() }

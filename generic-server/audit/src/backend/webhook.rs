@@ -10,23 +10,23 @@ use super::batch::Sink;
 use crate::{ack::Ack, event::encode, metrics::Metrics};
 
 const PLUGIN: &str = "webhook";
-/// How often a list is sent at most.
+/// The maximum number of attempts to send a list.
 const MAX_ATTEMPTS: u32 = 5;
-/// Each pause is so many times the one before, and up to a part of itself longer.
+/// The backoff multiplier. Jitter lengthens each delay by up to a fraction of itself.
 const FACTOR: f64 = 1.5;
 const JITTER: f64 = 0.2;
-/// Batches that are under way at once.
+/// The maximum number of batches in flight.
 const BATCHES: usize = 32;
-/// Events that requests wait for at once.
+/// The maximum number of blocking events in flight.
 const EVENTS: usize = 1024;
 
 /// A transport for event lists.
 #[async_trait]
 pub trait Deliver: Send + Sync {
-    /// Sends it once, within a time of its own.
+    /// Sends the list once, with its own timeout.
     ///
     /// # Errors
-    /// It was not taken.
+    /// The list was not accepted.
     async fn deliver(&self, list: Bytes) -> Result<(), DeliveryError>;
 }
 
@@ -41,20 +41,20 @@ pub struct Webhook {
     client: Arc<dyn Deliver>,
     backoff: Duration,
     metrics: Metrics,
-    /// Room for events that requests wait for.
+    /// Permits for blocking events.
     room: Arc<Semaphore>,
-    /// Whether the server ends: nothing is tried again then.
+    /// Whether the server is shutting down, which stops retries.
     ends: Arc<watch::Sender<bool>>,
 }
 
 impl Webhook {
-    /// A webhook; `backoff`: the first pause after a failure.
+    /// Creates a webhook backend. `backoff` is the initial retry delay.
     pub fn new(client: Arc<dyn Deliver>, backoff: Duration, metrics: &Metrics) -> Self {
         let ends = Arc::new(watch::Sender::new(false));
         Webhook { client, backoff, metrics: metrics.clone(), room: Arc::new(Semaphore::new(EVENTS)), ends }
     }
 
-    /// Sends one event by itself.
+    /// Sends a single event without batching.
     pub(super) fn push(&self, line: Bytes) -> Ack {
         let Ok(room) = self.room.clone().try_acquire_owned() else {
             self.metrics.lost(PLUGIN, 1, "too many events wait for the webhook");
@@ -64,13 +64,13 @@ impl Webhook {
         let webhook = self.clone();
         tokio::spawn(async move {
             let taken = webhook.send(&[line]).await;
-            let _ = sender.send(taken); // whoever waited may have gone
+            let _ = sender.send(taken); // the waiter may be gone
             drop(room);
         });
         Ack::waiting(receiver)
     }
 
-    /// Sends a list until it is taken.
+    /// Sends a list, retrying on failure.
     async fn send(&self, lines: &[Bytes]) -> bool {
         let list = encode::list(lines.iter());
         let mut ends = self.ends.subscribe();
@@ -85,7 +85,7 @@ impl Webhook {
             let jitter = f64::from(uuid::Uuid::new_v4().as_u64_pair().0 as u32) / f64::from(u32::MAX) * JITTER;
             tokio::select! {
                 () = tokio::time::sleep(pause.mul_f64(1.0 + jitter)) => {}
-                // The last attempt is made at once.
+                // Make the final attempt immediately.
                 _ = ends.changed() => {}
             }
             pause = pause.mul_f64(FACTOR);
@@ -93,12 +93,12 @@ impl Webhook {
         false
     }
 
-    /// Tries nothing again from now on but once.
+    /// Limits deliveries to one more attempt from now on.
     pub(super) fn hurry(&self) {
         self.ends.send_replace(true);
     }
 
-    /// Waits for the events that requests waited for.
+    /// Waits for the blocking events in flight.
     pub(super) async fn finish(&self) {
         let _ = self.room.acquire_many(EVENTS as u32).await;
     }

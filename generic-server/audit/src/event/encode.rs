@@ -14,12 +14,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{Document, Event, Failure, ObjectReference, User};
 
-/// How the line of an event begins: with what it does not say as an item of a list.
+/// The prefix of an event line: the members that a list item omits.
 const HEAD: &[u8] = b"{\"kind\":\"Event\",\"apiVersion\":\"audit.k8s.io/v1\"";
 const TAIL: &[u8] = b"}\n";
-/// The mark of an event whose bodies were left out.
+/// The annotation on an event whose bodies were omitted.
 const TRUNCATED: (&str, &str) = ("audit.k8s.io/truncated", "true");
-/// Bytes of an event without its bodies, as a rule.
+/// The typical size of an event without bodies, in bytes.
 const USUAL: usize = 1024;
 
 /// Whether an event is written with its bodies.
@@ -30,7 +30,7 @@ pub(crate) enum Bodies {
 }
 
 impl Event {
-    /// The event as a line of the log.
+    /// Encodes the event as a log line.
     pub(crate) fn encode(&self, bodies: Bodies) -> Result<Bytes, Failure> {
         let size = if bodies == Bodies::Whole { self.size_of_bodies() } else { 0 };
         let mut out = Members { out: Vec::with_capacity(USUAL + size), first: false };
@@ -67,13 +67,13 @@ impl Event {
     }
 }
 
-/// The members that a line has in a list, from the first key to the closing brace.
+/// Returns the part of a line used in a list, from the first key to the closing brace.
 fn members(line: &[u8]) -> &[u8] {
-    // Behind the head stands a comma, before the end a line feed.
+    // Skip the comma after the prefix and the trailing newline.
     line.get(HEAD.len() + 1..line.len() - 1).unwrap_or_default()
 }
 
-/// A list of events, which is what a webhook is sent.
+/// Builds the event list sent to a webhook.
 pub(crate) fn list<'a>(lines: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
     const HEAD: &[u8] = b"{\"kind\":\"EventList\",\"apiVersion\":\"audit.k8s.io/v1\",\"metadata\":{},\"items\":[";
     const TAIL: &[u8] = b"]}\n";
@@ -88,7 +88,7 @@ pub(crate) fn list<'a>(lines: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes 
     out.freeze()
 }
 
-/// Writes the members of an object.
+/// A writer for the members of an object.
 struct Members {
     out: Vec<u8>,
     first: bool,
@@ -241,7 +241,7 @@ impl Members {
             Some(Document::Json(pieces)) => {
                 self.key(key);
                 pieces.iter().for_each(|piece| self.out.extend_from_slice(piece));
-                // The line feed behind a body is none of a document.
+                // A body's trailing newline is not part of the document.
                 let end = self.out.trim_ascii_end().len();
                 self.out.truncate(end);
             }

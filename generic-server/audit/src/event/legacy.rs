@@ -10,7 +10,7 @@ use apimachinery::{
 use super::Event;
 
 impl Event {
-    /// The line, with its line feed.
+    /// Formats the legacy log line, including the newline.
     pub(crate) fn legacy(&self) -> String {
         let none = || "<none>".to_owned();
         let (mut user, mut groups) = (none(), none());
@@ -31,7 +31,7 @@ impl Event {
         let ip = self.source_ips.first().map_or_else(|| "<unknown>".to_owned(), ToString::to_string);
         let mut line = time(self.received.unwrap_or(Timestamp::ZERO)) + " AUDIT:";
         let mut add = |key: &str, value: &str| {
-            let _ = write!(line, " {key}={}", quote(value)); // a string takes everything
+            let _ = write!(line, " {key}={}", quote(value)); // writing to a String cannot fail
         };
         add("id", &self.id);
         add("stage", self.stage.name());
@@ -52,7 +52,7 @@ fn quoted(texts: &[Str]) -> String {
     texts.iter().map(|text| quote(text)).collect::<Vec<_>>().join(",")
 }
 
-/// RFC 3339 with as many digits of the fraction as it has.
+/// Formats a time as RFC 3339, without trailing zeros in the fraction.
 fn time(time: Timestamp) -> String {
     let mut text = time.text(apimachinery::meta::time::TimeForm::Seconds);
     if time.nanos() > 0 {

@@ -18,10 +18,10 @@ use crate::level::Level;
 /// A stage of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
-    /// It is known what is asked and by whom; nothing was done yet.
+    /// The request and user are known, but handling has not started.
     #[default]
     RequestReceived,
-    /// The header of an answer that lasts (a watch, an exec) is about to be sent.
+    /// The headers of a long-running response (watch, exec) are about to be sent.
     ResponseStarted,
     /// Nothing more will be sent.
     ResponseComplete,
@@ -30,10 +30,10 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// All stages, as upstream lists them.
+    /// All stages, in upstream's order.
     pub const ALL: [Stage; 4] = [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete, Stage::Panic];
 
-    /// As policies and events write it.
+    /// Returns the name used in policies and events.
     pub const fn name(self) -> &'static str {
         match self {
             Stage::RequestReceived => "RequestReceived",
@@ -53,7 +53,7 @@ pub struct User {
     pub uid: Str,
     /// The groups.
     pub groups: Vec<Str>,
-    /// More facts, by key.
+    /// Extra attributes, by key.
     pub extra: Vec<(Str, Vec<Str>)>,
 }
 
@@ -64,15 +64,15 @@ pub struct ObjectReference {
     pub resource: Str,
     /// The namespace.
     pub namespace: Str,
-    /// The name: of the path, or of the object that was sent.
+    /// The name, from the path or the request object.
     pub name: Str,
-    /// The UID that was sent.
+    /// The UID in the request.
     pub uid: Str,
     /// The API group.
     pub group: Str,
     /// The API version.
     pub version: Str,
-    /// The resourceVersion that was sent.
+    /// The resourceVersion in the request.
     pub resource_version: Str,
     /// The subresource.
     pub subresource: Str,
@@ -81,9 +81,9 @@ pub struct ObjectReference {
 /// A JSON request or response body.
 #[derive(Clone, Debug)]
 pub enum Document {
-    /// Compact JSON in pieces, which are known to be sound.
+    /// Pieces of compact JSON that is known to be valid.
     Json(Vec<Bytes>),
-    /// What a client sent, which has to be read and compacted: a line break in it must not begin a line of the log.
+    /// Client input, which must be parsed and compacted so that its newlines cannot start a log line.
     Foreign(Bytes),
 }
 
@@ -100,17 +100,17 @@ impl Document {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure(pub String);
 
-/// An event in the forms that backends take.
+/// An event in the encodings that backends need.
 pub(crate) struct Prepared {
-    /// The level at which it is recorded.
+    /// The audit level.
     pub(crate) level: Level,
     /// The stage.
     pub(crate) stage: Stage,
-    /// Its line of the log.
+    /// The log line.
     pub(crate) line: Result<Bytes, Failure>,
-    /// The same without the bodies, if a backend finds it too long.
+    /// The line without bodies, if it exceeds a backend's limit.
     pub(crate) lean: Option<Bytes>,
-    /// Its line of text, if a backend writes that.
+    /// The legacy line, if a backend uses that format.
     pub(crate) legacy: Option<Bytes>,
 }
 
@@ -127,9 +127,9 @@ pub struct Event {
     pub(crate) source_ips: Vec<IpAddr>,
     pub(crate) user_agent: Str,
     pub(crate) object: Option<ObjectReference>,
-    /// The code of the answer, 0 while there is none.
+    /// The response code, or 0 before there is a response.
     pub(crate) code: u16,
-    /// What it says, if it is a Status.
+    /// The response body, if it is a Status.
     pub(crate) status: Option<Arc<Status>>,
     pub(crate) request: Option<Document>,
     pub(crate) response: Option<Document>,
@@ -139,7 +139,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// Notes an annotation. The first value of a key stays.
+    /// Adds an annotation. The first value for a key wins.
     pub(crate) fn annotate(&mut self, key: Cow<'static, str>, value: Str) {
         match self.annotations.iter().find(|(own, _)| *own == key) {
             None => self.annotations.push((key, value)),
@@ -148,7 +148,7 @@ impl Event {
         }
     }
 
-    /// Bytes of its bodies.
+    /// Returns the size of the bodies, in bytes.
     pub(crate) fn size_of_bodies(&self) -> usize {
         [&self.request, &self.response].into_iter().flatten().map(Document::len).sum()
     }

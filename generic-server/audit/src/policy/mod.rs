@@ -30,11 +30,11 @@ impl Stages {
 /// The request attributes that rules match on, the same as for authorization.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes<'a> {
-    /// The user's name and groups; none if nobody could be authenticated.
+    /// The user's name and groups; absent if authentication failed.
     pub user: Option<(&'a str, &'a [Str])>,
-    /// The verb; the lower-case method for paths that are no resources.
+    /// The verb, or the lowercase method for non-resource paths.
     pub verb: &'a str,
-    /// Whether a resource is asked for.
+    /// Whether this is a resource request.
     pub is_resource: bool,
     /// The decoded path.
     pub path: &'a str,
@@ -52,7 +52,7 @@ pub struct Attributes<'a> {
     pub name: &'a str,
 }
 
-/// What a policy says of one request.
+/// A policy's decision for one request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
     pub(crate) level: Level,
@@ -68,7 +68,7 @@ pub struct Policy {
     omit_managed_fields: bool,
 }
 
-/// Names that are looked up; none: every name.
+/// A set of names; empty matches all.
 #[derive(Clone, Debug, Default)]
 struct Names(Vec<Str>);
 
@@ -134,7 +134,7 @@ impl Rule {
     }
 
     fn matches_resource(&self, a: &Attributes<'_>) -> bool {
-        // What is in no namespace matches the empty name.
+        // Cluster-scoped requests match the empty namespace.
         if !self.namespaces.is_empty() && !self.namespaces.has(a.namespace) {
             return false;
         }
@@ -155,7 +155,8 @@ impl GroupResources {
     }
 }
 
-/// `pods`, `pods/log`, `*`, `pods/*`, `*/log`. `pods` alone is not its subresources, `pods/*` is the resource, too.
+/// Matches patterns such as `pods`, `pods/log`, `*`, `pods/*`, `*/log`. `pods` excludes subresources, while `pods/*`
+/// includes the resource itself.
 fn resource_matches(pattern: &str, resource: &str, subresource: &str) -> bool {
     match pattern.split_once('/') {
         None => pattern == "*" || (subresource.is_empty() && pattern == resource),
@@ -165,7 +166,7 @@ fn resource_matches(pattern: &str, resource: &str, subresource: &str) -> bool {
     }
 }
 
-/// A pattern with stars at its end stands for all that begins so.
+/// Returns whether a path matches. Trailing asterisks make the pattern a prefix.
 fn path_matches(path: &str, pattern: &str) -> bool {
     pattern == path || (pattern.ends_with('*') && path.starts_with(pattern.trim_end_matches('*')))
 }

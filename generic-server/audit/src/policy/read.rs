@@ -21,23 +21,23 @@ use crate::{event::Stage, level::Level};
 pub struct ReadPolicy {
     /// The policy.
     pub policy: Policy,
-    /// Members that are unknown or repeated: they are passed over.
+    /// A warning about unknown or duplicate members, which are ignored.
     pub warning: Option<String>,
 }
 
 /// An error loading a policy. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum PolicyError {
-    /// It cannot be decoded.
+    /// The policy cannot be decoded.
     #[error("failed decoding: {0}")]
     Decoding(#[from] DecodingFault),
-    /// It does not say what it is.
+    /// The apiVersion or kind is missing.
     #[error("unknown group version field {GROUP}/__internal, Kind=Policy in policy")]
     NoType,
-    /// Its fields are invalid, in these ways.
+    /// Field validation errors.
     #[error("{}", field_error::aggregate(.0).unwrap_or_default())]
     Invalid(Vec<FieldError>),
-    /// Nothing would ever be audited by it.
+    /// The policy has no rules, so it would audit nothing.
     #[error("loaded illegal policy with 0 rules")]
     NoRules,
 }
@@ -45,21 +45,21 @@ pub enum PolicyError {
 /// An error decoding a policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodingFault {
-    /// It is no document.
+    /// A malformed document.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// A value is of another type than it should be.
+    /// A value has the wrong type.
     #[error(transparent)]
     WrongType(#[from] WrongType),
-    /// It is of another kind of this group.
+    /// A different kind in this group.
     #[error("converting (v1.{0}) to (audit.Policy): unknown conversion")]
     OtherKind(String),
-    /// It is of a type that nobody knows.
+    /// An unregistered type.
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
 }
 
-/// Where a decoder of Go's registers the kinds of this group.
+/// The source location where upstream registers this group's kinds.
 const SCHEME: &str = "pkg/audit/scheme.go:30";
 const GROUP: &str = "audit.k8s.io";
 
@@ -67,7 +67,7 @@ impl Policy {
     /// Reads a policy.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The policy is invalid.
     pub fn read(text: &[u8]) -> Result<ReadPolicy, PolicyError> {
         let (document, repeated) = decode(text).map_err(DecodingFault::from)?;
         let mut reader = Reader { odd: repeated };
@@ -85,7 +85,7 @@ impl Policy {
     }
 }
 
-/// The document, and what stands twice in it.
+/// Decodes the document, and also returns its duplicate members.
 fn decode(text: &[u8]) -> Result<(Value, Vec<String>), DocumentError> {
     let (document, repeated) = match text.trim_ascii_start().first() {
         Some(b'{') => json::decode_strict(text).map_err(DocumentError::Json)?,
@@ -103,7 +103,7 @@ fn decode(text: &[u8]) -> Result<(Value, Vec<String>), DocumentError> {
 fn check_kind(document: &Value) -> Result<(), PolicyError> {
     let text = |key| type_text(document, key).map_err(DecodingFault::from);
     let (version, kind) = (text("apiVersion")?, text("kind")?);
-    // Without both a document is read as what it is decoded into, and that version is none that a file may have.
+    // Unless both are set, a document takes the decode target's version, which is not allowed in a file.
     if version.is_empty() || kind.is_empty() {
         return Err(PolicyError::NoType);
     }
@@ -120,12 +120,12 @@ fn check_kind(document: &Value) -> Result<(), PolicyError> {
     }
 }
 
-/// Decodes; notes members that there are not.
+/// A decoder that records unknown members.
 struct Reader {
     odd: Vec<String>,
 }
 
-/// A member's place, as Go names it (`PolicyRule.rules.level`) and as strict decoding does (`rules[0].level`).
+/// A member's path, as Go reports it (`PolicyRule.rules.level`) and as strict decoding does (`rules[0].level`).
 struct At<'a> {
     go: &'a str,
     path: &'a str,
@@ -167,7 +167,7 @@ fn stages(value: &Value, at: &At<'_>) -> Result<Stages, WrongType> {
     let mut stages = Stages::default();
     for item in list(value, at, "omitStages", "v1.Stage")? {
         let name = text(item, at, "omitStages", "v1.Stage")?;
-        // Validation names those that there are not.
+        // Validation reports unknown stages.
         if let Some(stage) = Stage::ALL.into_iter().find(|stage| stage.name() == name) {
             stages.add(stage);
         }
@@ -251,7 +251,7 @@ impl Reader {
     }
 }
 
-/// All that is invalid in a policy that could be decoded.
+/// Validates a decoded policy.
 fn validate(document: &Value) -> Vec<FieldError> {
     let mut errors = omitted_stages(document, "omitStages");
     for (i, rule) in items(document, "rules").iter().enumerate() {
@@ -301,7 +301,7 @@ fn rule_errors(rule: &Value, at: &str, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// A list as upstream's errors show it.
+/// Formats a list as in upstream's errors.
 fn shown(items: &[Value]) -> BadValue {
     BadValue::verbatim(String::from_utf8_lossy(&json::encode(&Value::from(items.to_vec()))))
 }

@@ -1,4 +1,4 @@
-//! What a token of an identity provider costs a request: checked anew, and known by the cache in front of its provider.
+//! Benchmarks the per-request cost of an OIDC token, both uncached and cached.
 
 use std::{hint::black_box, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ const FIXED: &str = "{username: {claim: sub, prefix: 'oidc:'}, groups: {claim: g
 const EXPRESSIONS: &str =
     "{username: {expression: \"'oidc:' + claims.sub\"}, groups: {expression: \"claims.groups.map(g, 'oidc:' + g)\"}}";
 
-/// What providers usually say of a user.
+/// Returns typical user claims.
 fn claims(provider: &FakeProvider) -> Value {
     let mut claims = provider.claims();
     claims.set(&["groups"], vec!["dev", "qa", "ops", "everyone"]);

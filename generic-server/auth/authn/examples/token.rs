@@ -1,4 +1,4 @@
-//! Knows users by the tokens of a file, after another authenticator has had its turn.
+//! Authenticates users from a token file, after trying another authenticator.
 
 use std::{error::Error, sync::Arc};
 

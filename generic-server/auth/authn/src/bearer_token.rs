@@ -11,30 +11,30 @@ use auth::User;
 pub struct TokenOwner {
     /// The user.
     pub user: Arc<User>,
-    /// Of the audiences asked for (or of the server's own ones) those that the token is for.
+    /// The requested audiences (or the server's own) that the token is valid for.
     pub audiences: Arc<[Str]>,
-    /// What else is to be told of its use.
+    /// Annotations and warnings about the token's use.
     pub notes: Option<Arc<TokenNotes>>,
 }
 
 /// The audit annotations and client warnings that using a token produces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TokenNotes {
-    /// Of those who read the audit log.
+    /// Annotations for the audit log.
     pub annotations: Vec<(&'static str, Str)>,
-    /// Of the client.
+    /// Warnings for the client.
     pub warnings: Vec<String>,
 }
 
 impl TokenNotes {
-    /// The notes, if there are any.
+    /// Returns the notes, unless they are empty.
     pub fn if_any(self) -> Option<Arc<Self>> {
         (self != TokenNotes::default()).then(|| Arc::new(self))
     }
 }
 
 impl TokenOwner {
-    /// A token of which nothing else is to be told.
+    /// Creates an owner without notes.
     pub fn new(user: Arc<User>, audiences: Arc<[Str]>) -> Self {
         TokenOwner { user, audiences, notes: None }
     }
@@ -43,30 +43,30 @@ impl TokenOwner {
 /// The reason a token of a recognized type was rejected. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// It is not good, for this reason.
+    /// The token is invalid for the given reason.
     #[error("{0}")]
     Invalid(String),
-    /// It is for others.
+    /// The token is for other audiences.
     #[error("token audiences [{}] is invalid for the target audiences [{}]", quoted(.own), quoted(.asked))]
     Audiences {
-        /// Those that it is for.
+        /// The token's audiences.
         own: Vec<Str>,
-        /// Those that it should be for, one of them at least.
+        /// The requested audiences, at least one of which must match.
         asked: Vec<Str>,
     },
-    /// Whether it is good could not be found out: who knows cannot be asked, or did not answer in time.
+    /// The token could not be verified because its authority is unreachable or timed out.
     #[error("{0}")]
     Unavailable(String),
-    /// Several know its kind, and all of them object.
+    /// Several authenticators recognize the token type, and all reject it.
     #[error("{}", joined(.0))]
     Several(Vec<TokenError>),
-    /// It is not good for this reason, and there is more to tell of it.
+    /// An error with attached notes.
     #[error("{0}")]
     Noted(Box<TokenError>, Arc<TokenNotes>),
 }
 
 impl TokenError {
-    /// The same, with what else is to be told of the token.
+    /// Attaches notes to the error.
     #[must_use]
     pub fn noted(self, notes: TokenNotes) -> Self {
         match notes.if_any() {
@@ -98,16 +98,16 @@ fn joined(errors: &[TokenError]) -> String {
 /// An authenticator for one type of bearer token.
 #[async_trait]
 pub trait TokenAuthenticator: Send + Sync {
-    /// The token's owner; `None` if this is no token of the kind. The token must be for one of `audiences`; `None` asks for
-    /// a token for this server.
+    /// Returns the token's owner, or `None` if the token type is not recognized. The token must be valid for one of
+    /// `audiences`; `None` means this server.
     ///
     /// # Errors
-    /// Why a token of the kind is not good.
+    /// The token is of this kind, but is rejected.
     async fn authenticate(&self, token: &str, audiences: Option<&[Str]>) -> Result<Option<TokenOwner>, TokenError>;
 }
 
-/// Of the audiences asked for, those of a server whose audiences are `own`; all of those if none are asked for. `None` if
-/// a token of this server is for none of them. A server without audiences of its own does not look at them.
+/// Intersects the requested audiences with the server's `own`, returning all of the latter if none are requested.
+/// Returns `None` if there is no overlap. A server without audiences skips the check.
 pub(crate) fn audiences_of(own: &Arc<[Str]>, asked: Option<&[Str]>) -> Option<Arc<[Str]>> {
     let shared = match asked {
         None => own.clone(),
@@ -123,12 +123,12 @@ pub struct TokenAuthenticators(pub Vec<Arc<dyn TokenAuthenticator>>);
 /// The error for a token that no authenticator accepts. Displays upstream's message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnknownToken {
-    /// What those object who know its kind, in the order in which they were asked.
+    /// Errors from the authenticators that recognize the token type, in the order tried.
     pub objections: Vec<TokenError>,
 }
 
 impl UnknownToken {
-    /// What else those tell who object.
+    /// Returns the notes attached to the errors.
     pub fn notes(&self) -> Vec<&TokenNotes> {
         let mut found = Vec::new();
         self.objections.iter().for_each(|objection| objection.note_into(&mut found));
@@ -154,10 +154,10 @@ impl fmt::Display for UnknownToken {
 impl Error for UnknownToken {}
 
 impl TokenAuthenticators {
-    /// The token's owner.
+    /// Returns the token's owner.
     ///
     /// # Errors
-    /// Nobody knows the token.
+    /// No authenticator accepts the token.
     pub async fn owner(&self, token: &str, audiences: Option<&[Str]>) -> Result<TokenOwner, UnknownToken> {
         let mut unknown = UnknownToken::default();
         for authenticator in &self.0 {

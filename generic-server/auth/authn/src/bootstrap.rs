@@ -26,7 +26,7 @@ pub struct BootstrapTokens {
 }
 
 impl BootstrapTokens {
-    /// Tokens in the secrets that `find` finds, for a server with these audiences.
+    /// Creates an authenticator that looks up secrets with `find`, for a server with these audiences.
     pub fn new(audiences: Arc<[Str]>, find: FindSecret) -> Self {
         BootstrapTokens { audiences, find }
     }
@@ -52,7 +52,7 @@ impl TokenAuthenticator for BootstrapTokens {
     }
 }
 
-/// The two parts of a token; `None` if it is none.
+/// Splits a token into ID and secret. Returns `None` if it is malformed.
 fn parse(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.split_once('.')?;
     let is_part =
@@ -60,7 +60,7 @@ fn parse(token: &str) -> Option<(&str, &str)> {
     (is_part(id, 6) && is_part(secret, 16)).then_some((id, secret))
 }
 
-/// Why the secret of a bootstrap token makes it nobody's.
+/// The reason a bootstrap token fails validation against its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum SecretError {
     #[error("it is being deleted")]
@@ -79,7 +79,7 @@ enum SecretError {
     Group,
 }
 
-/// The user of a token, if its secret says so.
+/// Validates a token against its secret and returns its user.
 fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User, SecretError> {
     let data = |key: &str| {
         let text = held.str_at(&["data", key]).and_then(|text| BASE64.decode(text).ok()).unwrap_or_default();
@@ -98,7 +98,7 @@ fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User,
         return Err(SecretError::Id);
     }
     let expiration = data("expiration");
-    // A time that cannot be read has passed.
+    // An unparsable time counts as expired.
     let until = Timestamp::parse(&expiration, TimeForm::Seconds).ok();
     if !expiration.is_empty() && until.is_none_or(|until| until.seconds() <= now.seconds()) {
         return Err(SecretError::Expired);
@@ -110,7 +110,7 @@ fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User,
     Ok(User { name: format!("system:bootstrap:{id}").into(), groups, ..User::default() })
 }
 
-/// The groups, sorted: the one of all such tokens, and those below it that are named.
+/// Returns the common bootstrap group and the listed subgroups, sorted.
 fn groups(extra: &str) -> Option<Vec<Str>> {
     let mut groups = BTreeSet::from([GROUP]);
     for group in extra.split(',').filter(|_| !extra.is_empty()) {
@@ -125,7 +125,7 @@ fn groups(extra: &str) -> Option<Vec<Str>> {
     Some(groups.into_iter().map(Str::from).collect())
 }
 
-/// Compares secrets without telling by its time how much of them agrees.
+/// Compares secrets in constant time.
 fn same(a: &[u8], b: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(a, b).is_ok()
 }

@@ -19,21 +19,21 @@ use tokio::{sync::OnceCell, time::Instant};
 use crate::{TokenAuthenticator, TokenError, TokenOwner};
 
 const SHARDS: usize = 32;
-/// So many verdicts a shard keeps.
+/// The maximum number of results per shard.
 const PER_SHARD: usize = 1024;
-/// How long a verdict may take.
+/// The timeout for authenticating a token.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Verdict = Result<Option<TokenOwner>, TokenError>;
-/// The hash of a token and the audiences that it was asked for.
+/// The hash of a token and the requested audiences.
 type Key = [u8; 32];
 
 /// Authenticators behind a cache. Concurrent lookups of the same token share one result.
 pub struct CachedTokens {
     inner: Vec<Arc<dyn TokenAuthenticator>>,
-    /// How long an owner is kept; zero: not at all.
+    /// The TTL of successful results; zero disables caching them.
     success_ttl: Duration,
-    /// How long it is kept that a token is nobody's. What went wrong is never kept.
+    /// The TTL of unauthenticated results. Errors are never cached.
     failure_ttl: Duration,
     hash: hmac::Key,
     shards: [RwLock<HashMap<Key, (Verdict, Instant)>>; SHARDS],
@@ -51,7 +51,7 @@ pub struct CacheMetrics {
 }
 
 impl CacheMetrics {
-    /// Metrics that count nothing yet.
+    /// Registers the metrics.
     pub fn new(registry: &Registry) -> Self {
         let name = |name: &str| format!("authentication_token_cache_{name}");
         let status = ["status"];
@@ -88,7 +88,7 @@ impl CacheMetrics {
     }
 }
 
-/// Counts down when it is over, however that comes.
+/// A guard that decrements the gauge on drop.
 struct Active(prometheus::IntGauge);
 
 impl Drop for Active {
@@ -103,10 +103,10 @@ impl Drop for Active {
 pub struct NoRandomNumbers;
 
 impl CachedTokens {
-    /// A cache of what `inner`, asked in this order, say.
+    /// Creates a cache in front of the `inner` authenticators, which are tried in order.
     ///
     /// # Errors
-    /// If the system gives no random numbers.
+    /// The system's random number generator fails.
     pub fn new(
         inner: Vec<Arc<dyn TokenAuthenticator>>,
         success_ttl: Duration,
@@ -126,7 +126,7 @@ impl CachedTokens {
         })
     }
 
-    /// Nobody can tell from outside which tokens share a place.
+    /// Computes a keyed hash, so that clients cannot predict which tokens collide.
     fn key(&self, token: &str, audiences: Option<&[Str]>) -> Key {
         let mut context = hmac::Context::with_key(&self.hash);
         let mut add = |text: &str| {
@@ -160,7 +160,7 @@ impl CachedTokens {
             shard.retain(|_, (_, until)| now < *until);
         }
         if shard.len() >= PER_SHARD {
-            // Any of them: who is still there is asked for again.
+            // Evict arbitrary entries; tokens still in use are authenticated again.
             let some: Vec<Key> = shard.keys().take(PER_SHARD / 4).copied().collect();
             some.iter().for_each(|held| drop(shard.remove(held)));
         }
@@ -212,10 +212,10 @@ impl TokenAuthenticator for CachedTokens {
             let mut judging = self.judging.lock().unwrap_or_else(PoisonError::into_inner);
             judging.entry(key).or_default().clone()
         };
-        // If the client goes away whose request it was, the next one that waits goes on.
+        // If the initiating client disconnects, the next waiter takes over.
         let leaving = Leaving { cache: self, key };
         let verdict = cell.get_or_init(|| async {
-            // Another one may have been faster.
+            // Another request may have filled the cache first.
             match self.kept(&key) {
                 Some(verdict) => verdict,
                 None => self.judge(token, audiences).await,
@@ -229,7 +229,7 @@ impl TokenAuthenticator for CachedTokens {
     }
 }
 
-/// Somebody who waits for a verdict.
+/// A guard held while waiting for a result.
 struct Leaving<'a> {
     cache: &'a CachedTokens,
     key: Key,
@@ -253,7 +253,7 @@ mod tests {
 
     use super::*;
 
-    /// Knows `good`, objects to `bad`, and counts what it is asked.
+    /// An authenticator that accepts `good`, rejects `bad`, and counts calls.
     #[derive(Default)]
     struct Counting(AtomicUsize);
 

@@ -17,19 +17,19 @@ use x509::{Certificate, Purpose, Roots, RootsError, X509Error};
 /// The reason a certificate does not identify a user. Displays upstream's log message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// There is none.
+    /// No certificate was presented.
     #[error("no certificate")]
     Missing,
-    /// It cannot be read or is not believed, or one of those that came with it cannot be read.
+    /// The certificate is malformed or untrusted, or an intermediate is malformed.
     #[error(transparent)]
     NotBelieved(#[from] X509Error),
-    /// Its subject has a UID without content.
+    /// The subject has an empty UID.
     #[error("UID cannot be an empty string")]
     EmptyUid,
-    /// Its subject has several UIDs.
+    /// The subject has multiple UIDs.
     #[error("expected 1 UID, but found multiple: {0:?}")]
     SeveralUids(Vec<String>),
-    /// It is believed, and is not one of those by which a front proxy may be known. This is its common name.
+    /// The certificate is trusted, but this common name is not allowed for a front proxy.
     #[error("x509: subject with cn={0} is not in the allowed list")]
     NoFrontProxy(String),
 }
@@ -39,29 +39,29 @@ pub struct ClientCertificates {
     roots: ArcSwap<Roots>,
 }
 
-/// The key of the extra fact that says by which credential a user came.
+/// The user extra key that identifies the credential used.
 const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 impl ClientCertificates {
-    /// From PEM text with one or more certificates.
+    /// Parses a PEM bundle of one or more certificates.
     ///
     /// # Errors
-    /// It has none, or one that cannot be read.
+    /// The input has no certificates, or one cannot be parsed.
     pub fn from_pem(pem: &[u8]) -> Result<Self, RootsError> {
         Ok(ClientCertificates { roots: ArcSwap::from_pointee(Roots::from_pem(pem)?) })
     }
 
-    /// Takes another bundle from now on.
+    /// Replaces the CA bundle.
     ///
     /// # Errors
-    /// As [`Self::from_pem`]; then the old one stays.
+    /// See [`Self::from_pem`]. The old bundle stays in use.
     pub fn replace(&self, pem: &[u8]) -> Result<(), RootsError> {
         self.roots.store(Arc::new(Roots::from_pem(pem)?));
         Ok(())
     }
 
-    /// Checks that the chain leads to one of the authorities, is in its time, and is meant for clients; answers the client's
-    /// own certificate, with which `chain` starts, and until when that holds.
+    /// Verifies that the chain leads to a trusted CA, is currently valid, and permits client authentication. Returns
+    /// the leaf, which is first in `chain`, and when the result expires.
     fn verify(roots: &Roots, chain: &[CertificateDer<'_>]) -> Result<(Certificate, i64), CertificateError> {
         let parse = |der: &CertificateDer<'_>| Certificate::parse(der);
         let [leaf, intermediates @ ..] = chain else { return Err(CertificateError::Missing) };
@@ -71,11 +71,11 @@ impl ClientCertificates {
         Ok((leaf, until))
     }
 
-    /// The user of a connection's certificate, see [`Self::authenticate`]. It is verified once a connection, as long as the
-    /// authorities and the certificates stay what they are.
+    /// Returns the user for a connection's certificate; see [`Self::authenticate`]. Verifies once per connection while
+    /// the CAs and certificates are unchanged.
     ///
     /// # Errors
-    /// As [`Self::authenticate`].
+    /// See [`Self::authenticate`].
     pub fn user_of(
         &self,
         chain: &[CertificateDer<'_>],
@@ -98,11 +98,11 @@ impl ClientCertificates {
         }))
     }
 
-    /// The user that a certificate names: CN is the name, each O a group, and the attribute for it the UID if `reads_uid`.
-    /// None if it names nobody.
+    /// Returns the user that a certificate names, if any: CN is the name, each O is a group, and the UID attribute is
+    /// read if `reads_uid`.
     ///
     /// # Errors
-    /// Why it is not believed.
+    /// The certificate is not trusted.
     pub fn authenticate(
         &self,
         chain: &[CertificateDer<'_>],
@@ -139,11 +139,11 @@ impl ClientCertificates {
     }
 }
 
-/// What is known of a connection's certificate.
+/// The cached verification of a connection's certificate.
 #[derive(Debug)]
 struct Verified {
     roots: Arc<Roots>,
-    /// In seconds since 1970.
+    /// The expiry, in Unix seconds.
     until: i64,
     user: Arc<User>,
 }
@@ -155,7 +155,7 @@ fn now() -> i64 {
 /// The `--requestheader-*` options: the headers in which a front proxy, such as an aggregator, passes the user.
 #[derive(Clone, Debug, Default)]
 pub struct RequestHeaderOptions {
-    /// Common names that the proxy's certificate may have; none means any.
+    /// The allowed common names of the proxy's certificate; empty allows any.
     pub allowed_names: Vec<Str>,
     /// Headers with the user's name.
     pub username_headers: Vec<Str>,
@@ -163,7 +163,7 @@ pub struct RequestHeaderOptions {
     pub uid_headers: Vec<Str>,
     /// Headers with the user's groups.
     pub group_headers: Vec<Str>,
-    /// What headers with further facts start with.
+    /// Prefixes of the headers with extra attributes.
     pub extra_prefixes: Vec<Str>,
 }
 
@@ -173,18 +173,18 @@ const STANDARD_EXTRA: &str = "x-remote-extra-";
 
 /// An authenticator that trusts the headers of requests that present the front proxy's certificate.
 pub struct RequestHeader {
-    /// The proxy's authorities.
+    /// The proxy's CAs.
     pub authorities: Arc<ClientCertificates>,
     /// The headers.
     pub options: RequestHeaderOptions,
 }
 
 impl RequestHeader {
-    /// The user that the headers name; `None` if there is none, or if the request is not from the proxy. The headers
-    /// are taken out of the request either way once the proxy is believed.
+    /// Returns the user named in the headers, or `None` if there is none or the request is not from the proxy. Once the
+    /// proxy is verified, the headers are removed either way.
     ///
     /// # Errors
-    /// The certificate is no front proxy's.
+    /// The certificate does not belong to a front proxy.
     pub fn authenticate(
         &self,
         chain: &[CertificateDer<'_>],
@@ -214,8 +214,8 @@ impl RequestHeader {
         Ok(Some(user.authenticated()))
     }
 
-    /// Takes everything out of a request that names a user in headers, in upstream's or in the configured ones: whoever was
-    /// authenticated by something else has no say in it either.
+    /// Removes all identity headers, both upstream's and the configured ones, so that clients authenticated by other
+    /// means cannot set them either.
     pub fn clear(options: Option<&RequestHeaderOptions>, headers: &mut HeaderMap) {
         let is_one = |name: &str, names: &[Str]| names.iter().any(|known| name.eq_ignore_ascii_case(known));
         let starts = |name: &str, prefixes: &[Str]| {

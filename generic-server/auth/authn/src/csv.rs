@@ -1,6 +1,6 @@
 //! Parses CSV (RFC 4180) like Go's reader.
 
-/// A record, and the line (from 1) on which it begins.
+/// A record and the 1-based line where it starts.
 pub(super) struct Record {
     pub(super) line: usize,
     pub(super) fields: Vec<String>,
@@ -10,29 +10,29 @@ pub(super) struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("parse error on line {line}, column {column}: {fault}")]
 pub struct CsvError {
-    /// The line, from 1.
+    /// The 1-based line.
     pub line: usize,
-    /// The column, from 1, in bytes.
+    /// The 1-based column, in bytes.
     pub column: usize,
-    /// What is wrong there.
+    /// The kind of error.
     pub fault: CsvFault,
 }
 
 /// The kind of quoting error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CsvFault {
-    /// It stands in a field that does not begin with one.
+    /// A quote in an unquoted field.
     #[error("bare \" in non-quoted-field")]
     Bare,
-    /// It does not end its field, or there is none that does.
+    /// A closing quote that is missing or does not end its field.
     #[error("extraneous or missing \" in quoted-field")]
     Unbalanced,
 }
 
-/// All records of a text. Empty lines are none.
+/// Parses all records, skipping empty lines.
 ///
 /// # Errors
-/// A quote does not stand where it may.
+/// A quote is misplaced.
 pub(super) fn records(text: &str) -> Result<Vec<Record>, CsvError> {
     let mut reader = Reader { lines: text.split_inclusive('\n').enumerate().map(|(n, line)| (n + 1, line)) };
     let mut records = Vec::new();
@@ -48,7 +48,7 @@ struct Reader<I> {
     lines: I,
 }
 
-/// A line without what ends it.
+/// Strips the line terminator.
 fn without_end(line: &str) -> &str {
     let line = line.strip_suffix('\n').unwrap_or(line);
     line.strip_suffix('\r').unwrap_or(line)
@@ -79,7 +79,7 @@ impl<'a, I: Iterator<Item = (usize, &'a str)>> Reader<I> {
             let mut inner = quoted;
             let more = loop {
                 let Some((before, after)) = inner.split_once('"') else {
-                    // The field goes on in the next line.
+                    // The field continues on the next line.
                     field.push_str(inner);
                     let column = without_end(line).len() + 1 + usize::from(line.ends_with('\n'));
                     let next = if line.ends_with('\n') { self.lines.next() } else { None };
@@ -113,7 +113,7 @@ impl<'a, I: Iterator<Item = (usize, &'a str)>> Reader<I> {
     }
 }
 
-/// How long the end of a line is.
+/// Returns the length of the line terminator.
 fn line_end(line: &str) -> usize {
     line.len() - without_end(line).len()
 }

@@ -15,7 +15,7 @@ use cel::{
 /// A compiled expression.
 #[derive(Clone, Debug)]
 pub struct Expression {
-    /// As it was written.
+    /// The expression source.
     pub text: Str,
     program: Program,
 }
@@ -25,7 +25,7 @@ pub struct Expression {
 pub struct Rule {
     /// The expression.
     pub expression: Expression,
-    /// What is said when it is false.
+    /// The message reported when the expression is false.
     pub message: Str,
 }
 
@@ -34,20 +34,20 @@ pub struct Rule {
 pub struct Expressions {
     /// The user's name.
     pub username: Option<Expression>,
-    /// Its groups.
+    /// The user's groups.
     pub groups: Option<Expression>,
-    /// Its unique id.
+    /// The user's UID.
     pub uid: Option<Expression>,
-    /// More facts, by key.
+    /// Extra attributes, by key.
     pub extra: Vec<(Str, Expression)>,
-    /// What must hold of claims.
+    /// Rules that claims must satisfy.
     pub claim_rules: Vec<Rule>,
-    /// What must hold of users.
+    /// Rules that users must satisfy.
     pub user_rules: Vec<Rule>,
 }
 
 impl Expressions {
-    /// Whether any of them is about claims.
+    /// Returns whether any expression reads claims.
     pub(crate) fn read_claims(&self) -> bool {
         [&self.username, &self.groups, &self.uid].into_iter().any(Option::is_some)
             || !self.extra.is_empty()
@@ -58,13 +58,13 @@ impl Expressions {
 /// An expression compile error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpressionError {
-    /// It is wrong as it is written.
+    /// The expression is invalid.
     Invalid(String),
-    /// It cannot be made ready to run.
+    /// The expression cannot be prepared for evaluation.
     Internal(String),
 }
 
-/// Claims can be anything. What JSON calls them can be written as fields of expressions are.
+/// The declaration of claims: dynamic values whose JSON keys can be written as escaped field names.
 static CLAIMS: LazyLock<Arc<Decl>> = LazyLock::new(|| Arc::new(Decl::map_of(Decl::dynamic()).with_escaped_keys()));
 
 static USER: LazyLock<Arc<Decl>> = LazyLock::new(|| {
@@ -78,7 +78,7 @@ static USER: LazyLock<Arc<Decl>> = LazyLock::new(|| {
 /// Compiles an expression over claims. Unless it must be a bool, its result type is known only at evaluation.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The expression does not compile.
 pub fn claims_expression(text: &Str, is_condition: bool) -> Result<Expression, ExpressionError> {
     compile(&Env::new().variable_with("claims", &CLAIMS), text, is_condition)
 }
@@ -86,7 +86,7 @@ pub fn claims_expression(text: &Str, is_condition: bool) -> Result<Expression, E
 /// Compiles a condition on users.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The expression does not compile.
 pub fn user_expression(text: &Str) -> Result<Expression, ExpressionError> {
     compile(&Env::new().variable_with("user", &USER), text, true)
 }
@@ -104,18 +104,18 @@ fn compile(env: &Env, text: &Str, is_condition: bool) -> Result<Expression, Expr
 }
 
 impl Expression {
-    /// The value.
+    /// Evaluates the expression.
     ///
     /// # Errors
-    /// What went wrong.
+    /// Evaluation fails.
     pub(crate) fn evaluate(&self, variable: &cel::Value) -> Result<cel::Value, String> {
         evaluate(&self.program, variable).map_err(|why| format!("expression '{}' resulted in error: {why}", self.text))
     }
 
-    /// The value, which must be a text.
+    /// Evaluates to a string.
     ///
     /// # Errors
-    /// What went wrong; `what` is what the expression gives.
+    /// Evaluation fails or does not yield a string. `what` names the result in the message.
     pub(crate) fn text(&self, claims: &cel::Value, what: &str) -> Result<Str, String> {
         match self.evaluate(claims)? {
             cel::Value::String(text) => Ok(text),
@@ -123,19 +123,19 @@ impl Expression {
         }
     }
 
-    /// The value: a text, or a list of them. Empty ones are as good as none.
+    /// Evaluates to a string or list of strings, dropping empty ones.
     ///
     /// # Errors
-    /// What went wrong.
+    /// Evaluation fails or yields another type.
     pub(crate) fn texts(&self, claims: &cel::Value) -> Result<Vec<Str>, String> {
         texts_of(&self.evaluate(claims)?)
     }
 }
 
-/// The texts in a value. Empty ones are as good as none.
+/// Returns the non-empty strings in a value.
 ///
 /// # Errors
-/// It holds anything else.
+/// The value contains something other than strings.
 pub(crate) fn texts_of(value: &cel::Value) -> Result<Vec<Str>, String> {
     all_texts(value).ok_or_else(|| "expression must return a string or a list of strings".to_owned())
 }
@@ -156,12 +156,12 @@ fn all_texts(value: &cel::Value) -> Option<Vec<Str>> {
     Some(found.into_iter().filter(|text| !text.is_empty()).collect())
 }
 
-/// Checks rules one after the other.
+/// Checks rules in order.
 ///
 /// # Errors
-/// The first that is not true, or that cannot be evaluated.
+/// Reports the first rule that is not true or cannot be evaluated.
 pub(crate) fn check(rules: &[Rule], variable: &cel::Value) -> Result<(), String> {
-    // All are evaluated before one is judged, as upstream does.
+    // Like upstream, evaluate all rules before checking any result.
     let values: Vec<_> = rules.iter().map(|rule| rule.expression.evaluate(variable)).collect::<Result<_, _>>()?;
     for (rule, value) in rules.iter().zip(values) {
         match value {
@@ -175,7 +175,7 @@ pub(crate) fn check(rules: &[Rule], variable: &cel::Value) -> Result<(), String>
     Ok(())
 }
 
-/// Claims as expressions see them: their numbers are those of JSON, which knows no integers.
+/// Converts claims to a CEL value. Numbers become doubles, since JSON has no integer type.
 pub(crate) fn claims_value(claims: &Value) -> cel::Value {
     cel::from_json(&with_doubles(claims), &CLAIMS).unwrap_or(cel::Value::Null)
 }
@@ -191,7 +191,7 @@ fn with_doubles(value: &Value) -> Value {
     }
 }
 
-/// A user as expressions see it.
+/// Converts a user to a CEL value.
 pub(crate) fn user_value(user: &User) -> cel::Value {
     let extra: Map = user.extra.iter().map(|(key, values)| (key.clone(), Value::from(values.clone()))).collect();
     let value = object! {

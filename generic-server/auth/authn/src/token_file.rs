@@ -12,12 +12,12 @@ use super::{CsvError, TokenAuthenticator, TokenError, TokenOwner, bearer_token::
 /// An error loading a token file. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenFileError {
-    /// It is no CSV.
+    /// The file is not valid CSV.
     #[error("token file '{file}': {error}")]
     Csv {
         /// The file's name.
         file: String,
-        /// What is wrong, and where.
+        /// The error and its position.
         error: CsvError,
     },
     /// A line has too few columns.
@@ -27,9 +27,9 @@ pub enum TokenFileError {
     TooFewColumns {
         /// The file's name.
         file: String,
-        /// How many it has.
+        /// The number of columns found.
         found: usize,
-        /// The line, from 1.
+        /// The 1-based line.
         line: usize,
     },
 }
@@ -42,24 +42,24 @@ pub struct StaticTokens {
 }
 
 impl StaticTokens {
-    /// Reads the text of the file of that name. `audiences` are the server's: such tokens are for them all.
+    /// Parses the contents of the named file. The tokens are valid for all of the server's `audiences`.
     ///
     /// # Errors
-    /// What is wrong, and in which line.
+    /// Reports the problem and its line.
     pub fn parse(file: &str, text: &str, audiences: Arc<[Str]>) -> Result<Self, TokenFileError> {
         Ok(StaticTokens { tokens: ArcSwap::from_pointee(read(file, text)?), audiences })
     }
 
-    /// Takes another file's text from now on.
+    /// Replaces the tokens with those in new file contents.
     ///
     /// # Errors
-    /// As [`Self::parse`]; then the old tokens stay.
+    /// See [`Self::parse`]. The old tokens stay in use.
     pub fn replace(&self, file: &str, text: &str) -> Result<(), TokenFileError> {
         self.tokens.store(Arc::new(read(file, text)?));
         Ok(())
     }
 
-    /// The owner of a token.
+    /// Returns the owner of a token.
     fn owner(&self, token: &str) -> Option<Arc<User>> {
         self.tokens.load().get(token).cloned()
     }

@@ -13,16 +13,16 @@ const GROUP: &str = "authentication.k8s.io";
 const KIND: &str = "TokenReview";
 /// Where upstream's client registers all kinds.
 const REGISTRY: &str = "plugin/pkg/authenticator/token/webhook/webhook.go:201";
-/// The versions that a webhook can be asked in.
+/// The supported webhook API versions.
 const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 /// The timeout for one webhook call.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest response, in bytes.
+/// The maximum response size, in bytes.
 const MAX_ANSWER: usize = 3 << 20;
-/// The pause before the second call.
+/// The delay before the first retry.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// A version of the API that a webhook cannot be asked in. Shown, it is what upstream says.
+/// An unsupported webhook API version. Displays as upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unsupported authentication webhook version {0:?}, supported versions are {v1:?}, {v1beta1:?}",
@@ -35,16 +35,16 @@ pub struct UnsupportedVersion(pub String);
 pub struct WebhookTokens {
     webhook: KubeconfigWebhook,
     version: &'static str,
-    /// The server's audiences: for those a token is asked for if the client says nothing else.
+    /// The server's audiences, requested unless the client specifies others.
     audiences: Arc<[Str]>,
     backoff: Backoff,
 }
 
 impl WebhookTokens {
-    /// The tokens of a webhook that is asked in this version of the API.
+    /// Creates an authenticator that calls a webhook with this API version.
     ///
     /// # Errors
-    /// Another version.
+    /// The version is unsupported.
     pub fn new(webhook: KubeconfigWebhook, version: &str, audiences: Arc<[Str]>) -> Result<Self, UnsupportedVersion> {
         let version = check_version(version)?;
         Ok(WebhookTokens { webhook, version, audiences, backoff: Backoff::for_webhooks(RETRY_AFTER) })
@@ -65,7 +65,7 @@ impl WebhookTokens {
 /// Returns the supported API version with this name.
 ///
 /// # Errors
-/// There is none.
+/// The version is unsupported.
 pub fn check_version(version: &str) -> Result<&'static str, UnsupportedVersion> {
     let known = VERSIONS.into_iter().find(|known| *known == version);
     known.ok_or_else(|| UnsupportedVersion(version.to_owned()))
@@ -86,7 +86,7 @@ impl TokenAuthenticator for WebhookTokens {
     }
 }
 
-/// Reads a webhook's answer.
+/// Decodes a webhook response.
 fn read(answer: &[u8], version: &str) -> Result<Value, String> {
     let asked = ReviewKind { group: GROUP, version, kind: KIND };
     let review = outbound::read_review_by(answer, asked, KnownKinds::All(REGISTRY)).map_err(|why| why.to_string())?;
@@ -96,7 +96,7 @@ fn read(answer: &[u8], version: &str) -> Result<Value, String> {
     Ok(review)
 }
 
-/// Whose a token is, for which of the audiences that were asked for.
+/// Returns the token's owner and the requested audiences that it is valid for.
 fn owner(review: &Value, wanted: &[Str], own: &[Str]) -> Result<Option<TokenOwner>, TokenError> {
     let texts = |path: &[&str]| -> Vec<Str> {
         let list = review.at(path).and_then(Value::as_array).unwrap_or_default();
@@ -105,7 +105,7 @@ fn owner(review: &Value, wanted: &[Str], own: &[Str]) -> Result<Option<TokenOwne
     let text = |path: &[&str]| Str::from(review.str_at(path).unwrap_or_default());
     let mut audiences = Vec::new();
     if !wanted.is_empty() {
-        // A webhook that does not know of audiences speaks for those of this server.
+        // An audience-unaware webhook vouches for this server's audiences.
         let named = texts(&["status", "audiences"]);
         let named = if named.is_empty() { own.to_vec() } else { named };
         let wanted: Seen<&Str> = wanted.iter().collect();

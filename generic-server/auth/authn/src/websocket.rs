@@ -7,22 +7,22 @@ use http::{
     header::{CONNECTION, SEC_WEBSOCKET_PROTOCOL, UPGRADE},
 };
 
-/// What a subprotocol begins with that is a token.
+/// The prefix of a subprotocol that carries a token.
 const PREFIX: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// An error extracting a token from the subprotocols. Displays upstream's log message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WebSocketTokenError {
-    /// There are several.
+    /// There are multiple tokens.
     #[error("multiple base64.bearer.authorization tokens specified")]
     Several,
-    /// It is no base64.
+    /// The token is not valid base64.
     #[error("invalid base64.bearer.authorization token encoding")]
     Encoding,
-    /// It is no text.
+    /// The token is not valid UTF-8.
     #[error("invalid base64.bearer.authorization token")]
     NotUtf8,
-    /// It is the only subprotocol, and the server has none to answer with.
+    /// The token is the only subprotocol, leaving none for the response.
     #[error("missing additional subprotocol")]
     Alone,
 }
@@ -31,7 +31,7 @@ pub enum WebSocketTokenError {
 /// never passed on, whatever the authentication result.
 ///
 /// # Errors
-/// What says that it is a token is none.
+/// The token subprotocol is malformed.
 pub fn take_token(headers: &mut HeaderMap) -> Result<Option<String>, WebSocketTokenError> {
     if !headers.contains_key(SEC_WEBSOCKET_PROTOCOL) || !is_websocket(headers) {
         return Ok(None);
@@ -57,7 +57,7 @@ pub fn take_token(headers: &mut HeaderMap) -> Result<Option<String>, WebSocketTo
     }
 }
 
-/// Whether a request asks for a WebSocket.
+/// Returns whether a request is a WebSocket upgrade.
 fn is_websocket(headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).map(header_text).unwrap_or_default();
     let upgrades = text(CONNECTION).split(',').any(|option| option.trim().eq_ignore_ascii_case("upgrade"));
@@ -68,7 +68,7 @@ fn is_websocket(headers: &HeaderMap) -> bool {
 mod tests {
     use super::*;
 
-    /// The token, and what is left of the subprotocols.
+    /// Checks the extracted token and the remaining subprotocols.
     fn check(protocols: &[&str], expect: Result<Option<&str>, &str>, left: Option<&str>) {
         let mut headers = HeaderMap::new();
         headers.insert(CONNECTION, HeaderValue::from_static("keep-alive, Upgrade"));

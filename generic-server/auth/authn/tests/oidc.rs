@@ -1,4 +1,4 @@
-//! Identity providers that answer, change their keys, lie and fail.
+//! Tests identity providers that work, rotate keys, misbehave and fail.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ mod provider;
 
 use provider::{FakeProvider, SUB, SigningKey, issuers, lock};
 
-/// What is said of a token once its provider has been found.
+/// Authenticates a token, waiting for provider discovery.
 async fn judge(issuers: &Issuers, token: &str) -> Result<Option<String>, String> {
     loop {
         match issuers.authenticate(token, None).await {
@@ -47,7 +47,7 @@ async fn keys_are_fetched_ahead_and_again_for_a_token_that_none_of_them_signed()
     assert_eq!(judge(&issuers, &new).await, Ok(Some("ann".to_owned())));
     assert_eq!(provider.fetches(), 3);
 
-    // What names a key that there is, and was signed by another, is as good as one that names none.
+    // A token that names a known key but was signed by another is treated as naming no known key.
     let forged = SigningKey::new("k1").sign(&provider.claims());
     let mut often = false;
     for _ in 0..100 {

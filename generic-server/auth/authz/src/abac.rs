@@ -8,12 +8,12 @@ use apimachinery::{
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules};
 
-/// Everything: any user, group, namespace, resource or path.
+/// The wildcard for any user, group, namespace, resource or path.
 const ALL: &str = "*";
-/// The versions of lines: those of the first days need not say theirs.
+/// The API versions of policy lines. Legacy lines may omit theirs.
 const UNVERSIONED: &str = "abac.authorization.kubernetes.io/v0";
 const VERSIONED: &str = "abac.authorization.kubernetes.io/v1beta1";
-/// Whom policies for everybody are for.
+/// The group that policies for all users apply to.
 const AUTHENTICATED: &str = "system:authenticated";
 
 /// An invalid line in a policy file. Displays upstream's message.
@@ -22,32 +22,32 @@ const AUTHENTICATED: &str = "system:authenticated";
 pub struct PolicyFileError {
     /// The file's name.
     pub file: String,
-    /// The line, from 1.
+    /// The 1-based line.
     pub line: usize,
     /// The line's text.
     pub text: String,
-    /// What is wrong with it.
+    /// The error in the line.
     pub fault: Box<PolicyFault>,
 }
 
 /// The reason a policy line is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFault {
-    /// It is no document.
+    /// A malformed document.
     #[error(transparent)]
     Document(#[from] DocumentError),
-    /// A value is of another type than it should be.
+    /// A value has the wrong type.
     #[error(transparent)]
     WrongType(#[from] WrongType),
-    /// It names a version, and not the kind without which that version cannot be read.
+    /// The kind is missing, but the given version requires it.
     #[error("converting (v1beta1.Policy) to (v0.Policy): unknown conversion")]
     NoKind,
-    /// It is of another kind or version.
+    /// An unknown kind or version.
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
 }
 
-/// One line.
+/// One policy line.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Policy {
     user: Str,
@@ -64,10 +64,10 @@ struct Policy {
 pub struct Abac(Vec<Policy>);
 
 impl Abac {
-    /// Reads a file's text; `path` is its name. Empty lines and those that begin with `#` say nothing.
+    /// Parses the contents of the file `path`, skipping empty lines and lines that start with `#`.
     ///
     /// # Errors
-    /// The first line that is wrong.
+    /// Reports the first invalid line.
     pub fn parse(path: &str, text: &[u8]) -> Result<Self, PolicyFileError> {
         let mut policies = Abac::default();
         let mut unversioned = false;
@@ -96,7 +96,7 @@ impl Abac {
 }
 
 impl Policy {
-    /// The policy of a line, and whether the line says of which version it is.
+    /// Returns a line's policy, and whether the line declares its version.
     fn of(document: &Value) -> Result<(Self, bool), PolicyFault> {
         let (api_version, kind) = (text(document, "apiVersion", ".")?, text(document, "kind", ".")?);
         let or = |given: &Str, usual: &'static str| if given.is_empty() { usual.into() } else { given.clone() };
@@ -135,7 +135,7 @@ impl Policy {
         Ok(policy)
     }
 
-    /// Without a version, what is not named is everything.
+    /// Parses an unversioned line, where omitted fields match everything.
     fn unversioned(line: &Value) -> Result<Self, PolicyFault> {
         let of = |key| text(line, key, "Policy.");
         let (user, group, resource, namespace) = (of("user")?, of("group")?, of("resource")?, of("namespace")?);
@@ -153,7 +153,7 @@ impl Policy {
         })
     }
 
-    /// Whether it is about this user.
+    /// Returns whether the policy applies to this user.
     fn is_for(&self, user: &User) -> bool {
         let named = self.user.is_empty() || self.user == user.name;
         let grouped = self.group.is_empty() || user.in_group(&self.group);
@@ -263,7 +263,7 @@ mod tests {
         check(&all(r#""user":"alice","group":"ops","#), &alice, pods, false).await;
         check(&all(r#""group":"dev","#), &alice, pods, true).await;
         check(&all(r#""user":"*","#), &alice, pods, true).await;
-        check(&all(r#""user":"*","#), &bob, pods, false).await; // only those who are known
+        check(&all(r#""user":"*","#), &bob, pods, false).await; // authenticated users only
         check(&all(""), &alice, pods, false).await;
         check("{}", &alice, pods, true).await;
         check("{}", &bob, pods, false).await;
@@ -276,7 +276,7 @@ mod tests {
         let apps = policy(r#""namespace":"n","resource":"deployments","apiGroup":"apps","readonly":true"#);
         check(&apps, &alice, "GET /apis/apps/v1/namespaces/n/deployments/d", true).await;
         check(&apps, &alice, "GET /apis/apps/v1/namespaces/n/deployments?watch=1", true).await;
-        check(&apps, &alice, "GET /apis/apps/v1/namespaces/n/deployments/d/scale", true).await; // whatever the subresource
+        check(&apps, &alice, "GET /apis/apps/v1/namespaces/n/deployments/d/scale", true).await; // any subresource
         check(&apps, &alice, "DELETE /apis/apps/v1/namespaces/n/deployments/d", false).await;
         check(&apps, &alice, "GET /apis/apps/v1/deployments", false).await;
         check(&apps, &alice, "GET /apis/batch/v1/namespaces/n/deployments/d", false).await;

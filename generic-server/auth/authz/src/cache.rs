@@ -17,7 +17,7 @@ pub struct ExpiringCache<V> {
 
 struct Entries<V> {
     by_key: HashMap<Arc<[u8]>, Entry<V>, RandomState>,
-    /// Keys in the order in which they were used last.
+    /// Keys in order of last use.
     by_use: BTreeMap<u64, Arc<[u8]>>,
     uses: u64,
 }
@@ -29,13 +29,13 @@ struct Entry<V> {
 }
 
 impl<V: Clone> ExpiringCache<V> {
-    /// Room for so many entries.
+    /// Creates a cache with the given capacity.
     pub fn new(capacity: usize) -> Self {
         let entries = Entries { by_key: HashMap::default(), by_use: BTreeMap::new(), uses: 0 };
         ExpiringCache { capacity, entries: Mutex::new(entries) }
     }
 
-    /// What is kept for a key.
+    /// Returns the cached value for a key.
     pub fn get(&self, key: &[u8]) -> Option<V> {
         let mut entries = self.lock();
         let ended = entries.by_key.get(key)?.until <= Instant::now();
@@ -46,7 +46,7 @@ impl<V: Clone> ExpiringCache<V> {
         Some(entries.touch(key)?.value.clone())
     }
 
-    /// Keeps a value for so long.
+    /// Caches a value with a TTL.
     pub fn insert(&self, key: &[u8], value: V, ttl: Duration) {
         let Some(until) = Instant::now().checked_add(ttl).filter(|_| !ttl.is_zero()) else { return };
         let mut entries = self.lock();
@@ -67,7 +67,7 @@ impl<V: Clone> ExpiringCache<V> {
 }
 
 impl<V> Entries<V> {
-    /// Notes that an entry is used.
+    /// Marks an entry as recently used.
     fn touch(&mut self, key: &[u8]) -> Option<&Entry<V>> {
         self.uses += 1;
         let (shared, _) = self.by_key.get_key_value(key)?;

@@ -17,39 +17,39 @@ use super::{
 /// An error building the configured authorizers. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum AuthorizersError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] AuthorizationConfigError),
-    /// One is of a type that the server can only begin with.
+    /// An authorizer type that can only be enabled at startup.
     #[error("authorizer type {} is not allowed if it was not enabled at initial server startup", .0.name())]
     NotBegun(AuthorizerType),
-    /// A webhook of which nobody said where it is.
+    /// A webhook has no connection settings.
     #[error("a webhook without a configuration")]
     NoWebhook,
-    /// A webhook's kubeconfig file is wrong.
+    /// A webhook's kubeconfig file is invalid.
     #[error(transparent)]
     Kubeconfig(#[from] KubeconfigError),
 }
 
 /// The authorizers and dependencies that persist across configuration reloads.
 pub struct Authorizers {
-    /// Of the type Node.
+    /// The Node authorizer.
     pub node: Arc<dyn Authorizer>,
-    /// Of the type RBAC.
+    /// The RBAC authorizer.
     pub rbac: Arc<dyn Authorizer>,
-    /// Of the type ABAC, if there are policies.
+    /// The ABAC authorizer, if there are policies.
     pub abac: Option<Arc<Abac>>,
-    /// How webhooks are reached; `None`: as usual.
+    /// The dialer for webhooks; `None` uses the default.
     pub dial: Option<Dial>,
-    /// What is counted of them all.
+    /// The metrics for all authorizers.
     pub metrics: AuthorizerMetrics,
 }
 
 impl Authorizers {
-    /// system:masters first, then those of the configuration.
+    /// Builds the chain: system:masters first, then the configured authorizers.
     ///
     /// # Errors
-    /// A kubeconfig file is wrong.
+    /// A kubeconfig file is invalid.
     pub fn build(&self, configured: &[AuthorizerConfig]) -> Result<SystemMasters, AuthorizersError> {
         let built = configured.iter().map(|one| {
             let decisions = self.metrics.decisions(one.of_type.name(), &one.name);
@@ -96,16 +96,16 @@ impl Authorizer for Counted {
 /// An authorizer chain that is reloaded when its configuration file changes.
 pub struct ReloadableAuthorizer {
     authorizers: Authorizers,
-    /// Among them the types that the server began with: they stay.
+    /// The validation rules, including the startup types that must remain.
     rules: AuthorizationRules,
     current: ArcSwap<SystemMasters>,
 }
 
 impl ReloadableAuthorizer {
-    /// The authorizers of a configuration. Those of later ones may be told of selectors, or not.
+    /// Builds the configured authorizers. The selector setting applies to reloaded configurations.
     ///
     /// # Errors
-    /// A kubeconfig file is wrong.
+    /// A kubeconfig file is invalid.
     pub fn new(
         authorizers: Authorizers,
         configured: &[AuthorizerConfig],
@@ -118,10 +118,10 @@ impl ReloadableAuthorizer {
         Ok(ReloadableAuthorizer { authorizers, rules: AuthorizationRules { required, selectors }, current })
     }
 
-    /// Takes the content of a file from now on; questions that are open are answered by the old one.
+    /// Switches to new file contents. In-flight checks finish with the old configuration.
     ///
     /// # Errors
-    /// What is wrong with it; the old one stays.
+    /// The configuration is invalid. The old one stays in use.
     pub fn replace(&self, content: &[u8]) -> Result<(), AuthorizersError> {
         let configured = config::read(content, &self.rules)?;
         for of_type in [AuthorizerType::Node, AuthorizerType::Rbac] {

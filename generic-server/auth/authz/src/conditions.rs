@@ -6,7 +6,7 @@ use apimachinery::{Str, Value, meta::field_error::FieldError, object};
 use auth::{aggregate, evaluate::evaluate};
 use cel::{Decl, Env, Program, SelectorSupport, Type};
 
-/// As many conditions as a webhook may have.
+/// The maximum number of conditions per webhook.
 const MAX_CONDITIONS: usize = 64;
 
 /// A webhook's match conditions, in order. An empty list matches all requests.
@@ -20,10 +20,10 @@ struct Condition {
 }
 
 impl Conditions {
-    /// Compiles conditions; `path` is where their list stands, `selectors` whether they may speak of those.
+    /// Compiles conditions. `path` is the list's field path, and `selectors` is whether they may refer to selectors.
     ///
     /// # Errors
-    /// All that is wrong with them.
+    /// Returns all errors in the conditions.
     pub fn compile(texts: &[Str], path: &str, selectors: SelectorSupport) -> Result<Self, Vec<FieldError>> {
         if texts.len() > MAX_CONDITIONS {
             return Err(vec![FieldError::too_many(path, texts.len(), MAX_CONDITIONS)]);
@@ -45,15 +45,15 @@ impl Conditions {
         if errors.is_empty() { Ok(conditions) } else { Err(errors) }
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no conditions.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether all hold for the spec of a review. One that does not makes failures of those before it good.
+    /// Returns whether all conditions match a review spec. A false condition overrides earlier errors.
     ///
     /// # Errors
-    /// Those of all that cannot be evaluated.
+    /// Returns the errors of all conditions that fail to evaluate.
     pub(crate) fn hold(&self, spec: &Value) -> Result<bool, String> {
         let request = cel::from_json(&whole(spec), &REQUEST).map_err(|error| error.to_string())?;
         let mut errors = Vec::new();
@@ -89,7 +89,7 @@ fn compile(text: &str, selectors: SelectorSupport) -> Result<Program, String> {
     }
 }
 
-/// The spec with the texts that are empty.
+/// Returns the spec with omitted strings filled in as empty.
 fn whole(spec: &Value) -> Value {
     let filled = |members: &[&str], given: &Value| {
         let mut filled = Value::object();
@@ -119,7 +119,7 @@ fn whole(spec: &Value) -> Value {
     request
 }
 
-/// A requirement of a selector, with its values though there be none.
+/// Returns a selector requirement with omitted values filled in as empty.
 fn whole_requirement(given: &Value) -> Value {
     let mut whole = given.clone();
     if given.get("values").is_none() {
@@ -128,7 +128,7 @@ fn whole_requirement(given: &Value) -> Value {
     whole
 }
 
-/// The spec of a review of v1, as expressions see it.
+/// The CEL declaration of a v1 review spec.
 static REQUEST: LazyLock<Arc<Decl>> = LazyLock::new(|| request(SelectorSupport::On));
 static REQUEST_WITHOUT_SELECTORS: LazyLock<Arc<Decl>> = LazyLock::new(|| request(SelectorSupport::Off));
 

@@ -27,20 +27,20 @@ use super::{Conditions, ReviewVersion, WebhookSettings};
 pub enum AuthorizerType {
     /// Policies in a file.
     Abac,
-    /// Everyone may do everything.
+    /// Allows all requests.
     AlwaysAllow,
-    /// Nobody may do anything.
+    /// Denies all requests.
     AlwaysDeny,
-    /// What kubelets need, by the pods on their node.
+    /// Kubelet access, based on the pods on each node.
     Node,
     /// Roles and bindings.
     Rbac,
-    /// Somebody else knows.
+    /// An external service.
     Webhook,
 }
 
 impl AuthorizerType {
-    /// All of them, sorted by name.
+    /// All types, sorted by name.
     pub const ALL: [AuthorizerType; 6] = [
         AuthorizerType::Abac,
         AuthorizerType::AlwaysAllow,
@@ -50,7 +50,7 @@ impl AuthorizerType {
         AuthorizerType::Webhook,
     ];
 
-    /// The name in flags and files.
+    /// Returns the name used in flags and files.
     pub const fn name(self) -> &'static str {
         match self {
             AuthorizerType::Abac => "ABAC",
@@ -62,7 +62,7 @@ impl AuthorizerType {
         }
     }
 
-    /// The type of this name.
+    /// Looks up a type by name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|known| known.name() == name)
     }
@@ -71,16 +71,16 @@ impl AuthorizerType {
 /// The configuration of one authorizer.
 #[derive(Clone, Debug)]
 pub struct AuthorizerConfig {
-    /// Its type.
+    /// The authorizer type.
     pub of_type: AuthorizerType,
-    /// What it is called.
+    /// The authorizer name.
     pub name: Str,
-    /// Of webhooks: how to ask, and the kubeconfig file that says whom.
+    /// For webhooks, the settings and the kubeconfig path.
     pub webhook: Option<(WebhookSettings, PathBuf)>,
 }
 
 impl AuthorizerConfig {
-    /// An authorizer that is no webhook.
+    /// Creates the configuration of a non-webhook authorizer.
     pub fn of(of_type: AuthorizerType) -> Self {
         AuthorizerConfig { of_type, name: of_type.name().to_ascii_lowercase().into(), webhook: None }
     }
@@ -127,21 +127,21 @@ fn schema(version: &str) -> Schema {
 /// An error loading the authorization configuration. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum AuthorizationConfigError {
-    /// It cannot be read.
+    /// The configuration cannot be decoded.
     #[error("failed to load AuthorizationConfiguration from file: {0}")]
     Form(#[from] ConfigError),
-    /// A duration in it is none.
+    /// An invalid duration.
     #[error("failed to load AuthorizationConfiguration from file: {0}")]
     Duration(#[from] DurationError),
-    /// Its fields are invalid, in these ways.
+    /// Field validation errors.
     #[error("{}", aggregate(.0).unwrap_or_default())]
     Invalid(Vec<FieldError>),
-    /// Its authorizers are not those that the server needs, or not called as they are.
+    /// Authorizers are missing or misnamed.
     #[error("{}", auth::aggregate(&selection(.misnamed, .missing)).unwrap_or_default())]
     Selection {
-        /// Those that are not called as the flags of old call them.
+        /// Authorizers whose names differ from those that the legacy flags use.
         misnamed: Vec<Misnamed>,
-        /// Those that the server has begun with and that are not there.
+        /// Types enabled at startup that are now missing.
         missing: Vec<AuthorizerType>,
     },
 }
@@ -150,9 +150,9 @@ pub enum AuthorizationConfigError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected name {} for authorizer {} instead of {name}", .of_type.name().to_ascii_lowercase(), .of_type.name())]
 pub struct Misnamed {
-    /// Its type.
+    /// The authorizer type.
     pub of_type: AuthorizerType,
-    /// What it is called.
+    /// The configured name.
     pub name: Str,
 }
 
@@ -168,16 +168,16 @@ fn selection(misnamed: &[Misnamed], missing: &[AuthorizerType]) -> Vec<String> {
 /// The server settings that a configuration is validated against.
 #[derive(Clone, Debug, Default)]
 pub struct AuthorizationRules {
-    /// Types that the server has begun with and cannot do without.
+    /// Types enabled at startup that must remain.
     pub required: Vec<AuthorizerType>,
-    /// Whether authorizers are told of selectors, so that conditions may speak of them.
+    /// Whether authorizers receive selectors, so that conditions may refer to them.
     pub selectors: SelectorSupport,
 }
 
 /// Parses and validates a configuration file's content.
 ///
 /// # Errors
-/// All that is wrong with it.
+/// Returns all errors in the configuration.
 pub fn read(content: &[u8], rules: &AuthorizationRules) -> Result<Vec<AuthorizerConfig>, AuthorizationConfigError> {
     let document = match content.is_empty() {
         true => Value::object(),
@@ -200,7 +200,7 @@ pub fn read(content: &[u8], rules: &AuthorizationRules) -> Result<Vec<Authorizer
     }
 }
 
-/// What is wrong with the first duration that is none.
+/// Returns the error for the first invalid duration.
 fn unreadable_duration(document: &Value) -> Option<DurationError> {
     let authorizers = document.get("authorizers").and_then(Value::as_array).unwrap_or_default();
     let durations = authorizers.iter().flat_map(|authorizer| {
@@ -209,14 +209,14 @@ fn unreadable_duration(document: &Value) -> Option<DurationError> {
     durations.flatten().find_map(|text| GoDuration::parse(text).err())
 }
 
-/// Authorizers of which there is one are called as the flags of old call them.
+/// Checks that a singleton authorizer has the name that the legacy flags use.
 fn misnamed(authorizer: &AuthorizerConfig) -> Option<Misnamed> {
     let AuthorizerConfig { of_type, name, .. } = authorizer;
     let is_right = *of_type == AuthorizerType::Webhook || *name == of_type.name().to_ascii_lowercase();
     (!is_right).then(|| Misnamed { of_type: *of_type, name: name.clone() })
 }
 
-/// Collects what is wrong.
+/// A reader that collects validation errors.
 struct Reader {
     errors: Vec<FieldError>,
     selectors: SelectorSupport,
@@ -329,7 +329,7 @@ impl Reader {
         Duration::ZERO
     }
 
-    /// How long answers are kept; zero where they are not to be kept.
+    /// Reads a cache TTL. Returns zero if caching is disabled.
     fn ttl(&mut self, webhook: &Value, path: &str, member: &str, switch: &str, seconds: u64) -> Duration {
         let ttl = duration(webhook, member);
         let Some(mut given) = ttl.to_std() else {
@@ -342,7 +342,7 @@ impl Reader {
         if webhook.get(switch) == Some(&Value::Bool(false)) { Duration::ZERO } else { given }
     }
 
-    /// A text that must be one of some.
+    /// Reads a string that must be one of the known values.
     fn choice<'a>(&mut self, webhook: &'a Value, path: &str, member: &str, known: &[&str]) -> &'a str {
         let path = format!("{path}.{member}");
         match webhook.str_at(&[member]).unwrap_or_default() {
@@ -353,7 +353,7 @@ impl Reader {
         ""
     }
 
-    /// The conditions' texts; the version of what they see is v1.
+    /// Reads the condition expressions, whose input version is v1.
     fn condition_texts(&mut self, webhook: &Value, path: &str) -> Vec<Str> {
         let listed = webhook.get("matchConditions").and_then(Value::as_array).unwrap_or_default();
         let texts = listed.iter().map(|one| Str::from(one.str_at(&["expression"]).unwrap_or_default())).collect();
@@ -378,7 +378,7 @@ impl Reader {
                 Some(file) => {
                     self.error(FieldError::invalid(file_path, file, "can only be set when type=KubeConfigFile"));
                 }
-                // Differs: upstream's server crashes. This one runs in no pod.
+                // Differs: upstream crashes. This server does not run in a pod.
                 None => {
                     self.error(FieldError::forbidden(format!("{path}.type"), "this server does not run in a cluster"))
                 }
@@ -402,7 +402,7 @@ impl Reader {
     }
 }
 
-/// Whether a kubeconfig file is there.
+/// Checks that a kubeconfig file exists.
 fn regular(file: &Path) -> Result<(), String> {
     if !file.is_absolute() {
         return Err("must be an absolute path".to_owned());
@@ -414,7 +414,7 @@ fn regular(file: &Path) -> Result<(), String> {
     }
 }
 
-/// What the operating system says, as Go writes it.
+/// Formats an OS error as Go does.
 fn go_words(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::NotFound => "no such file or directory".to_owned(),

@@ -24,11 +24,11 @@ struct Families {
     condition_durations: HistogramVec,
 }
 
-/// How long conditions take to evaluate, in seconds.
+/// Histogram buckets for condition evaluation time, in seconds.
 const CONDITION_BUCKETS: [f64; 7] = [0.001, 0.005, 0.01, 0.025, 0.1, 0.2, 0.25];
 
 impl AuthorizerMetrics {
-    /// Metrics that count nothing yet.
+    /// Registers the metrics.
     pub fn new(registry: &Registry) -> Self {
         let by = |name: &str, help: &str, labels: &[&str]| {
             let options = Opts::new(format!("apiserver_authorization_{name}"), help);
@@ -76,7 +76,7 @@ impl AuthorizerMetrics {
         }))
     }
 
-    /// The counters of one authorizer's decisions.
+    /// Returns the decision counters for one authorizer.
     pub(crate) fn decisions(&self, of_type: &str, name: &str) -> Decisions {
         Decisions {
             family: self.0.decisions.clone(),
@@ -86,17 +86,17 @@ impl AuthorizerMetrics {
         }
     }
 
-    /// What is counted of one webhook.
+    /// Returns the metrics for one webhook.
     pub(crate) fn webhook(&self, name: &str) -> WebhookMetrics {
         WebhookMetrics { families: self.0.clone(), name: name.to_owned() }
     }
 }
 
-/// How often an authorizer has decided.
+/// The decision counters of one authorizer.
 pub(crate) struct Decisions {
     family: IntCounterVec,
     labels: [String; 2],
-    /// Looked up once: every request counts.
+    /// The counter, looked up once because every request is counted.
     allowed: OnceLock<IntCounter>,
     denied: OnceLock<IntCounter>,
 }
@@ -113,7 +113,7 @@ impl Decisions {
     }
 }
 
-/// What is counted of one webhook.
+/// The metrics of one webhook.
 pub(crate) struct WebhookMetrics {
     families: Arc<Families>,
     name: String,

@@ -17,7 +17,7 @@ pub enum ReviewVersion {
 }
 
 impl ReviewVersion {
-    /// The version of this name.
+    /// Looks up a version by name.
     pub fn of_name(name: &str) -> Option<Self> {
         match name {
             "v1" => Some(ReviewVersion::V1),
@@ -26,7 +26,7 @@ impl ReviewVersion {
         }
     }
 
-    /// Its name.
+    /// Returns the version name.
     pub fn name(self) -> &'static str {
         match self {
             ReviewVersion::V1 => "v1",
@@ -39,7 +39,7 @@ impl ReviewVersion {
 pub(crate) const GROUP: &str = "authorization.k8s.io";
 pub(crate) const KIND: &str = "SubjectAccessReview";
 
-/// The document around a spec.
+/// Wraps a spec in a review object.
 pub(crate) fn review(version: ReviewVersion, spec: Value) -> Value {
     let spec = match version {
         ReviewVersion::V1 => spec,
@@ -51,7 +51,7 @@ pub(crate) fn review(version: ReviewVersion, spec: Value) -> Value {
     }
 }
 
-/// The spec in v1beta1.
+/// Converts a spec to v1beta1.
 fn with_group(spec: Value) -> Value {
     let mut renamed = Value::object();
     for (key, value) in spec.as_object().into_iter().flatten() {
@@ -61,7 +61,7 @@ fn with_group(spec: Value) -> Value {
     renamed
 }
 
-/// The spec of a v1 review: what is empty is not in it.
+/// Builds a v1 review spec, omitting empty fields.
 pub(crate) fn spec(attributes: &Attributes<'_>) -> Value {
     let info = attributes.info;
     let mut spec = Value::object();
@@ -124,7 +124,7 @@ fn field(term: &Term) -> Value {
     object! { "key" => &term.field, "operator" => operator, "values" => vec![term.value.clone()] }
 }
 
-/// Comparisons of numbers are not told: the question is a wider one then.
+/// Converts a label requirement. Numeric comparisons are dropped, which broadens the check.
 fn label(requirement: &Requirement) -> Option<Value> {
     let operator = match requirement.operator() {
         Operator::In | Operator::Equals | Operator::DoubleEquals => "In",

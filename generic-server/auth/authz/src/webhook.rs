@@ -17,33 +17,33 @@ use super::{
     review::{GROUP, KIND, ReviewVersion, review, spec},
 };
 
-/// So many answers are kept.
+/// The maximum number of cached responses.
 const MAX_ANSWERS: usize = 8192;
-/// Questions whose parts that the client chooses are longer, in bytes, are asked each time: they would fill the memory.
+/// The size limit on the client-controlled attributes of a cached request, in bytes. Larger ones could exhaust memory.
 const MAX_KEPT: usize = 10_000;
-/// The largest answer that is read, in bytes.
+/// The maximum response size, in bytes.
 const MAX_ANSWER: usize = 1 << 20;
-/// Where upstream registers the kinds of answers, as its errors say.
+/// The source location where upstream registers response kinds, as shown in its errors.
 const REGISTRY: &str = "k8s.io/client-go/kubernetes/scheme/register.go:82";
-/// The pause before the second attempt.
+/// The delay before the first retry.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The settings of an authorization webhook.
 #[derive(Clone, Debug)]
 pub struct WebhookSettings {
-    /// What the authorizer is called.
+    /// The authorizer name.
     pub name: Str,
-    /// How long a permission counts; zero: for one request.
+    /// The TTL of authorized responses; zero disables caching them.
     pub authorized_ttl: Duration,
-    /// How long the lack of one does.
+    /// The TTL of unauthorized responses.
     pub unauthorized_ttl: Duration,
-    /// How long one attempt may take.
+    /// The timeout per attempt.
     pub timeout: Duration,
-    /// The version of the questions.
+    /// The review API version.
     pub version: ReviewVersion,
-    /// What counts when there is no answer.
+    /// The verdict when the call fails.
     pub on_failure: Verdict,
-    /// Which requests it is asked about.
+    /// The conditions that select which requests go to the webhook.
     pub conditions: Conditions,
 }
 
@@ -55,7 +55,7 @@ pub struct WebhookAuthorizer {
     metrics: WebhookMetrics,
 }
 
-/// The status of an answer.
+/// The status of a review response.
 #[derive(Clone, Debug, PartialEq)]
 struct Answer {
     allowed: bool,
@@ -64,7 +64,7 @@ struct Answer {
 }
 
 impl WebhookAuthorizer {
-    /// An authorizer that asks this webhook.
+    /// Creates an authorizer that calls this webhook.
     pub fn new(settings: WebhookSettings, webhook: KubeconfigWebhook, metrics: &super::AuthorizerMetrics) -> Self {
         let metrics = metrics.webhook(&settings.name);
         WebhookAuthorizer { settings, webhook, answers: ExpiringCache::new(MAX_ANSWERS), metrics }
@@ -105,7 +105,7 @@ impl WebhookAuthorizer {
     }
 }
 
-/// One call, which is counted also when the client does not wait for its end.
+/// One call, recorded in metrics even if the client cancels it.
 struct Attempt<'a> {
     metrics: &'a WebhookMetrics,
     begun: Instant,
@@ -122,7 +122,7 @@ fn result_of(error: &CallError) -> &'static str {
     if error.is_timeout() { "timeout" } else { "error" }
 }
 
-/// The status of a review that was answered.
+/// Decodes the status of a review response.
 fn read(body: &[u8], version: ReviewVersion) -> Result<Answer, AnswerError> {
     let asked = ReviewKind { group: GROUP, version: version.name(), kind: KIND };
     let review = read_review_by(body, asked, KnownKinds::All(REGISTRY))?;
@@ -186,7 +186,7 @@ impl Authorizer for WebhookAuthorizer {
     }
 }
 
-/// Whether the answer to such a question is kept.
+/// Returns whether the response for these attributes is cacheable.
 fn is_kept(attributes: &Attributes<'_>) -> bool {
     let info = attributes.info;
     let chosen: [&str; 8] = [
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
     use crate::SelectorSupport;
 
-    /// Answers each request of a connection with a code and a status, and counts them.
+    /// Responds to each request on a connection with a code and status, and counts them.
     async fn serve(mut stream: TcpStream, code: u16, status: &'static str, served: Arc<AtomicUsize>) {
         let mut read = Vec::new();
         while let Ok(1..) = stream.read_buf(&mut read).await {
@@ -242,7 +242,7 @@ mod tests {
         }
     }
 
-    /// An authorizer whose webhook answers so, and the number of its questions.
+    /// Returns an authorizer whose webhook gives this response, and its request counter.
     async fn asking(code: u16, status: &'static str, ttl: Duration) -> (WebhookAuthorizer, Arc<AtomicUsize>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

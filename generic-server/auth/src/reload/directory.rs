@@ -7,7 +7,7 @@ use std::{
 
 use super::{Content, Stamp, hash};
 
-/// Which files hold manifests, by what follows the last dot of their names.
+/// The file extensions of manifests.
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
 /// The non-empty manifest files of a directory, sorted by name.
@@ -15,12 +15,12 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 pub struct Directory(Vec<(PathBuf, Vec<u8>)>);
 
 impl Directory {
-    /// The files with their contents.
+    /// Returns the files and their contents.
     pub fn files(&self) -> impl Iterator<Item = (&Path, &[u8])> {
         self.0.iter().map(|(path, content)| (path.as_path(), content.as_slice()))
     }
 
-    /// The paths of all manifests, sorted.
+    /// Returns the sorted paths of all manifests.
     fn paths(path: &Path) -> io::Result<Vec<PathBuf>> {
         let is_manifest = |path: &PathBuf| {
             let extension = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
@@ -66,7 +66,7 @@ impl Content for Directory {
     }
 }
 
-/// An error in the system's words.
+/// Returns the plain OS message for an error.
 fn plain(error: &io::Error) -> String {
     let text = error.to_string().to_lowercase();
     text.split(" (os error").next().unwrap_or(&text).to_owned()

@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Checker<'_> {
-    /// The type of two items that stand in one list or map; `dyn` if they have none in common.
+    /// Returns the common type of two list or map elements, or `dyn` if there is none.
     fn join(&mut self, before: Option<Type>, of: Type) -> Option<Type> {
         let Some(before) = before else { return Some(of) };
         if self.known.assignable(&before, &of) {

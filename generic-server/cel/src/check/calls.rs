@@ -115,7 +115,7 @@ impl Checker<'_> {
         }
     }
 
-    /// A declared type with types that are not known yet in place of its parameters.
+    /// Instantiates a declared type, replacing its parameters with fresh type variables.
     fn instance(&mut self, of: &Type, params: &mut Vec<(&'static str, Type)>) -> Type {
         match of {
             Type::Param(name) => match params.iter().find(|(n, _)| n == name) {

@@ -33,7 +33,7 @@ impl Checker<'_> {
         self.known.substitute(&result, false)
     }
 
-    /// The types of what is found going over a range: of the place (index or key), and of the value.
+    /// Returns the index (or key) type and the value type of an iteration range.
     fn parts(&mut self, range: &Expr, of: &Type) -> (Type, Type) {
         let of = self.known.substitute(of, false);
         match &of {

@@ -24,7 +24,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// `mixed`: what `format` is given may be of several types.
+    /// Walks an expression. `mixed` permits heterogeneous literals, as in the arguments of `format`.
     fn walk(&mut self, expr: &Expr, mixed: bool) {
         match &expr.kind {
             ExprKind::Literal(_) | ExprKind::Ident(_) => {}
@@ -59,7 +59,7 @@ impl Walk<'_> {
         }
     }
 
-    /// The first that is of another type than the first one is told.
+    /// Reports the first item whose type differs from that of the initial item.
     fn same<'e>(&mut self, mut items: impl Iterator<Item = (&'e Expr, bool)>) {
         let type_of = |(expr, optional): (&Expr, bool)| {
             let of = self.checked.type_of(expr);

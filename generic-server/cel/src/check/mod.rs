@@ -20,29 +20,29 @@ use crate::{
     types::Type,
 };
 
-/// A tree whose names and types are known.
+/// A syntax tree with resolved names and types.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     pub(crate) expr: Expr,
-    /// By the node's number.
+    /// The types, indexed by node ID.
     pub(crate) types: Vec<Type>,
-    /// What a name or a call means, by the node's number.
+    /// The resolved names and calls, indexed by node ID.
     pub(crate) refs: Vec<Reference>,
 }
 
-/// What a name or a call means.
+/// The target of a name or call.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Reference {
     /// Neither a name nor a call.
     #[default]
     None,
-    /// A variable of the environment, by its place.
+    /// A variable declared in the environment, by index.
     Variable(usize),
-    /// A variable of a macro.
+    /// A macro variable.
     Local,
     /// A type.
     Type(Type),
-    /// A function; which of these is decided by the values.
+    /// A function's candidate overloads, selected at run time.
     Overloads(Vec<&'static Overload>),
 }
 
@@ -59,7 +59,7 @@ impl Checked {
     }
 }
 
-/// Checks an expression. `text` is what issues are shown with.
+/// Type-checks an expression. `text` is the source shown with issues.
 pub(crate) fn check(env: &Env, parsed: Parsed, text: &str) -> Result<Checked, Issues> {
     let Parsed { mut expr, nodes } = parsed;
     let count = nodes as usize;
@@ -86,7 +86,7 @@ pub(crate) fn check(env: &Env, parsed: Parsed, text: &str) -> Result<Checked, Is
     Err(Issues::new(text, issues))
 }
 
-/// A check on its way; each kind of nodes has a module.
+/// The type checker's state. Each kind of node has its own module.
 struct Checker<'e> {
     env: &'e Env,
     types: Vec<Type>,
@@ -130,7 +130,7 @@ impl Checker<'_> {
         found
     }
 
-    /// Whether a node has the type that is wanted of it.
+    /// Checks that a node has the expected type.
     fn wants(&mut self, expr: &Expr, of: &Type, wanted: Type) -> Type {
         if !self.known.assignable(&wanted, of) {
             let of = self.known.substitute(of, false);

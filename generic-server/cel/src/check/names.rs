@@ -22,7 +22,7 @@ impl Checker<'_> {
         Some((Type::Type(std::sync::Arc::new(of.clone())), Reference::Type(of)))
     }
 
-    /// The name that a chain of fields would be if it were one.
+    /// Returns a chain of field selections as a qualified name.
     pub(super) fn qualified(expr: &Expr) -> Option<String> {
         match &expr.kind {
             ExprKind::Ident(name) => Some(name.to_string()),
@@ -33,7 +33,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Whether the first name of a chain is a variable of a macro.
+    /// Returns whether a chain starts with a macro variable.
     pub(super) fn begins_locally(&self, expr: &Expr) -> bool {
         match &expr.kind {
             ExprKind::Ident(name) => self.locals.iter().any(|(n, _)| n == name),
@@ -105,7 +105,7 @@ impl Checker<'_> {
     }
 }
 
-/// The types that have names.
+/// Looks up a type by name.
 fn named_type(name: &str) -> Option<Type> {
     Some(match name {
         "bool" => Type::Bool,

@@ -2,18 +2,18 @@
 
 use crate::types::Type;
 
-/// What is known of the types that were not known at first, by number.
+/// The bindings of type variables, by number.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Known(Vec<Option<Type>>);
 
 impl Known {
-    /// A type that is not known yet.
+    /// Creates an unbound type variable.
     pub(super) fn fresh(&mut self) -> Type {
         self.0.push(None);
         Type::Var(self.0.len() as u32 - 1)
     }
 
-    /// The type with all that is known put in; what is not becomes `dyn` if `finish` is set.
+    /// Substitutes bound variables in a type. Unbound ones become `dyn` if `finish` is set.
     pub(super) fn substitute(&self, of: &Type, finish: bool) -> Type {
         match of {
             Type::Var(n) => match &self.0[*n as usize] {
@@ -25,7 +25,7 @@ impl Known {
         }
     }
 
-    /// Whether a value of type `from` can stand where `to` is wanted. If so, what follows from it is noted, else nothing.
+    /// Returns whether `from` is assignable to `to`. Keeps the resulting bindings only on success.
     pub(super) fn assignable(&mut self, to: &Type, from: &Type) -> bool {
         let before = self.clone();
         let fits = self.fits(to, from);
@@ -35,7 +35,7 @@ impl Known {
         fits
     }
 
-    /// The same for several at once.
+    /// Returns whether all pairs are assignable together.
     pub(super) fn all_assignable<'a>(&mut self, pairs: impl IntoIterator<Item = (&'a Type, &'a Type)>) -> bool {
         let before = self.clone();
         let fits = pairs.into_iter().all(|(to, from)| self.fits(to, from));
@@ -69,7 +69,7 @@ impl Known {
         }
     }
 
-    /// `variable` is, or becomes, `other`. `wanted`: the variable stands where something is wanted.
+    /// Unifies `variable` with `other`. `wanted` is whether the variable is the expected type.
     fn learn(&mut self, n: u32, variable: &Type, other: &Type, wanted: bool) -> bool {
         if let Some(known) = self.0[n as usize].clone() {
             let fits = if wanted { self.fits(&known, other) } else { self.fits(other, &known) };
@@ -85,7 +85,7 @@ impl Known {
         true
     }
 
-    /// Whether the variable is part of the type.
+    /// Returns whether the variable occurs in the type.
     fn occurs(&self, variable: &Type, within: &Type) -> bool {
         let within = self.substitute(within, false);
         fn walk(variable: &Type, t: &Type) -> bool {
@@ -95,7 +95,7 @@ impl Known {
     }
 }
 
-/// Whether `a` says the same as `b`, or less.
+/// Returns whether `a` is at least as general as `b`.
 pub(super) fn general(a: &Type, b: &Type) -> bool {
     match (a, b) {
         (Type::Dyn | Type::Error, _) | (Type::Var(_) | Type::Param(_), _) => true,

@@ -15,7 +15,7 @@ fn scaled(n: u64, factor: f64) -> u64 {
     (n as f64 * factor).ceil() as u64
 }
 
-/// The number of values in a value, as far as they count.
+/// Returns the number of nested values that count toward cost.
 fn weight(value: &Value) -> u64 {
     let inner = |v: &Value| match v {
         Value::List(_) | Value::Map(_) | Value::Data(_) => weight(v),
@@ -29,7 +29,7 @@ fn weight(value: &Value) -> u64 {
     }
 }
 
-/// What is charged before the work is done, because it is more than the result shows.
+/// Returns the cost charged up front, for work that the result does not reflect.
 pub(super) fn before(id: &str, args: &[Value]) -> u64 {
     match (id, args) {
         (
@@ -44,7 +44,7 @@ pub(super) fn before(id: &str, args: &[Value]) -> u64 {
     }
 }
 
-/// What a call costs.
+/// Returns the cost of a call.
 pub(super) fn of_call(function: &str, id: &str, args: &[Value], result: &Value) -> u64 {
     match (function, args) {
         ("check", _) => 350_000,
@@ -95,7 +95,7 @@ fn of_standard(id: &str, args: &[Value]) -> u64 {
     }
 }
 
-/// What going over all of a value costs.
+/// Returns the cost of traversing a whole value.
 fn traversal(value: &Value) -> u64 {
     match value {
         Value::String(s) => (s.len() as f64 * CHARACTER) as u64,

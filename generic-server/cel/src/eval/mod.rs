@@ -17,15 +17,15 @@ use crate::{
 
 /// The values of an environment's variables.
 pub trait Variables {
-    /// The value of the variable of this place.
+    /// Returns the value of the variable at this index.
     fn value(&self, place: usize) -> Result;
 
-    /// A member of the variable of this place, where that is to be had without the rest of it. `None`: look at the value.
+    /// Returns a variable's member without building the whole value. `None` falls back to the value.
     fn member(&self, _place: usize, _name: &str) -> Option<Result> {
         None
     }
 
-    /// Whether the variable of this place has a member. `None`: look at the value.
+    /// Returns whether a variable has a member. `None` falls back to the value.
     fn has_member(&self, _place: usize, _name: &str) -> Option<bool> {
         None
     }
@@ -37,14 +37,14 @@ impl Variables for [Value] {
     }
 }
 
-/// Evaluates, and says what it cost. It ends with an error as soon as it has cost more than `limit`.
+/// Evaluates a plan and returns the result and cost. Fails as soon as the cost exceeds `limit`.
 pub(crate) fn run(plan: &Plan, variables: &(impl Variables + ?Sized), limit: u64) -> (Result, u64) {
     let mut machine = Machine { variables: &Given(variables), locals: Vec::new(), spent: 0, limit };
     let result = machine.run(plan);
     (result, machine.spent)
 }
 
-/// Variables of any kind as one that has a size.
+/// A sized wrapper around possibly unsized variables.
 struct Given<'a, V: ?Sized>(&'a V);
 
 impl<V: Variables + ?Sized> Variables for Given<'_, V> {
@@ -63,8 +63,7 @@ impl<V: Variables + ?Sized> Variables for Given<'_, V> {
 
 struct Machine<'a> {
     variables: &'a dyn Variables,
-    /// The variables of the macros that are under way, the innermost last. An accumulator can be an error that a later step
-    /// makes good.
+    /// The variables of active macros, innermost last. An accumulator can hold an error that a later step absorbs.
     locals: Vec<Result>,
     spent: u64,
     limit: u64,
@@ -146,7 +145,7 @@ impl Machine<'_> {
         has(&self.run(of)?, field)
     }
 
-    /// `&&` and `||`: a side that decides makes the other side's error none.
+    /// Evaluates `&&` or `||`. A decisive operand absorbs the other's error.
     fn logical(&mut self, decides: bool, sides: &[Plan; 2]) -> Result {
         let left = self.run(&sides[0]);
         match left {
@@ -244,7 +243,7 @@ impl Machine<'_> {
         Ok(Value::Struct(Arc::new((name.clone(), made))))
     }
 
-    /// The accumulator with one more item: it is taken, so that it need not be copied.
+    /// Appends an item to the accumulator, moving it out to avoid a copy.
     fn append(&mut self, accu: usize, item: &Plan) -> Result {
         let item = self.run(item)?;
         self.charge(LIST + 2)?;
@@ -257,7 +256,7 @@ impl Machine<'_> {
         }
     }
 
-    /// The accumulator, which is about to be replaced.
+    /// Takes the accumulator, which is about to be replaced.
     fn taken(&mut self, accu: usize) -> Result {
         std::mem::replace(&mut self.locals[accu], Ok(Value::Null))
     }
@@ -303,7 +302,7 @@ impl Machine<'_> {
         Ok(())
     }
 
-    /// One step; whether to go on.
+    /// Runs one iteration and returns whether to continue.
     fn step(&mut self, folding: &Folding, vars: [Option<Value>; 2], accu: usize) -> Result<bool> {
         self.locals.extend(vars.into_iter().flatten().map(Ok));
         let next = match self.run(&folding.condition) {
@@ -316,7 +315,7 @@ impl Machine<'_> {
             None => Ok(false),
             Some(Err(Error::CostLimit)) => Err(Error::CostLimit),
             Some(next) => {
-                // Only a condition that looks at the accumulator can make an error good.
+                // An error can be absorbed only if the condition reads the accumulator.
                 let goes_on = next.is_ok() || !matches!(folding.condition, Plan::Constant(_));
                 self.locals[accu] = next;
                 Ok(goes_on)
@@ -325,7 +324,7 @@ impl Machine<'_> {
     }
 }
 
-/// A value that may be left out: what an optional holds.
+/// Unwraps an element that is marked optional and so may be omitted.
 fn given(value: Value, optional: bool) -> Result<Option<Value>> {
     match (optional, value) {
         (false, value) => Ok(Some(value)),

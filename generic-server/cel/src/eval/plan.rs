@@ -11,7 +11,7 @@ use crate::{
     value::Value,
 };
 
-/// A step of an evaluation.
+/// A node in an evaluation plan.
 #[derive(Clone, Debug)]
 pub(crate) enum Plan {
     Constant(Value),
@@ -27,7 +27,8 @@ pub(crate) enum Plan {
     },
     Conditional(Box<[Plan; 3]>),
     NotStrictlyFalse(Box<Plan>),
-    /// `optional.or(other)`, and `optional.orValue(other)` (`unwraps`): the other one only counts if the first is none.
+    /// `optional.or(other)` or `optional.orValue(other)` (`unwraps`). The second operand is used only if the first is
+    /// empty.
     Otherwise {
         unwraps: bool,
         sides: Box<[Plan; 2]>,
@@ -48,7 +49,7 @@ pub(crate) enum Plan {
         entry: Vec<Plan>,
     },
     Fold(Box<Folding>),
-    /// A value with a name, and what is done with it.
+    /// A bound value and the expression that uses it.
     Bind(Box<[Plan; 2]>),
 }
 
@@ -59,7 +60,7 @@ pub(crate) struct Calling {
     pub(super) args: Vec<Plan>,
 }
 
-/// `matches`, `find` and `findAll` with a pattern that is known.
+/// `matches`, `find` or `findAll` with a constant pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct Matching {
     pub(super) function: Str,
@@ -70,7 +71,7 @@ pub(crate) struct Matching {
 #[derive(Clone, Debug)]
 pub(crate) struct Folding {
     pub(super) range: Plan,
-    /// Index or key, and value, have a name each.
+    /// Whether both the index (or key) and the value are bound.
     pub(super) two: bool,
     pub(super) init: Plan,
     pub(super) condition: Plan,
@@ -79,7 +80,7 @@ pub(crate) struct Folding {
 }
 
 impl Plan {
-    /// The plan of a checked expression. `Err`: a pattern in it does not compile.
+    /// Plans a checked expression. Returns `Err` if a pattern does not compile.
     pub(crate) fn of(checked: &Checked) -> Result<Plan, String> {
         Planner { checked, locals: Vec::new() }.plan(&checked.expr)
     }
@@ -87,7 +88,7 @@ impl Plan {
 
 struct Planner<'a> {
     checked: &'a Checked,
-    /// The names of the macros' variables that can be seen, the innermost last.
+    /// The names of the macro variables in scope, innermost last.
     locals: Vec<Str>,
 }
 
@@ -160,7 +161,7 @@ impl Planner<'_> {
         })
     }
 
-    /// The steps of macros that make lists and maps.
+    /// Plans the step of a macro that builds a list or map.
     fn accumulate(&mut self, call: &Call) -> Result<Option<Plan>, String> {
         let accu = match call.args.first().map(|a| &a.kind) {
             Some(ExprKind::Ident(name)) if name.starts_with('@') => self.local(name),

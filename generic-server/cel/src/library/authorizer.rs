@@ -18,34 +18,34 @@ const DECISION: &str = "kubernetes.authorization.Decision";
 
 /// The authorizer that expressions query.
 pub trait Authorize: Send + Sync + std::fmt::Debug {
-    /// Whether the question's user may do what it says.
+    /// Returns whether the check's user may perform its action.
     ///
     /// # Errors
-    /// It could not be found out.
+    /// The authorizer could not reach a decision.
     fn authorize(&self, question: &Question) -> Result<AuthorizerVerdict, AuthorizerError>;
 }
 
 /// Whether authorizers receive field and label selectors (feature gate AuthorizeWithSelectors).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum SelectorSupport {
-    /// They are.
+    /// Selectors are enabled.
     #[default]
     On,
-    /// They are not: expressions cannot say it, and know nothing of it.
+    /// Selectors are disabled; expressions can neither set nor read them.
     Off,
 }
 
 impl SelectorSupport {
-    /// By whether the gate is on.
+    /// Converts the feature gate's state.
     pub fn of(is_on: bool) -> Self {
         if is_on { SelectorSupport::On } else { SelectorSupport::Off }
     }
 }
 
-/// The functions that say what a collection is selected by.
+/// The functions that set a selector.
 const SELECTOR_FUNCTIONS: [&str; 2] = ["fieldSelector", "labelSelector"];
 
-/// Whether it is a function that is only there with selectors.
+/// Returns whether a function requires selector support.
 pub(crate) fn needs_selectors(function: &str) -> bool {
     SELECTOR_FUNCTIONS.contains(&function)
 }
@@ -53,7 +53,7 @@ pub(crate) fn needs_selectors(function: &str) -> bool {
 /// The authorization decision returned to an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthorizerVerdict {
-    /// Whether it is allowed.
+    /// Whether the action is allowed.
     pub allowed: bool,
     /// The reason that the authorizer gives.
     pub reason: Str,
@@ -67,9 +67,9 @@ pub struct AuthorizerError(pub String);
 /// The attributes of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Question {
-    /// A service account to ask for, in place of who makes the request: its namespace and name.
+    /// The namespace and name of a service account to check instead of the requesting user.
     pub service_account: Option<(Str, Str)>,
-    /// A path that is no resource's; what follows is empty then.
+    /// A non-resource path. If set, the resource fields are empty.
     pub path: Option<Str>,
     /// The API group.
     pub group: Str,
@@ -89,7 +89,7 @@ pub struct Question {
     pub verb: Str,
 }
 
-/// A question that is being put together.
+/// An authorization check under construction.
 #[derive(Clone, Debug)]
 struct Asking {
     kind: &'static str,
@@ -108,7 +108,7 @@ impl Opaque for Asking {
     }
 }
 
-/// An answer.
+/// The result of an authorization check.
 #[derive(Clone, Debug, PartialEq)]
 struct Decision(Result<AuthorizerVerdict, AuthorizerError>);
 
@@ -142,7 +142,7 @@ pub fn resource_check(who: Arc<dyn Authorize>, question: Question) -> Value {
     Value::Opaque(Arc::new(Asking { kind: RESOURCE, who, question }))
 }
 
-/// What the text of a step adds to a question.
+/// A builder step that applies a string argument to a check.
 type Step = fn(&mut Question, Str) -> Result<(), String>;
 
 pub(super) fn add(library: &mut Library) {

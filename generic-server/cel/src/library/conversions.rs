@@ -13,7 +13,7 @@ use crate::{
 
 pub(super) fn add(library: &mut Library) {
     use Type::{Bool, Bytes, Double, Duration, Int, String, Timestamp, Uint};
-    /// A function, its result, and what it converts from.
+    /// A conversion function, its result type and its source types.
     type Row<'a> = (&'static str, Type, Call, &'a [(&'static str, Type)]);
     let rows: [Row<'_>; 8] = [
         ("bool", Bool, to_bool, &[("bool_to_bool", Bool), ("string_to_bool", String)]),
@@ -119,7 +119,7 @@ fn to_double(args: &[Value]) -> Result {
         Value::Int(i) => Ok(Value::Double(*i as f64)),
         Value::Uint(u) => Ok(Value::Double(*u as f64)),
         Value::String(s) => match s.parse::<f64>() {
-            // What is too large is no number, unless it is written so.
+            // Overflow is an error; infinity must be spelled out.
             Ok(d) if d.is_infinite() && s.bytes().any(|b| b.is_ascii_digit()) => Err(no_conversion(value, "double")),
             Ok(d) => Ok(Value::Double(d)),
             Err(_) => Err(no_conversion(value, "double")),
@@ -152,7 +152,7 @@ fn to_int(args: &[Value]) -> Result {
     })
 }
 
-/// Go's ParseInt in base 10.
+/// Parses like Go's ParseInt in base 10.
 fn parse_int(text: &str) -> Option<i64> {
     text.parse().ok()
 }
@@ -192,7 +192,7 @@ pub(crate) fn to_string(args: &[Value]) -> Result {
     })
 }
 
-/// The text of a boolean, a number, a duration or a timestamp.
+/// Formats a boolean, number, duration or timestamp.
 pub(super) fn plain_text(value: &Value) -> Option<String> {
     Some(match value {
         Value::Bool(b) => b.to_string(),
@@ -205,7 +205,7 @@ pub(super) fn plain_text(value: &Value) -> Option<String> {
     })
 }
 
-/// Go's shortest form of a float (its `%g`): with an exponent below 1e-4 and from 1e21 on.
+/// Formats a float in Go's shortest form (`%g`), with an exponent below 1e-4 and from 1e21 up.
 pub(super) fn double_text(d: f64) -> String {
     go_text::float(d)
 }

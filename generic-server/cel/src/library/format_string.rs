@@ -6,12 +6,12 @@ use crate::{
     value::{Error, Key, Result, Value, time},
 };
 
-/// Digits of a fraction that are written where no number is given.
+/// The default number of fractional digits.
 const DIGITS: usize = 6;
-/// The most digits of a fraction that may be asked for.
+/// The maximum number of fractional digits.
 const MAX_DIGITS: usize = 1000;
 
-/// Fills in a form.
+/// Expands a format string.
 pub(super) fn format(form: &str, items: &[Value]) -> Result<String> {
     let mut text = String::with_capacity(form.len());
     let mut chars = form.chars().peekable();
@@ -124,7 +124,7 @@ fn infinite(d: f64) -> String {
     }
 }
 
-/// Thousands are set apart with commas.
+/// Formats in fixed-point notation, with commas as thousands separators.
 fn fixed(d: f64, digits: usize) -> String {
     if !d.is_finite() {
         return infinite(d);
@@ -146,7 +146,7 @@ fn fixed(d: f64, digits: usize) -> String {
     grouped
 }
 
-/// `1.234568×10⁰³`
+/// Formats in scientific notation: `1.234568×10⁰³`.
 fn scientific(d: f64, digits: usize) -> String {
     if !d.is_finite() {
         return infinite(d);
@@ -161,7 +161,7 @@ fn scientific(d: f64, digits: usize) -> String {
     format!("{mantissa}×10{sign}{raised}")
 }
 
-/// A value as text; `inside` a list or map, texts are quoted and types are told.
+/// Formats a value as a string. When `inside` a list or map, strings are quoted and types are shown.
 fn string(item: &Value, inside: bool) -> Result<String> {
     Ok(match item {
         Value::Null => "null".into(),
@@ -203,8 +203,8 @@ fn map(of: &Value, keys: &[Key]) -> Result<String> {
     Ok(format!("{{{}}}", entries.join(", ")))
 }
 
-/// What is wrong with a form and the types of what it is filled with, and the number of the item that does not fit: checked when
-/// an expression is compiled.
+/// Validates a format string against its argument types at compile time. An error includes the index of the mismatched
+/// argument.
 pub(crate) fn check(form: &str, types: &[Type]) -> Result<(), (Option<usize>, Error)> {
     let of_form = |e| (None, e);
     let mut chars = form.chars().peekable();
@@ -231,7 +231,7 @@ fn unrecognized(verb: char) -> Error {
     unparsed(&format!("unrecognized formatting clause \"{verb}\""))
 }
 
-/// Some value of a type that says enough.
+/// Returns a sample value, if the type is specific enough.
 fn sample(of: &Type) -> Option<Value> {
     Some(match of {
         Type::Null => Value::Null,

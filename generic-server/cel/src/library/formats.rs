@@ -16,7 +16,7 @@ const TYPE: &str = "kubernetes.NamedFormat";
 #[derive(Clone, Copy, Debug)]
 struct Format {
     name: &'static str,
-    /// What is wrong with a text.
+    /// The validator, which returns a string's errors.
     check: fn(&str) -> Vec<String>,
 }
 
@@ -52,7 +52,7 @@ fn known(format: &str, text: &str, otherwise: &str) -> Vec<String> {
 
 pub(super) fn add(library: &mut Library) {
     let format = || Type::opaque(TYPE);
-    // Each function knows its format by its place in the table.
+    // Each function identifies its format by table index.
     macro_rules! formats {
         ($($place:literal),+) => {
             $(library.global(

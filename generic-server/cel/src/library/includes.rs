@@ -8,10 +8,10 @@ use crate::{
     value::{Error, Result, Value},
 };
 
-/// The most values that a device has, which bounds the cost of a call.
+/// The maximum number of values per device, which bounds the cost of a call.
 pub(crate) const MAX_VALUES: u64 = 48;
 
-/// The function, which only device selectors have.
+/// Returns the function, which is available only to device selectors.
 pub(crate) fn function() -> &'static Function {
     static INCLUDES: LazyLock<Function> = LazyLock::new(|| Function {
         overloads: vec![Overload {

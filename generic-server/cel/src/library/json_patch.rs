@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use super::{Function, Overload, args};
 use crate::{types::Type, value::Value};
 
-/// The functions, which only expressions that make JSON patches have.
+/// Returns the functions available only to JSON patch expressions.
 pub(crate) fn functions() -> [(&'static str, &'static Function); 1] {
     static ESCAPE: LazyLock<Function> = LazyLock::new(|| Function {
         overloads: vec![Overload {

@@ -11,7 +11,7 @@ use crate::{
 };
 
 const T: Type = Type::Param("T");
-/// The longest list that `lists.range` makes.
+/// The maximum length of a `lists.range` result.
 const MAX_RANGE: i64 = 1_000_000;
 
 pub(super) fn add(library: &mut Library) {
@@ -98,7 +98,7 @@ fn general(library: &mut Library) {
     });
 }
 
-/// The items of a list.
+/// Returns the items of a list.
 pub(super) fn items(list: &Value) -> Result<Vec<Value>> {
     list.items().ok_or_else(Error::no_overload)?.collect()
 }
@@ -184,7 +184,7 @@ fn flatten(list: &Value, depth: i64) -> Result {
     Ok(Value::list(flat))
 }
 
-/// The items without those that stood there before. Numbers, texts and booleans are looked up; others are compared.
+/// Removes duplicates, keeping the first. Numbers, strings and booleans use a set; other values are compared pairwise.
 fn distinct(list: &Value) -> Result {
     let mut seen = std::collections::BTreeSet::new();
     let mut others: Vec<Value> = Vec::new();

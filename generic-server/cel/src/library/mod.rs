@@ -25,28 +25,28 @@ use crate::{
     value::{Result, Value},
 };
 
-/// A function by its name.
+/// A named function.
 #[derive(Debug, Default)]
 pub(crate) struct Function {
     pub(crate) overloads: Vec<Overload>,
 }
 
-/// One way to call a function.
+/// One signature of a function.
 #[derive(Debug)]
 pub(crate) struct Overload {
-    /// Its name, which what it costs depends on.
+    /// The overload ID, which determines the cost.
     pub(crate) id: &'static str,
-    /// The first argument stands before the dot.
+    /// Whether the first argument is the receiver.
     pub(crate) member: bool,
     pub(crate) args: Vec<Type>,
     pub(crate) result: Type,
     pub(crate) call: Call,
 }
 
-/// What an overload does. It is given as many arguments as it has, of types that it declares or of types that are not known.
+/// An overload's implementation. It receives the declared number of arguments, each of the declared or an unknown type.
 pub(crate) type Call = fn(&[Value]) -> Result;
 
-/// All functions.
+/// Returns all functions.
 pub(crate) fn functions() -> &'static HashMap<&'static str, Function> {
     static FUNCTIONS: LazyLock<HashMap<&'static str, Function>> = LazyLock::new(|| {
         let mut library = Library(HashMap::new());
@@ -69,12 +69,12 @@ pub(crate) fn functions() -> &'static HashMap<&'static str, Function> {
     &FUNCTIONS
 }
 
-/// A function by name.
+/// Looks up a function by name.
 pub(crate) fn function(name: &str) -> Option<&'static Function> {
     functions().get(name)
 }
 
-/// Collects functions.
+/// A builder for the function table.
 struct Library(HashMap<&'static str, Function>);
 
 impl Library {
@@ -82,21 +82,21 @@ impl Library {
         self.0.entry(name).or_default().overloads.push(overload);
     }
 
-    /// `name(args)`
+    /// Adds a global overload: `name(args)`.
     fn global(&mut self, name: &'static str, id: &'static str, args: &[Type], result: Type, call: Call) {
         self.add(name, Overload { id, member: false, args: args.to_vec(), result, call });
     }
 
-    /// `first.name(rest)`
+    /// Adds a member overload: `first.name(rest)`.
     fn member(&mut self, name: &'static str, id: &'static str, args: &[Type], result: Type, call: Call) {
         self.add(name, Overload { id, member: true, args: args.to_vec(), result, call });
     }
 }
 
-/// Any type, the same wherever the name is the same.
+/// A type parameter; equal names bind to the same type.
 const A: Type = Type::Param("A");
 
-/// The arguments as they were declared. What does not fit is told as a missing overload.
+/// Destructures the declared arguments, reporting a mismatch as a missing overload.
 macro_rules! args {
     ($args:expr, $($pattern:pat),+ => $result:expr) => {
         match $args {

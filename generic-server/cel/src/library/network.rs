@@ -124,7 +124,7 @@ fn cidrs(library: &mut Library) {
         String,
         |a| args!(a, x => cidr_of(x).map(|c| Value::string(format!("{}/{}", c.ip, c.bits)))),
     );
-    // Upstream looks at what became of the text, and an error is no address.
+    // Upstream type-checks the parse result, and an error is not an address.
     let contains = |a: &[Value]| {
         args!(a, x, y => {
             let ip = ip_of(y).map_err(|_| Error::no_overload())?;
@@ -160,7 +160,7 @@ fn cidr_value(cidr: Cidr) -> Value {
     Value::Opaque(Arc::new(cidr))
 }
 
-/// The address that a value is or says.
+/// Converts an IP value or a string to an address.
 fn ip_of(value: &Value) -> Result<IpAddr> {
     match value {
         Value::String(s) => parse_ip(s).map_err(Error::Failed),
@@ -175,7 +175,7 @@ fn cidr_of(value: &Value) -> Result<Cidr> {
     }
 }
 
-/// `cidr()` of a text. Upstream says twice where it fails.
+/// Implements `cidr()` for a string. Upstream repeats the error prefix.
 fn string_to_cidr(text: &str) -> Result<Cidr> {
     parse_cidr(text)
         .map_err(|why| Error::Failed(format!("network address parse error during conversion from string: {why}")))

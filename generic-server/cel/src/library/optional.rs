@@ -64,7 +64,7 @@ fn indexes(library: &mut Library) {
     }
 }
 
-/// The index of what an optional holds.
+/// Indexes into an optional's value.
 fn strict(args: &[Value]) -> Result {
     args!(args, Value::Optional(of), by => match of {
         Some(of) => Ok(Value::some(index(&[of.as_ref().clone(), by.clone()])?)),
@@ -72,7 +72,7 @@ fn strict(args: &[Value]) -> Result {
     })
 }
 
-/// What stands at an index or key, if something does.
+/// Returns the element at an index or key as an optional.
 pub(crate) fn lenient(args: &[Value]) -> Result {
     let [of, by] = args else { return Err(Error::no_overload()) };
     let of = match of {
@@ -92,7 +92,7 @@ pub(crate) fn lenient(args: &[Value]) -> Result {
     entry.map_or_else(|| Ok(Value::none()), |value| value.map(Value::some))
 }
 
-/// Whether a value is what a field has that nobody has set.
+/// Returns whether a value is its type's zero value.
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null => true,

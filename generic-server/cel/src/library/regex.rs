@@ -32,7 +32,7 @@ pub(crate) fn compiled(pattern: &str) -> Result<Regex> {
     Regex::new(pattern).map_err(|e| Error::new(e.to_string()))
 }
 
-/// `matches`, `find` or `findAll`, with the pattern compiled.
+/// Runs `matches`, `find` or `findAll` with a compiled pattern.
 pub(crate) fn with(regex: &Regex, function: &str, args: &[Value]) -> Result {
     let Some(Value::String(text)) = args.first() else { return Err(Error::no_overload()) };
     let found = regex.inner();

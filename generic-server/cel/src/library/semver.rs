@@ -12,7 +12,7 @@ use crate::{
 
 const TYPE: &str = "kubernetes.Semver";
 
-/// A version, as expressions hold it.
+/// A version as a CEL value.
 #[derive(Clone, Debug)]
 struct Semver(Version);
 
@@ -73,7 +73,7 @@ fn read(args: &[Value]) -> Result<Result<Version, String>> {
     }
 }
 
-/// `v1.02` is `1.2.0`
+/// Normalizes a version: `v1.02` becomes `1.2.0`.
 fn normalized(text: &str) -> Result<String, String> {
     let text = text.strip_prefix('v').unwrap_or(text);
     let mut parts: Vec<String> = text.splitn(3, '.').map(without_zeros).collect();

@@ -39,7 +39,7 @@ pub(super) fn add(library: &mut Library) {
 
 fn order(library: &mut Library) {
     use Type::{Bool, Bytes, Double, Duration, Int, String, Timestamp, Uint};
-    /// The ends of the overloads' names, and the types.
+    /// The overload ID suffixes and operand types.
     const PAIRS: [(&str, Type, Type); 14] = [
         ("bool", Bool, Bool),
         ("int64", Int, Int),
@@ -76,7 +76,7 @@ fn order(library: &mut Library) {
     }
 }
 
-/// A name that is made once, when the library is.
+/// Leaks a name, which is built only once, with the library.
 pub(super) fn leaked(name: String) -> &'static str {
     Box::leak(name.into_boxed_str())
 }
@@ -227,7 +227,7 @@ fn containers(library: &mut Library) {
     );
 }
 
-/// A map with one more entry, given as key and value, or with all the entries of another map. What nobody else holds is not copied.
+/// Inserts a key and value, or all entries of another map. An unshared map is not copied.
 pub(crate) fn map_insert(into: Value, entry: &[Value]) -> Result {
     let Value::Map(mut map) = into else { return Err(Error::no_overload()) };
     match entry {
@@ -273,7 +273,7 @@ fn contains(args: &[Value]) -> Result {
     Ok(Value::Bool(Key::of(wanted).is_ok_and(|key| within.entry(&key).is_some())))
 }
 
-/// The number of an item, given as an integer of any kind.
+/// Converts an integer of any type to a list index.
 pub(crate) fn position(index: &Value) -> Result<i64> {
     match index {
         Value::Int(i) => Ok(*i),
@@ -283,7 +283,7 @@ pub(crate) fn position(index: &Value) -> Result<i64> {
     }
 }
 
-/// What stands at an index or a key.
+/// Returns the element at an index or key.
 pub(crate) fn index(args: &[Value]) -> Result {
     let [of, index] = args else { return Err(Error::no_overload()) };
     if of.items().is_some() {

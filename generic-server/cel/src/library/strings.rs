@@ -58,7 +58,7 @@ pub(super) fn add(library: &mut Library) {
     );
 }
 
-/// Unicode's white space, as Go's unicode.IsSpace has it.
+/// Returns whether a character is Unicode whitespace, like Go's unicode.IsSpace.
 fn is_space(c: char) -> bool {
     c.is_whitespace()
 }
@@ -75,7 +75,7 @@ fn char_at(args: &[Value]) -> Result {
     })
 }
 
-/// The byte where the code point of this number begins; the end for the number behind the last.
+/// Converts a code point index to a byte offset; one past the last maps to the end.
 fn byte_at(text: &str, code_point: i64) -> Option<usize> {
     let wanted = usize::try_from(code_point).ok()?;
     let starts = text.char_indices().map(|(i, _)| i).chain([text.len()]);
@@ -187,7 +187,7 @@ fn join(args: &[Value]) -> Result {
     Ok(Value::string(joined))
 }
 
-/// The text as a literal.
+/// Quotes a string as a literal.
 pub(super) fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

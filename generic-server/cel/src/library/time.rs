@@ -14,7 +14,7 @@ use crate::{
 
 const SECOND: i128 = 1_000_000_000;
 
-/// What a time tells of itself.
+/// An accessor for one component of a time.
 type Part = fn(Local) -> i64;
 
 pub(super) fn add(library: &mut Library) {
@@ -65,26 +65,26 @@ fn part(args: &[Value], part: Part) -> Result {
     }
 }
 
-/// What clocks and calendars show.
+/// A local date and time.
 #[derive(Clone, Copy)]
 struct Local {
     /// Days since 1970.
     days: i64,
-    /// Of the day.
+    /// Seconds since midnight.
     seconds: i64,
     nanos: u32,
 }
 
 impl Local {
     fn of(at: Timestamp, zone: &TimeZone) -> Result<Local> {
-        // What jiff has as a point in time ends a little earlier than the year 9999; no zone changes its offset then.
+        // The timestamp range of jiff ends shortly before the year 9999 does; no zone changes its offset in the gap.
         let within = at.seconds().clamp(Instant::MIN.as_second(), Instant::MAX.as_second());
         let instant = Instant::from_second(within).map_err(|_| overflow())?;
         let seconds = at.seconds() + i64::from(zone.to_offset(instant).seconds());
         Ok(Local { days: seconds.div_euclid(86_400), seconds: seconds.rem_euclid(86_400), nanos: at.nanos() })
     }
 
-    /// The year, the month and the day of the month, both from 1, in the Gregorian calendar (Hinnant's days-to-civil).
+    /// Returns the Gregorian year and the 1-based month and day (Hinnant's days-to-civil).
     fn date(self) -> (i64, i64, i64) {
         let days = self.days + 719_468;
         let era = days.div_euclid(146_097);
@@ -97,7 +97,7 @@ impl Local {
         (era * 400 + year_of_era + next, month, day)
     }
 
-    /// The day of the year, from 0.
+    /// Returns the 0-based day of the year.
     fn day_of_year(self) -> i64 {
         const BEFORE: [i64; 12] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
         let (year, month, day) = self.date();
@@ -105,13 +105,13 @@ impl Local {
         BEFORE[month as usize - 1] + day - 1 + i64::from(leap && month > 2)
     }
 
-    /// The day of the week; Sunday is 0.
+    /// Returns the day of the week; Sunday is 0.
     fn weekday(self) -> i64 {
         (self.days + 4).rem_euclid(7)
     }
 }
 
-/// A zone of the tz database, or an offset: `+05:30`, `-02:00`.
+/// Parses a tz database name or an offset: `+05:30`, `-02:00`.
 fn zone(name: &str) -> Result<TimeZone> {
     let unknown = || Error::Failed(format!("unknown time zone {name}"));
     if let Some((hours, minutes)) = name.split_once(':') {

@@ -15,7 +15,7 @@ use crate::{
 
 const TYPE: &str = "kubernetes.URL";
 
-/// An absolute URI or an absolute path, in its parts.
+/// A parsed absolute URI or absolute path.
 #[derive(Debug, PartialEq)]
 struct Url {
     scheme: String,
@@ -78,12 +78,12 @@ fn part(args: &[Value], part: fn(&Url) -> String) -> Result {
     args!(args, of => of.opaque::<Url>().map(|u| Value::string(part(u))).ok_or_else(Error::no_overload))
 }
 
-/// Why a text is no URL of a request, which is an absolute one, or an absolute path.
+/// Returns an error unless the string is a request URL: an absolute URL or an absolute path.
 pub(super) fn fault(text: &str) -> Option<String> {
     GoUrl::parse_request_uri(text).err().map(|why| format!("parse {}: {why}", quote(text)))
 }
 
-/// Reads a URL as upstream does: as a request's, and then with its fragment told apart.
+/// Parses a URL as upstream does: first as a request URL, then again to separate the fragment.
 fn parse(text: &str) -> Result<Url, String> {
     fault(text).map_or(Ok(()), Err)?;
     let url = GoUrl::parse(text).map_err(|why| format!("parse {}: {why}", quote(text)))?;

@@ -7,11 +7,11 @@ use super::source::Offset;
 /// A syntax tree node. Its ID indexes the type checker's tables.
 #[derive(Clone, Debug)]
 pub struct Expr {
-    /// Unique in its expression.
+    /// The node ID, unique within the expression.
     pub id: u32,
-    /// Where it stands: of an operator or a call the operator or the parenthesis, else the beginning.
+    /// The source offset: of the operator, of a call's parenthesis, or otherwise of the node's start.
     pub at: Offset,
-    /// What it is.
+    /// The kind of node.
     pub kind: ExprKind,
 }
 
@@ -32,7 +32,7 @@ pub enum ExprKind {
     Map(Vec<MapEntry>),
     /// `Type{…}`
     Struct(Box<Struct>),
-    /// What macros make.
+    /// A comprehension, produced by macros.
     Fold(Box<Fold>),
 }
 
@@ -58,42 +58,42 @@ pub enum Literal {
 /// `operand.field`, `has(operand.field)`
 #[derive(Clone, Debug)]
 pub struct Select {
-    /// What has the field.
+    /// The expression selected from.
     pub operand: Expr,
-    /// Its name.
+    /// The field name.
     pub field: Str,
-    /// Only whether it is there (`has`).
+    /// Whether this is only a presence test (`has`).
     pub test: bool,
 }
 
 /// A function call by name. Operators use the names in `operator`.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Its name.
+    /// The function name.
     pub function: Str,
-    /// What stands before the dot.
+    /// The receiver.
     pub target: Option<Expr>,
-    /// What stands in the parentheses.
+    /// The arguments.
     pub args: Vec<Expr>,
 }
 
 /// An item of a list.
 #[derive(Clone, Debug)]
 pub struct Item {
-    /// Its value.
+    /// The value.
     pub value: Expr,
-    /// `?value`: left out where it is none.
+    /// Whether this is `?value`, omitted if the optional is empty.
     pub optional: bool,
 }
 
 /// An entry of a map.
 #[derive(Clone, Debug)]
 pub struct MapEntry {
-    /// Its key.
+    /// The key.
     pub key: Expr,
-    /// Its value.
+    /// The value.
     pub value: Expr,
-    /// `?key: value`: left out where it is none.
+    /// Whether this is `?key: value`, omitted if the optional is empty.
     pub optional: bool,
 }
 
@@ -109,39 +109,39 @@ pub struct Struct {
 /// A field of a struct.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Where it stands.
+    /// The source offset.
     pub at: Offset,
-    /// Its name.
+    /// The field name.
     pub name: Str,
-    /// Its value.
+    /// The value.
     pub value: Expr,
-    /// `?name: value`: left out where it is none.
+    /// Whether this is `?name: value`, omitted if the optional is empty.
     pub optional: bool,
 }
 
 /// A comprehension, which iterates over a range with an accumulator.
 #[derive(Clone, Debug)]
 pub struct Fold {
-    /// What is gone over.
+    /// The iteration range.
     pub range: Expr,
-    /// The name of the item, or of the key.
+    /// The variable bound to the item or key.
     pub var: Str,
-    /// With two names: the second, of the value; the first is the index or key then.
+    /// The value variable in the two-variable form, where the first is the index or key.
     pub var2: Option<Str>,
     /// The accumulator's name.
     pub accu: Str,
-    /// Its first value.
+    /// The accumulator's initial value.
     pub init: Expr,
-    /// Goes on while this holds.
+    /// The loop condition.
     pub condition: Expr,
     /// The accumulator's next value.
     pub step: Expr,
-    /// The value of the whole.
+    /// The result expression.
     pub result: Expr,
 }
 
 impl Fold {
-    /// Whether it only gives a name to a value (nothing is gone over).
+    /// Returns whether the fold only binds a name, without iterating.
     pub(crate) fn is_bind(&self) -> bool {
         matches!(&self.range.kind, ExprKind::List(items) if items.is_empty())
             && matches!(self.condition.kind, ExprKind::Literal(Literal::Bool(false)))

@@ -8,18 +8,18 @@ use super::{
     source::Offset,
 };
 
-/// The accumulator's name; no expression can write it.
+/// The accumulator's name, which expressions cannot spell.
 const ACCU: &str = "@result";
-/// Stands for the range of a fold that only binds a name.
+/// The placeholder iteration variable of a fold that only binds a name.
 const UNUSED: &str = "#unused";
 const OPTIONAL: &str = "@__optMap_input__";
 const SORTED: &str = "@__sortBy_input__";
 
-/// What makes the accumulator's next value, given the place and the accumulator.
+/// A callback that builds the accumulator's next value from its current one.
 type Step<'a> = &'a dyn Fn(&mut Parser, Expr) -> Expr;
 
 impl Parser {
-    /// `function(args)`
+    /// Expands `function(args)`.
     pub(super) fn expand_function(&mut self, at: Offset, function: Str, args: Vec<Expr>) -> Expr {
         if function != "has" || args.len() != 1 {
             return self.call(at, function, args);
@@ -37,7 +37,7 @@ impl Parser {
         }
     }
 
-    /// `target.function(args)`
+    /// Expands `target.function(args)`.
     pub(super) fn expand_method(&mut self, at: Offset, function: Str, target: Expr, args: Vec<Expr>) -> Expr {
         let is_cel = matches!(&target.kind, ExprKind::Ident(name) if name.as_str() == "cel");
         if self.bindings && is_cel && function.as_str() == "bind" && args.len() == 3 {
@@ -76,7 +76,7 @@ impl Parser {
         self.expand(at, &function, Loop { range: target, var, var2: names.next() }, rest)
     }
 
-    /// `cel.bind(name, value, within)`
+    /// Expands `cel.bind(name, value, within)`.
     fn expand_bind(&mut self, at: Offset, mut args: Vec<Expr>) -> Expr {
         let within = args.remove(2);
         let value = args.remove(1);
@@ -154,7 +154,7 @@ impl Parser {
         self.fold(at, over, init, condition, step, result)
     }
 
-    /// The next accumulator, or the same one where the filter says no.
+    /// Builds the loop step, which leaves the accumulator unchanged if the filter is false.
     fn step(&mut self, at: Offset, filter: Option<Expr>, next: Step<'_>) -> Expr {
         let accu = self.accu(at);
         let step = next(self, accu);
@@ -167,7 +167,7 @@ impl Parser {
         }
     }
 
-    /// A list of what the items become.
+    /// Builds a fold that maps items into a list.
     fn collect(&mut self, at: Offset, over: Loop, filter: Option<Expr>, item: Expr) -> Expr {
         let init = self.node(at, ExprKind::List(Vec::new()));
         let condition = self.literal(at, Literal::Bool(true));
@@ -177,7 +177,7 @@ impl Parser {
         self.fold(at, over, init, condition, step, result)
     }
 
-    /// A map of what the items become: a key and a value, or a map of one entry.
+    /// Builds a fold that maps items into a map. Each yields a key and value, or a single-entry map.
     fn gather(&mut self, at: Offset, over: Loop, filter: Option<Expr>, entry: Vec<Expr>) -> Expr {
         let init = self.node(at, ExprKind::Map(Vec::<MapEntry>::new()));
         let condition = self.literal(at, Literal::Bool(true));
@@ -189,7 +189,7 @@ impl Parser {
         self.fold(at, over, init, condition, step, result)
     }
 
-    /// Gives a name to a value within an expression.
+    /// Binds a name to a value within an expression.
     fn bind(&mut self, at: Offset, name: Str, value: Expr, within: Expr) -> Expr {
         let range = self.node(at, ExprKind::List(Vec::new()));
         let condition = self.literal(at, Literal::Bool(false));
@@ -207,7 +207,7 @@ impl Parser {
         self.node(at, ExprKind::Fold(Box::new(fold)))
     }
 
-    /// Differs: upstream writes the optional twice, which doubles the work with each level of nesting; here it gets a name.
+    /// Differs: upstream expands the optional twice, doubling the work per nesting level; here it is bound to a name.
     fn opt_map(&mut self, at: Offset, over: Loop, mapped: Expr, wrap: bool) -> Expr {
         let optional = self.ident(at, OPTIONAL);
         let has = self.method(at, "hasValue", optional, Vec::new());
@@ -239,7 +239,7 @@ impl Parser {
     }
 }
 
-/// What is gone over, and the names of what is found there.
+/// An iteration range and its variable names.
 struct Loop {
     range: Expr,
     var: Str,

@@ -12,11 +12,11 @@ use super::{
     token::{Token, TokenKind, tokens},
 };
 
-/// Code points that an expression may have.
+/// The maximum expression length, in code points.
 const MAX_CODE_POINTS: usize = 100_000;
-/// How deep expressions nest, and how many operators of one rank follow each other.
+/// The limit on nesting depth and on chained operators of equal precedence.
 const DEEPEST: usize = 250;
-/// What an operand may begin with, as syntax errors tell it.
+/// The tokens that can start an operand, as listed in syntax errors.
 const OPERAND: &str =
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
 
@@ -25,7 +25,7 @@ const OPERAND: &str =
 pub struct Parsed {
     /// The root.
     pub expr: Expr,
-    /// One more than the highest number of a node.
+    /// The highest node ID plus one.
     pub nodes: u32,
 }
 
@@ -34,7 +34,7 @@ pub fn parse(text: &str) -> Result<Parsed, Issues> {
     parse_with(text, false)
 }
 
-/// Reads an expression, with the macro `cel.bind` or without it.
+/// Parses an expression, optionally with the `cel.bind` macro.
 pub(crate) fn parse_with(text: &str, bindings: bool) -> Result<Parsed, Issues> {
     let length = text.chars().count();
     if length > MAX_CODE_POINTS {
@@ -51,7 +51,7 @@ pub(crate) fn parse_with(text: &str, bindings: bool) -> Result<Parsed, Issues> {
     }
 }
 
-/// The syntax error has been noted; reading ends.
+/// A signal to stop parsing after a syntax error has been recorded.
 pub(super) struct Stop;
 
 pub(super) type Result<T, E = Stop> = std::result::Result<T, E>;
@@ -62,9 +62,9 @@ pub(super) struct Parser {
     nodes: u32,
     depth: usize,
     issues: Vec<Issue>,
-    /// What is still to come, the innermost last: closing brackets and colons.
+    /// The pending closing brackets and colons, innermost last.
     open: Vec<&'static str>,
-    /// What errors say might have come where the next operand begins.
+    /// The tokens that errors list as expected at the next operand.
     wanted: &'static str,
     /// Whether `cel.bind` is a macro.
     pub(super) bindings: bool,
@@ -75,7 +75,7 @@ impl Parser {
         let expr = self.expr()?;
         let token = self.token();
         if token.kind != TokenKind::End {
-            // One token too many could be passed over, more of them cannot.
+            // One extra token can be skipped, but no more.
             let is_one = self.tokens.get(self.at + 1).is_none_or(|next| next.kind == TokenKind::End);
             let what = if is_one { "extraneous" } else { "mismatched" };
             return self.stop(token.at, format!("Syntax error: {what} input '{}' expecting <EOF>", token.text));
@@ -145,8 +145,8 @@ impl Parser {
         self.stop(token.at, message)
     }
 
-    /// [`Parser::expect`] of what is open; one token too many is passed over, and a parenthesis that has been forgotten is taken as
-    /// read. `expected`: what errors say might have come.
+    /// Like [`Parser::expect`], for a pending delimiter. Recovers from one extra token or a missing parenthesis.
+    /// `expected` lists the tokens for error messages.
     fn close(&mut self, symbol: &str, expected: &str) -> Result<Offset> {
         self.open.pop();
         if let Some(at) = self.take(symbol) {
@@ -170,7 +170,7 @@ impl Parser {
         self.expect(symbol)
     }
 
-    /// Passes over a token that nothing can begin with, if what closes comes right after it.
+    /// Skips a token that cannot start anything, if the closing delimiter follows it.
     fn skip_before(&mut self, close: &str, expected: &str) {
         let token = self.token();
         if !self.begins_operand(self.at) && !self.is("?") && !self.is(close) && self.is_symbol(self.at + 1, close) {
@@ -183,7 +183,7 @@ impl Parser {
         self.tokens.get(at).is_some_and(|token| token.kind == TokenKind::Symbol && token.text == symbol)
     }
 
-    /// Whether an operand may begin with the token at this place.
+    /// Returns whether the token at this index can start an operand.
     fn begins_operand(&self, at: usize) -> bool {
         let Some(token) = self.tokens.get(at) else { return false };
         match token.kind {
@@ -194,7 +194,7 @@ impl Parser {
         }
     }
 
-    /// Refuses an end behind the comma of an item, and a comma behind that.
+    /// Rejects end of input or a second comma after an item's comma.
     fn expect_more(&mut self, close: &str, has_items: bool) -> Result<()> {
         if has_items && (self.token().kind == TokenKind::End || self.is(",")) {
             self.expect(close)?;
@@ -202,7 +202,7 @@ impl Parser {
         Ok(())
     }
 
-    /// The colon, which may have been forgotten before an operand.
+    /// Expects a colon, recovering if it is missing before an operand.
     fn expect_colon(&mut self) -> Result<Offset> {
         let token = self.token();
         if self.is(":") || !self.begins_operand(self.at) || self.is_symbol(self.at + 1, ":") {
@@ -218,7 +218,7 @@ impl Parser {
         Err(Stop)
     }
 
-    /// Every level of nesting, and every further operator of a chain, counts.
+    /// Enforces the depth limit. Each nesting level and each chained operator counts.
     fn deeper(&mut self, levels: usize) -> Result<()> {
         self.depth += levels;
         if self.depth > DEEPEST {

@@ -5,15 +5,15 @@ use std::fmt::{self, Write};
 /// A source position, in code points from the start.
 pub type Offset = u32;
 
-/// At most this many issues are told.
+/// The maximum number of issues reported.
 const SHOWN: usize = 100;
 
 /// A compile error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issue {
-    /// Where.
+    /// The source offset.
     pub at: Offset,
-    /// What, in upstream's words.
+    /// The message, matching upstream's.
     pub message: String,
 }
 
@@ -39,7 +39,7 @@ impl Issues {
         Issues { text: text.to_owned(), issues }
     }
 
-    /// The issues in the order of their places.
+    /// Iterates over the issues in source order.
     pub fn iter(&self) -> impl Iterator<Item = &Issue> {
         self.issues.iter()
     }
@@ -52,7 +52,7 @@ impl fmt::Display for Issues {
                 f.write_char('\n')?;
             }
             if self.text.is_empty() {
-                write!(f, "ERROR: <input>:1:0: {}", issue.message)?; // there is no line that could be shown
+                write!(f, "ERROR: <input>:1:0: {}", issue.message)?; // there is no source line to show
                 continue;
             }
             let (line, column, text) = place(&self.text, issue.at);
@@ -70,7 +70,7 @@ impl fmt::Display for Issues {
     }
 }
 
-/// The line (from 1), the column (from 0) and the line's text.
+/// Returns the 1-based line, the 0-based column and the line's text.
 fn place(text: &str, at: Offset) -> (usize, usize, &str) {
     let mut left = at as usize;
     let mut number = 0;

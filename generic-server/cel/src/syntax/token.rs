@@ -4,7 +4,7 @@ use apimachinery::Str;
 
 use super::source::{Issue, Offset};
 
-/// A token and where it begins.
+/// A token and its start offset.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Token {
     pub(super) at: Offset,
@@ -12,12 +12,12 @@ pub(super) struct Token {
     pub(super) text: Str,
 }
 
-/// What a token is. Operators and brackets are known by their text.
+/// The kind of a token. Operators and brackets are identified by their text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TokenKind {
     Symbol,
     Ident,
-    /// `` `with-dash` ``, with the ticks: names that Kubernetes does not take
+    /// A backquoted name such as `` `with-dash` ``, which Kubernetes does not accept.
     Quoted,
     /// `true`, `false`, `null`, `in`
     Keyword,
@@ -29,13 +29,13 @@ pub(super) enum TokenKind {
     End,
 }
 
-/// Those of two characters first.
+/// The symbols, two-character ones first.
 const SYMBOLS: [&str; 24] = [
     "==", "!=", "<=", ">=", "&&", "||", "<", ">", "[", "]", "{", "}", "(", ")", ".", ",", "-", "!", "?", ":", "+", "*",
     "/", "%",
 ];
 
-/// Words that no variable can have for a name.
+/// Reserved words, which cannot name a variable.
 const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -65,7 +65,7 @@ pub fn is_reserved(word: &str) -> bool {
     RESERVED.contains(&word)
 }
 
-/// The tokens, the last one `End`; what is none is noted and left out.
+/// Tokenizes the source, ending with `End`. Invalid input is reported and skipped.
 pub(super) fn tokens(text: &str, issues: &mut Vec<Issue>) -> Vec<Token> {
     let mut lexer = Lexer { chars: text.chars().collect(), at: 0 };
     let mut found = Vec::new();
@@ -134,7 +134,7 @@ impl Lexer {
                 self.at += symbol.len();
                 Some((TokenKind::Symbol, Str::new_static(symbol)))
             }
-            // A token that is cut short is told with the character that it breaks off at.
+            // An incomplete token is reported with the character that interrupts it.
             None => {
                 let begun = usize::from(matches!(c, '=' | '&' | '|'));
                 self.at = (self.at + 1 + begun).min(self.chars.len());
@@ -205,14 +205,14 @@ impl Lexer {
         Some((TokenKind::Quoted, self.taken(from)))
     }
 
-    /// The letters before a string's quote, if a string begins here.
+    /// Returns the length of the prefix before the quote, if a string starts here.
     fn string_prefix(&self) -> Option<usize> {
         let letters = (0..2).take_while(|&i| matches!(self.peek(i), 'r' | 'R' | 'b' | 'B')).count();
         let same = letters == 2 && self.peek(0).eq_ignore_ascii_case(&self.peek(1));
         (matches!(self.peek(letters), '"' | '\'') && !same).then_some(letters)
     }
 
-    /// The token's text is the literal as written, from the prefix to the last quote.
+    /// Lexes a string. The token's text is the literal as written, from the prefix to the closing quote.
     fn string(&mut self, prefix: usize) -> Option<(TokenKind, Str)> {
         let from = self.at;
         let letters: String = self.chars[from..from + prefix].iter().collect();
@@ -244,7 +244,7 @@ impl Lexer {
             }
         }
         if width == 3 {
-            // Two quotes are a string as well.
+            // Two quotes alone form an empty string.
             self.at = from + prefix + 2;
             return Some((kind, self.taken(from)));
         }
@@ -252,7 +252,7 @@ impl Lexer {
         None
     }
 
-    /// Where the escape sequence that begins here ends; `Err`: behind the character that does not belong to it.
+    /// Returns the end of the escape sequence that starts here, or `Err` with the offset after the invalid character.
     fn escape(&self) -> Result<usize, usize> {
         let (radix, digits) = match self.peek(1) {
             'a' | 'b' | 'f' | 'n' | 'r' | 't' | 'v' | '\\' | '\'' | '"' | '`' | '?' => (0, 0),
@@ -267,7 +267,7 @@ impl Lexer {
     }
 }
 
-/// The value of a string or bytes literal, as written. `Err`: why it is none.
+/// Decodes a string or bytes literal. `Err` holds the reason it is invalid.
 pub(super) fn unescape(written: &str, bytes: bool) -> Result<Vec<u8>, &'static str> {
     let start = written.find(['"', '\'']).expect("a literal has quotes");
     let raw = written[..start].contains(['r', 'R']);

@@ -10,9 +10,9 @@ use apimachinery::{
 use super::Type;
 use crate::syntax::is_reserved;
 
-/// What requests may have at most, in bytes: what bounds all that a schema does not.
+/// The maximum request size in bytes, which bounds whatever a schema leaves unbounded.
 const MAX_REQUEST: u64 = 3 * 1024 * 1024;
-/// The smallest serialised forms, in bytes.
+/// The minimum serialized sizes, in bytes.
 const MIN_STRING: u64 = 2;
 const MIN_CONTAINER: u64 = 2;
 const MIN_BOOL: u64 = 4;
@@ -20,7 +20,7 @@ const MIN_NUMBER: u64 = 1;
 const MIN_DURATION: u64 = 3;
 const DATE: u64 = 12;
 const MIN_DATE_TIME: u64 = 21;
-/// The largest serialised forms of formats, in bytes.
+/// The maximum serialized sizes of formats, in bytes.
 const MAX_DURATION: u64 = 32;
 const MAX_DATE_TIME: u64 = 32;
 
@@ -28,25 +28,25 @@ const MAX_DATE_TIME: u64 = 32;
 #[derive(Clone, Debug)]
 pub struct Decl {
     name: Str,
-    /// What it is.
+    /// The kind of value.
     pub kind: DeclKind,
-    /// The most elements, characters or bytes that it can have.
+    /// The maximum number of elements, characters or bytes.
     pub max_elements: u64,
     min_size: u64,
-    /// `null` is a value of it.
+    /// Whether `null` is allowed.
     pub nullable: bool,
-    /// Of a list: how its items are told apart.
+    /// For a list, how its items are identified.
     pub list_type: ListType,
-    /// Of a map: its keys can also be written as names of fields are, escaped.
+    /// For a map, whether keys can also be written as escaped field names.
     pub(crate) escaped_keys: bool,
-    /// Of an object: more fields, but for those that have the name of an own one.
+    /// For an object, inherited fields, which its own fields shadow.
     base: Option<Arc<Decl>>,
 }
 
 /// The kind of a declared value.
 #[derive(Clone, Debug)]
 pub enum DeclKind {
-    /// Anything: what the JSON says.
+    /// Any value, typed by its JSON.
     Dyn,
     /// An integer or a string.
     IntOrString,
@@ -56,34 +56,34 @@ pub enum DeclKind {
     Int,
     /// A number.
     Double,
-    /// Text.
+    /// A string.
     String,
-    /// Base64.
+    /// Base64-encoded bytes.
     Bytes,
-    /// A span of time.
+    /// A duration.
     Duration,
-    /// A day.
+    /// A date.
     Date,
-    /// A point in time.
+    /// A timestamp.
     DateTime,
     /// A list.
     List(Arc<Decl>),
-    /// An object whose keys are data.
+    /// An object with arbitrary keys.
     Map(Arc<Decl>),
     /// An object whose fields are known, sorted by name.
     Object(Vec<FieldDecl>),
-    /// Of no document: what an expression of this type gives.
+    /// The result of an expression of this type, rather than document data.
     Made(Type),
 }
 
 /// A field of an object.
 #[derive(Clone, Debug)]
 pub struct FieldDecl {
-    /// Its name in expressions.
+    /// The field name in expressions.
     pub name: Str,
-    /// Its name in JSON.
+    /// The field name in JSON.
     pub json: Str,
-    /// Its shape.
+    /// The field's declaration.
     pub decl: Arc<Decl>,
 }
 
@@ -101,17 +101,17 @@ impl Decl {
         }
     }
 
-    /// Anything, of any size.
+    /// Declares a value of any type and size.
     pub fn dynamic() -> Decl {
         Decl { max_elements: u64::MAX, nullable: true, ..Decl::new(DeclKind::Dyn, MIN_NUMBER, 0) }
     }
 
-    /// Text.
+    /// Declares a string.
     pub fn string() -> Decl {
         Decl::new(DeclKind::String, MIN_STRING, MAX_REQUEST - 2)
     }
 
-    /// What is known of the values of an expression of this type, where others use them.
+    /// Declares the result of an expression of this type, for use in other expressions.
     pub fn of_type(of: &Type) -> Decl {
         match of {
             Type::Bool => Decl::new(DeclKind::Bool, MIN_BOOL, 0),
@@ -132,34 +132,34 @@ impl Decl {
         }
     }
 
-    /// A point in time.
+    /// Declares a timestamp.
     pub fn timestamp() -> Decl {
         Decl::new(DeclKind::DateTime, MIN_DATE_TIME, MAX_DATE_TIME)
     }
 
-    /// An integer.
+    /// Declares an integer.
     pub fn int() -> Decl {
         Decl::of_type(&Type::Int)
     }
 
-    /// A boolean.
+    /// Declares a boolean.
     pub fn bool() -> Decl {
         Decl::of_type(&Type::Bool)
     }
 
-    /// A list of any length.
+    /// Declares a list of any length.
     pub fn list_of(items: Decl) -> Decl {
         let most = (MAX_REQUEST - 2) / (items.min_size + 1);
         Decl::new(DeclKind::List(Arc::new(items)), MIN_CONTAINER, most)
     }
 
-    /// An object of any size whose keys are data.
+    /// Declares a map of any size.
     pub fn map_of(values: Decl) -> Decl {
         let most = (MAX_REQUEST - 2) / (values.min_size + 6);
         Decl::new(DeclKind::Map(Arc::new(values)), MIN_CONTAINER, most)
     }
 
-    /// The same, whose keys, and those of what it holds, can also be written as names of fields are: `claims.a__dot__b`.
+    /// Allows keys, including nested ones, to be written as escaped field names: `claims.a__dot__b`.
     #[must_use]
     pub fn with_escaped_keys(mut self) -> Decl {
         self.escaped_keys = true;
@@ -169,7 +169,7 @@ impl Decl {
         self
     }
 
-    /// An object with these fields.
+    /// Declares an object with these fields.
     pub fn object(name: &str, fields: Vec<(&str, Arc<Decl>)>) -> Decl {
         let mut fields: Vec<_> = fields
             .into_iter()
@@ -183,10 +183,10 @@ impl Decl {
         Decl { name: name.into(), ..Decl::new(DeclKind::Object(fields), MIN_CONTAINER, 0) }
     }
 
-    /// The object with one more field, which hides one of the same name. Many fields come one by one at little cost each: as
-    /// many as there are already are joined with the new ones, larger numbers stay in a base of their own.
+    /// Returns the object with an added field, which shadows any of the same name. Repeated calls are cheap: existing
+    /// layers no larger than the new one are merged into it, and larger ones remain as its base.
     ///
-    /// A name that expressions cannot spell changes nothing.
+    /// A name that expressions cannot spell is ignored.
     pub fn with_field(self: &Arc<Decl>, name: &str, decl: Arc<Decl>) -> Arc<Decl> {
         let Some(escaped) = escape(name) else { return self.clone() };
         let mut own = vec![FieldDecl { name: escaped.into_owned().into(), json: name.into(), decl }];
@@ -201,7 +201,8 @@ impl Decl {
         Arc::new(Decl { name: self.name.clone(), base, ..Decl::new(DeclKind::Object(own), MIN_CONTAINER, 0) })
     }
 
-    /// What a schema promises; `None` for what expressions cannot see. `root`: a whole object, which has a kind and a name.
+    /// Converts a schema, or returns `None` if expressions cannot access it. `root` marks a whole object, which has a
+    /// kind and a name.
     pub fn of_schema(schema: &Schema, root: bool, name: &str) -> Option<Decl> {
         let schema = schema.resolve();
         let limits = schema.validation.as_deref();
@@ -234,17 +235,17 @@ impl Decl {
         Some(decl)
     }
 
-    /// The name of an object's type.
+    /// Returns an object's type name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The smallest serialised form, in bytes.
+    /// Returns the minimum serialized size, in bytes.
     pub fn min_size(&self) -> u64 {
         self.min_size
     }
 
-    /// The type of expressions that have such a value.
+    /// Returns the corresponding CEL type.
     pub fn to_type(self: &Arc<Decl>) -> Type {
         match &self.kind {
             DeclKind::Dyn | DeclKind::IntOrString => Type::Dyn,
@@ -262,7 +263,7 @@ impl Decl {
         }
     }
 
-    /// An object's field, by its name in expressions. Reserved names that can be read as a field's are known as they are, too.
+    /// Looks up a field by its name in expressions. Reserved words that parse as field names also match unescaped.
     pub fn field(&self, name: &str) -> Option<&FieldDecl> {
         self.find(name).or_else(|| if is_reserved(name) { self.find(&format!("__{name}__")) } else { None })
     }
@@ -278,12 +279,12 @@ impl Decl {
         }
     }
 
-    /// An object's field, by its name in JSON.
+    /// Looks up a field by its JSON name.
     pub(crate) fn field_of(&self, json: &str) -> Option<&FieldDecl> {
         self.find(&escape(json)?)
     }
 
-    /// What stands at the end of a path below: fields, `@items`, `@keys`, `@values`.
+    /// Returns the declaration at a path of fields, `@items`, `@keys` and `@values`.
     pub fn at(&self, path: &[Str]) -> Option<&Decl> {
         let mut here = self;
         for step in path {
@@ -298,7 +299,7 @@ impl Decl {
     }
 }
 
-/// Fields of two lists that are sorted by name; of those with one name the new one.
+/// Merges two field lists sorted by name. The new field wins on a conflict.
 fn joined(old: &[FieldDecl], new: Vec<FieldDecl>) -> Vec<FieldDecl> {
     let mut all = Vec::with_capacity(old.len() + new.len());
     let mut old = old.iter().peekable();
@@ -313,7 +314,7 @@ fn joined(old: &[FieldDecl], new: Vec<FieldDecl>) -> Vec<FieldDecl> {
     all
 }
 
-/// Keys of maps are text of any length.
+/// Returns the declaration of map keys: strings of any length.
 fn key_decl() -> &'static Decl {
     static KEY: std::sync::LazyLock<Decl> = std::sync::LazyLock::new(|| Decl::new(DeclKind::String, MIN_STRING, 0));
     &KEY
@@ -323,7 +324,7 @@ fn not_negative(n: i64) -> u64 {
     u64::try_from(n).unwrap_or(0)
 }
 
-/// `maxLength` counts code points, of four bytes at most.
+/// Returns the maximum string size. `maxLength` counts code points of up to four bytes.
 fn max_text(schema: &Schema, otherwise: u64) -> u64 {
     let max = schema.validation.as_deref().and_then(|v| v.max_length);
     max.map_or(otherwise, |n| not_negative(n).saturating_mul(4))
@@ -406,7 +407,7 @@ pub fn escape(name: &str) -> Option<Cow<'_, str>> {
     Some(Cow::Owned(escaped.replace('.', "__dot__").replace('-', "__dash__").replace('/', "__slash__")))
 }
 
-/// The key that an escaped name stands for; `None` if it is none.
+/// Converts an escaped name to its key. Returns `None` if it is invalid.
 pub(crate) fn unescape(name: &str) -> Option<String> {
     let (mut out, mut rest) = (String::new(), name);
     while let Some(start) = rest.find("__") {

@@ -10,9 +10,9 @@ use decl::Decl;
 /// A CEL type.
 #[derive(Clone, Debug)]
 pub enum Type {
-    /// Anything; what is done with it is checked when it is evaluated.
+    /// Any type, checked at run time.
     Dyn,
-    /// What stands where an error has been told.
+    /// A placeholder for a node with a reported error.
     Error,
     /// `null`
     Null,
@@ -38,13 +38,13 @@ pub enum Type {
     Map(Arc<(Type, Type)>),
     /// An object with known fields.
     Object(Arc<Decl>),
-    /// A type of a library, with its name and parameters: `kubernetes.Quantity`, `optional_type(T)`.
+    /// A library type, with its name and parameters: `kubernetes.Quantity`, `optional_type(T)`.
     Opaque(Str, Arc<[Type]>),
     /// The type of a type.
     Type(Arc<Type>),
-    /// In declarations of functions: any type, the same wherever the name is the same.
+    /// A type parameter in a function declaration; equal names bind to the same type.
     Param(&'static str),
-    /// While checking: not known yet.
+    /// A type variable, used during checking.
     Var(u32),
 }
 
@@ -52,27 +52,27 @@ pub enum Type {
 pub(crate) const OPTIONAL: &str = "optional_type";
 
 impl Type {
-    /// `list(item)`
+    /// Returns `list(item)`.
     pub fn list(item: Type) -> Type {
         Type::List(Arc::new(item))
     }
 
-    /// `map(key, value)`
+    /// Returns `map(key, value)`.
     pub fn map(key: Type, value: Type) -> Type {
         Type::Map(Arc::new((key, value)))
     }
 
-    /// `optional_type(of)`
+    /// Returns `optional_type(of)`.
     pub fn optional(of: Type) -> Type {
         Type::Opaque(Str::new_static(OPTIONAL), Arc::from([of]))
     }
 
-    /// A library's type without parameters.
+    /// Returns a library type without parameters.
     pub fn opaque(name: &'static str) -> Type {
         Type::Opaque(Str::new_static(name), Arc::from([]))
     }
 
-    /// What an optional holds; `None` for other types.
+    /// Returns an optional's inner type, or `None` for other types.
     pub fn optional_of(&self) -> Option<&Type> {
         match self {
             Type::Opaque(name, params) if name == OPTIONAL => params.first(),
@@ -80,7 +80,7 @@ impl Type {
         }
     }
 
-    /// Its full name, as errors say it that are not of the compiler: issues use short ones.
+    /// Returns the full name used in non-compiler errors. Issues use short names.
     pub fn full_name(&self) -> String {
         match self {
             Type::Null => "null_type".into(),
@@ -93,12 +93,12 @@ impl Type {
         }
     }
 
-    /// Whether nothing is known of it, or an error has been told.
+    /// Returns whether this is the dynamic or the error type.
     pub(crate) fn is_dyn(&self) -> bool {
         matches!(self, Type::Dyn | Type::Error)
     }
 
-    /// The types that it is made of.
+    /// Returns the type's parameters.
     pub(crate) fn params(&self) -> Vec<&Type> {
         match self {
             Type::List(item) => vec![item],
@@ -108,7 +108,7 @@ impl Type {
         }
     }
 
-    /// The same kind of type with each type that it is made of replaced.
+    /// Returns the same kind of type with each parameter mapped.
     pub(crate) fn with(&self, change: &mut dyn FnMut(&Type) -> Type) -> Type {
         match self {
             Type::List(item) => Type::list(change(item)),
@@ -121,7 +121,7 @@ impl Type {
         }
     }
 
-    /// Whether both are made in the same way, whatever they are made of.
+    /// Returns whether both types are of the same kind, ignoring their parameters.
     pub(crate) fn same_kind(&self, other: &Type) -> bool {
         match (self, other) {
             (Type::Opaque(a, x), Type::Opaque(b, y)) => a == b && x.len() == y.len(),

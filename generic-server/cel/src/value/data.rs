@@ -73,7 +73,7 @@ fn moment(text: &str, shown: &str, what: &str) -> Result {
 }
 
 impl Data {
-    /// The part of the document.
+    /// Returns the underlying JSON.
     pub fn json(&self) -> &Json {
         &self.json
     }
@@ -90,7 +90,7 @@ impl Data {
         }
     }
 
-    /// The number of values in it.
+    /// Returns the number of contained values.
     pub(crate) fn weight(&self) -> u64 {
         fn weight(json: &Json) -> u64 {
             match json {
@@ -119,13 +119,13 @@ impl Data {
         Some(from_json(item, decl))
     }
 
-    /// A member: of an object by its name in expressions, of a map by its key.
+    /// Looks up an object field by its name in expressions, or a map entry by key.
     pub(crate) fn entry(&self, name: &str) -> Option<Result> {
         match &self.decl.kind {
             DeclKind::Object(_) => {
                 let field = self.decl.field(name)?;
                 let member = self.json.get(&field.json)?;
-                // A field that is null is as good as none.
+                // A null field counts as absent.
                 (!member.is_null()).then(|| from_json(member, &field.decl))
             }
             DeclKind::Map(values) => Some(from_json(self.member(name)?, values)),
@@ -133,7 +133,7 @@ impl Data {
         }
     }
 
-    /// A member of a map by its key, or by its key as names of fields are written.
+    /// Looks up a map entry by its plain or escaped key.
     fn member(&self, name: &str) -> Option<&Json> {
         match self.decl.escaped_keys.then(|| unescape(name)).flatten() {
             Some(key) => self.json.get(&key),
@@ -149,7 +149,7 @@ impl Data {
         })
     }
 
-    /// What tells an item of a set or map from the others: itself, or its keys.
+    /// Returns the identity of a set or map list item: the item itself, or its keys.
     fn identity(&self, item: &Json) -> Vec<u8> {
         let mut identity = Vec::new();
         match &self.decl.list_type {
@@ -164,7 +164,8 @@ impl Data {
         identity
     }
 
-    /// Whether another list holds the same items, for lists that are sets or maps: order does not count. `None` for other lists.
+    /// Returns whether a set or map list has the same items as another list, ignoring order. Returns `None` for other
+    /// list types.
     pub(crate) fn same_items(&self, other: &Value) -> Option<bool> {
         if self.decl.list_type == ListType::Atomic {
             return None;
@@ -184,8 +185,8 @@ impl Data {
         Some(count == mine.len())
     }
 
-    /// The union with the items of another list, for lists that are sets or maps: of a map, the other's items replace those
-    /// of the same key. `None` for other lists, and for items that JSON has not.
+    /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.
+    /// Returns `None` for other list types and for non-JSON items.
     pub(crate) fn union(&self, other: &Value) -> Option<Value> {
         if self.decl.list_type == ListType::Atomic {
             return None;
@@ -206,7 +207,7 @@ impl Data {
     }
 }
 
-/// The value as JSON, without a change of what it says; `None` for values that JSON has not.
+/// Converts a value to JSON losslessly. Returns `None` if JSON cannot represent it.
 fn to_json(value: &Value) -> Option<Json> {
     Some(match value {
         Value::Null => Json::Null,

@@ -27,13 +27,13 @@ pub enum Value {
     String(Str),
     /// `bytes`
     Bytes(Arc<[u8]>),
-    /// A span of time, in nanoseconds.
+    /// A duration, in nanoseconds.
     Duration(i64),
-    /// A point in time.
+    /// A timestamp.
     Timestamp(Timestamp),
-    /// A list that an expression made.
+    /// A list built by an expression.
     List(Arc<Vec<Value>>),
-    /// A map that an expression made.
+    /// A map built by an expression.
     Map(Arc<BTreeMap<Key, Value>>),
     /// A list, map or object that comes from a document.
     Data(Data),
@@ -41,26 +41,26 @@ pub enum Value {
     Type(Type),
     /// An optional value.
     Optional(Option<Arc<Value>>),
-    /// A value of a library's type.
+    /// A value of a library type.
     Opaque(Arc<dyn Opaque>),
-    /// A struct that an expression made: its type, its fields by name.
+    /// A struct built by an expression: its type name and fields.
     Struct(Arc<(Str, BTreeMap<Str, Value>)>),
 }
 
 /// A value of a library-defined type.
 pub trait Opaque: Any + Send + Sync + fmt::Debug {
-    /// The name of its type.
+    /// Returns the type name.
     fn type_name(&self) -> &'static str;
 
-    /// Whether both are the same; the other one may be of another type.
+    /// Returns whether the values are equal. The other may have a different type.
     fn equals(&self, other: &dyn Opaque) -> bool;
 
-    /// The member of that name, if it has one.
+    /// Returns the named member, if any.
     fn member(&self, _name: &str) -> Option<Result> {
         None
     }
 
-    /// How large it is, where that matters for what it costs.
+    /// Returns the size, if it affects cost.
     fn size(&self) -> Option<u64> {
         None
     }
@@ -69,16 +69,16 @@ pub trait Opaque: Any + Send + Sync + fmt::Debug {
 /// An evaluation error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Something does not work with these values.
+    /// An operation failed on these values.
     #[error("{0}")]
     Failed(String),
-    /// It took more than it may.
+    /// The cost limit was exceeded.
     #[error("operation cancelled: actual cost limit exceeded")]
     CostLimit,
 }
 
 impl Error {
-    /// A failure.
+    /// Creates an evaluation error.
     pub fn new(message: impl Into<String>) -> Self {
         Error::Failed(message.into())
     }
@@ -109,7 +109,7 @@ pub enum Key {
 }
 
 impl Key {
-    /// The key that a value is.
+    /// Converts a value to a key.
     pub(crate) fn of(value: &Value) -> Result<Key> {
         Ok(match value {
             Value::Bool(b) => Key::Bool(*b),
@@ -143,12 +143,12 @@ impl fmt::Display for Key {
 }
 
 impl Value {
-    /// Text.
+    /// Creates a string.
     pub fn string(text: impl Into<Str>) -> Value {
         Value::String(text.into())
     }
 
-    /// A list.
+    /// Creates a list.
     pub fn list(items: Vec<Value>) -> Value {
         Value::List(Arc::new(items))
     }
@@ -161,7 +161,7 @@ impl Value {
         Value::Optional(Some(Arc::new(value)))
     }
 
-    /// The value of a library's type, if it is of that type.
+    /// Downcasts to a library type.
     pub(crate) fn opaque<T: 'static>(&self) -> Option<&T> {
         match self {
             Value::Opaque(value) => (value.as_ref() as &dyn Any).downcast_ref(),
@@ -169,7 +169,7 @@ impl Value {
         }
     }
 
-    /// Its type, as far as the value tells.
+    /// Returns the runtime type.
     pub fn type_of(&self) -> Type {
         match self {
             Value::Null => Type::Null,
@@ -191,7 +191,7 @@ impl Value {
         }
     }
 
-    /// Whether it can be given where this type is declared; what lists and maps hold is not looked at.
+    /// Returns whether the value matches a declared type, ignoring list and map contents.
     pub(crate) fn is_a(&self, wanted: &Type) -> bool {
         match wanted {
             Type::Dyn | Type::Param(_) | Type::Var(_) | Type::Error => true,
@@ -209,7 +209,7 @@ impl Value {
         }
     }
 
-    /// The number of characters, bytes, items or entries; `None` for values that have no size.
+    /// Returns the number of characters, bytes, items or entries, or `None` if the value has no size.
     pub(crate) fn size(&self) -> Option<u64> {
         Some(match self {
             Value::String(s) => s.chars().count() as u64,
@@ -222,7 +222,7 @@ impl Value {
         })
     }
 
-    /// The items of a list.
+    /// Iterates over the items of a list.
     pub(crate) fn items(&self) -> Option<Items<'_>> {
         match self {
             Value::List(items) => Some(Items { of: self, at: 0, len: items.len() }),
@@ -231,7 +231,7 @@ impl Value {
         }
     }
 
-    /// The item of a list.
+    /// Returns the list item at an index.
     pub(crate) fn item(&self, i: usize) -> Option<Result> {
         match self {
             Value::List(items) => items.get(i).cloned().map(Ok),
@@ -240,7 +240,7 @@ impl Value {
         }
     }
 
-    /// The value of a map or object; `None`: it has no such key, or is no map.
+    /// Looks up a key in a map or object. Returns `None` for a missing key or another type.
     pub(crate) fn entry(&self, key: &Key) -> Option<Result> {
         match (self, key) {
             (Value::Map(map), _) => map.get(key).cloned().map(Ok),
@@ -250,7 +250,7 @@ impl Value {
         }
     }
 
-    /// The keys of a map or object.
+    /// Returns the keys of a map or object.
     pub(crate) fn keys(&self) -> Option<Vec<Key>> {
         match self {
             Value::Map(map) => Some(map.keys().cloned().collect()),
@@ -260,7 +260,7 @@ impl Value {
         }
     }
 
-    /// Whether both are the same. Numbers are compared as numbers; what cannot be compared differs.
+    /// Returns whether the values are equal. Numbers compare numerically; incomparable values are unequal.
     pub fn equals(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Null, Value::Null) => true,
@@ -294,7 +294,7 @@ impl Value {
         Some(keys.len() == others.len() && keys.iter().all(same))
     }
 
-    /// The order of two numbers of any kind; `None` if one is none, or not a number.
+    /// Compares numbers of any type. Returns `None` if either is non-numeric or NaN.
     pub(crate) fn compare_numbers(&self, other: &Value) -> Option<Ordering> {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => Some(a.cmp(b)),
@@ -310,7 +310,7 @@ impl Value {
         }
     }
 
-    /// The order of two values of one type that has one.
+    /// Compares two values of the same ordered type.
     pub(crate) fn compare(&self, other: &Value) -> Option<Ordering> {
         match (self, other) {
             (Value::Bool(a), Value::Bool(b)) => Some(a.cmp(b)),
@@ -323,7 +323,7 @@ impl Value {
     }
 }
 
-/// A double and an integer: integers beyond a double's precision are told apart.
+/// Compares a double with an integer exactly, even beyond a double's precision.
 fn compare_double(double: f64, integer: i128) -> Option<Ordering> {
     if double.is_nan() {
         return None;
@@ -335,7 +335,7 @@ fn compare_double(double: f64, integer: i128) -> Option<Ordering> {
     Some(whole.cmp(&integer).then(double.fract().partial_cmp(&0.0)?))
 }
 
-/// Goes over the items of a list.
+/// An iterator over the items of a list.
 pub(crate) struct Items<'a> {
     of: &'a Value,
     at: usize,

@@ -5,7 +5,7 @@ use apimachinery::meta::{GoDuration, TimeForm, Timestamp};
 use super::{Error, Result, Value};
 
 const SECOND: i128 = 1_000_000_000;
-/// The years 1 to 9999, in seconds since 1970.
+/// The bounds of the years 1 to 9999, in Unix seconds.
 const FIRST: i64 = -62_135_596_800;
 const LAST: i64 = 253_402_300_799;
 
@@ -13,12 +13,12 @@ pub(crate) fn overflow() -> Error {
     Error::new("timestamp overflow")
 }
 
-/// Nanoseconds since 1970.
+/// Returns nanoseconds since the Unix epoch.
 pub(crate) fn nanoseconds(at: Timestamp) -> i128 {
     i128::from(at.seconds()) * SECOND + i128::from(at.nanos())
 }
 
-/// A point in time and so many nanoseconds.
+/// Adds nanoseconds to a timestamp.
 pub(crate) fn shifted(at: Timestamp, by: i128) -> Result {
     let total = nanoseconds(at) + by;
     let seconds = i64::try_from(total.div_euclid(SECOND)).map_err(|_| overflow())?;
@@ -28,7 +28,7 @@ pub(crate) fn shifted(at: Timestamp, by: i128) -> Result {
     Ok(Value::Timestamp(Timestamp::new(seconds, total.rem_euclid(SECOND) as u32)))
 }
 
-/// Reads RFC 3339, with fractions.
+/// Parses RFC 3339, including fractional seconds.
 pub(crate) fn parse(text: &str) -> Option<Timestamp> {
     let bytes = text.as_bytes();
     let shape = b"dddd-dd-ddTdd:dd:dd";
@@ -45,7 +45,7 @@ pub(crate) fn parse(text: &str) -> Option<Timestamp> {
     (FIRST..=LAST).contains(&seconds).then(|| Timestamp::new(seconds, nanos))
 }
 
-/// Reads a span as the format `duration` of schemas has it: as Go does, or in words: `2d`, `3 weeks`.
+/// Parses the schema format `duration`: Go syntax, or units such as `2d` and `3 weeks`.
 pub(crate) fn parse_span(text: &str) -> Option<i64> {
     const UNITS: [(&[&str], i64); 8] = [
         (&["ns", "nano", "nanosecond", "nanoseconds"], 1),
@@ -74,7 +74,7 @@ pub(crate) fn parse_span(text: &str) -> Option<i64> {
     (!text.trim().is_empty()).then_some(total)
 }
 
-/// RFC 3339 in UTC, with as many digits of the fraction as are needed.
+/// Formats as RFC 3339 in UTC, without trailing zeros in the fraction.
 pub(crate) fn text(at: Timestamp) -> String {
     let whole = Timestamp::new(at.seconds(), 0).text(TimeForm::Seconds);
     if at.nanos() == 0 {
@@ -84,7 +84,7 @@ pub(crate) fn text(at: Timestamp) -> String {
     format!("{}.{}Z", whole.trim_end_matches('Z'), fraction.trim_end_matches('0'))
 }
 
-/// A span as seconds: `5400s`, `1.5s`.
+/// Formats a duration in seconds: `5400s`, `1.5s`.
 pub(crate) fn seconds_text(nanoseconds: i64) -> String {
     let sign = if nanoseconds < 0 { "-" } else { "" };
     let size = nanoseconds.unsigned_abs();

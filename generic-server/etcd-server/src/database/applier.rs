@@ -29,13 +29,13 @@ use crate::{
     window::Group,
 };
 
-/// The most requests, and (beyond the first) bytes of them, that are written as one.
+/// The maximum requests per write batch, and their maximum bytes beyond the first request.
 const MAX_REQUESTS: usize = 1024;
 const MAX_BYTES: usize = 1 << 20;
-/// How long to leave a store alone that failed, before a lease is tried again.
+/// The delay before retrying a lease after a store failure.
 const BACKOFF: Duration = Duration::from_secs(1);
 
-/// What the store tells of its writes: among it the values that they replace.
+/// The store's write events, including the replaced values.
 #[derive(Debug, Default)]
 pub(super) struct Feed(Mutex<VecDeque<StoreEvent>>);
 
@@ -55,17 +55,17 @@ impl Feed {
     }
 }
 
-/// See the module.
+/// The state of the thread that applies all writes.
 pub(super) struct Applier {
     shared: Arc<Shared>,
     requests: UnboundedReceiver<Queued>,
     feed: Arc<Feed>,
-    /// Feeds `feed`.
+    /// The watch that fills `feed`.
     _watch: Watch,
-    /// Keys of which compaction to a revision may drop something, in rising order of that.
+    /// Keys with versions that compaction to a given revision may drop, in ascending revision order.
     superseded: VecDeque<(i64, Bytes)>,
     runtime: Handle,
-    /// It cannot go on: what is in memory may not be what is in the store.
+    /// Whether the applier must stop because memory may have diverged from the store.
     lost: bool,
 }
 
@@ -88,7 +88,7 @@ impl Applier {
         Applier { shared, requests, feed, _watch: watch, superseded, runtime: Handle::current(), lost: false }
     }
 
-    /// Works until it is told to stop.
+    /// Runs until asked to stop.
     pub(super) fn run(mut self) {
         while !self.lost {
             match self.wait() {
@@ -117,7 +117,7 @@ impl Applier {
         })
     }
 
-    /// Does what waits: requests that write keys together, other work alone.
+    /// Processes queued work, batching key writes and running other work individually.
     fn turn(&mut self, first: Queued) {
         let (mut together, mut bytes, mut next) = (Vec::new(), 0, Some(first));
         while let Some(queued) = next {
@@ -136,7 +136,7 @@ impl Applier {
     }
 
     fn alone(&mut self, work: Work) {
-        // Whoever asked may be gone.
+        // The caller may be gone.
         match work {
             Work::Grant { id, ttl, answer } => drop(answer.send(self.grant(id, ttl))),
             Work::Revoke { id, answer } => drop(answer.send(self.revoke(id))),
@@ -147,8 +147,8 @@ impl Applier {
         }
     }
 
-    /// Applies requests, in order. They are answered when what they do is on the disk, those that are refused too: they may
-    /// have seen what the others did.
+    /// Applies requests in order and responds once their writes are durable. Rejected requests wait too, since they may
+    /// have observed the others' writes.
     fn apply(&mut self, requests: Vec<(Request, Answer)>) {
         if requests.is_empty() {
             return;
@@ -170,7 +170,7 @@ impl Applier {
         }
     }
 
-    /// Makes what was applied durable, and then the current state.
+    /// Persists the staged writes, then publishes the new state.
     fn commit(&mut self, staging: Staging<'_>) -> Result<(), Refusal> {
         let Staging { state, writes, changes, .. } = staging;
         if writes.is_empty() {
@@ -197,7 +197,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Writes something that is no key of a client's.
+    /// Writes an internal record rather than a client key.
     fn write(&mut self, name: Arc<str>, stored: Option<Bytes>) -> Result<(), Refusal> {
         let state = (*self.shared.state.load_full()).clone();
         let mut staging = Staging::new(state, &|_| Ok(Vec::new()), &|_| false);
@@ -286,7 +286,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Whether nothing more may be put. When the quota is reached that is an alarm, until somebody takes it back.
+    /// Returns whether puts must be rejected. Reaching the quota raises an alarm that stays until cleared.
     fn is_full(&mut self) -> bool {
         let alarm = AlarmType::Nospace as i32;
         if self.shared.alarms.read().unwrap_or_else(PoisonError::into_inner).contains(&alarm) {
@@ -313,14 +313,14 @@ fn needs_room(request: &Request) -> bool {
     }
 }
 
-/// What watches are told of changes, which are in the order of their positions as the store's events are.
+/// Builds watch events from changes, which are in position order like the store's events.
 fn groups(shared: &Shared, state: &State, changes: Vec<Change>, events: VecDeque<StoreEvent>) -> Vec<Group> {
     let (mut groups, mut events): (Vec<Group>, _) = (Vec::new(), events.into_iter().peekable());
     for Change { key, version, value, previous } in changes {
         while events.next_if(|event| event.revision < version.position).is_some() {}
         let stored = events.next_if(|event| event.revision == version.position).and_then(|event| event.previous);
         let prev_kv = match previous.zip(stored) {
-            // What the same revision wrote before is not what was there before it. What cannot be read is not told.
+            // An earlier write in the same revision is not the previous value. An unreadable one is omitted.
             Some((previous, _)) if previous.revision == version.revision => {
                 shared.before(state, &key, version.revision).unwrap_or_default()
             }

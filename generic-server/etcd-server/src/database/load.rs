@@ -16,32 +16,32 @@ use crate::{
     state::State,
 };
 
-/// Records read at once.
+/// The number of records per read.
 const CHUNK: usize = 4096;
 
-/// The names of what is kept about the database as a whole.
+/// The names of database-wide metadata records.
 pub(super) const COMPACTED: &str = "compacted";
 const CLUSTER: &str = "cluster";
 const MEMBER: &str = "member";
 const ALARM: &str = "alarm.";
 
-/// What was read.
+/// The state loaded from the store.
 pub(super) struct Loaded {
     pub(super) state: State,
     pub(super) leases: Leases,
     pub(super) alarms: BTreeSet<i32>,
-    /// Keys of which compaction to a revision may drop something, in rising order of that.
+    /// Keys with versions that compaction to a given revision may drop, in ascending revision order.
     pub(super) superseded: VecDeque<(i64, Bytes)>,
     pub(super) cluster: u64,
     pub(super) member: u64,
 }
 
-/// The name under which an alarm is kept.
+/// Returns the record name of an alarm.
 pub(super) fn alarm_name(alarm: i32) -> String {
     format!("{ALARM}{alarm}")
 }
 
-/// Reads the store's log. A new store gets the numbers that tell it from others.
+/// Reads the store's log. Assigns unique IDs to a new store.
 pub(super) async fn load(store: &Arc<Embedded>) -> Result<Loaded, Error> {
     let (mut state, mut leases, mut meta) = (State::new(0), Leases::default(), HashMap::<String, Bytes>::new());
     let mut after = 0;
@@ -69,7 +69,7 @@ pub(super) async fn load(store: &Arc<Embedded>) -> Result<Loaded, Error> {
         let gone = superseded.partition_point(|(revision, _)| *revision <= compacted);
         let position = state.compaction_position(compacted);
         state.compact(compacted, superseded.drain(..gone).map(|(_, key)| key));
-        // The last run may have ended before it came to that.
+        // The previous run may have exited before compacting the store.
         store.compact(position).await?;
     }
     for (key, version) in state.range(&crate::key::KeyRange::From(Bytes::new()), i64::MAX) {
@@ -87,7 +87,7 @@ fn take(event: &Event, state: &mut State, leases: &mut Leases, meta: &mut HashMa
             let (version, _) = Version::decode(event.revision, stored).ok_or_else(damaged)?;
             state.write(&key, version);
         }
-        // What was deleted was told by the record before.
+        // An earlier record already covered this deletion.
         (StoreKey::Key(_), None) => {}
         (StoreKey::Lease(id), Some(stored)) => {
             let ttl = stored[..].try_into().map(i64::from_le_bytes).map_err(|_| damaged())?;
@@ -100,7 +100,7 @@ fn take(event: &Event, state: &mut State, leases: &mut Leases, meta: &mut HashMa
     Ok(())
 }
 
-/// Gives a new store the numbers of its cluster and its member.
+/// Assigns cluster and member IDs to a new store.
 async fn name_store(store: &Embedded) -> Result<(u64, u64), Error> {
     let (cluster, member) = uuid::Uuid::new_v4().as_u64_pair();
     let write = |name, number: u64| (meta_key(name), Some(Bytes::copy_from_slice(&number.to_le_bytes())));

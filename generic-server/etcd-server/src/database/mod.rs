@@ -1,8 +1,8 @@
 //! etcd's data model over the embedded store.
 //!
-//! One thread, the applier, decides all writes: it applies the requests that wait to a clone of the state, writes what they
-//! change to the store as one, and makes the clone the current state when that is on the disk. Reads take the current state
-//! and read values by their positions in the store, so they wait for nobody.
+//! A single thread, the applier, handles all writes. It applies queued requests to a clone of the state, writes their
+//! changes to the store in one batch, and publishes the clone once that is durable. Reads use the current state and
+//! fetch values by store position, so they never wait for other requests.
 
 mod applier;
 mod load;
@@ -37,20 +37,20 @@ use crate::{
     window::Window,
 };
 
-/// How much may wait for the applier, in units of [`UNIT`] bytes: 32 MiB, or 32,768 small requests.
+/// The applier's queue capacity, in units of [`UNIT`] bytes: 32 MiB, or 32,768 small requests.
 const ROOM: u32 = 32 * 1024;
 const UNIT: usize = 1024;
-/// Values read at once when all are looked at.
+/// The number of values per read in a full scan.
 const CHUNK: usize = 256;
 
 /// The request and storage limits of a database.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Operations in a transaction (`--max-txn-ops`).
+    /// The maximum operations per transaction (`--max-txn-ops`).
     pub txn_ops: usize,
-    /// Bytes of a request (`--max-request-bytes`).
+    /// The maximum request size in bytes (`--max-request-bytes`).
     pub request_bytes: usize,
-    /// Bytes on the disk from which on nothing is put any more (`--quota-backend-bytes`); 0: no limit.
+    /// The disk usage in bytes at which puts are rejected (`--quota-backend-bytes`); 0 means no limit.
     pub quota: u64,
 }
 
@@ -70,13 +70,13 @@ struct Queued {
     _room: Option<OwnedSemaphorePermit>,
 }
 
-/// What the applier and the readers share.
+/// State shared by the applier and the readers.
 struct Shared {
     store: Arc<Embedded>,
     state: ArcSwap<State>,
     window: Window,
     leases: Mutex<Leases>,
-    /// The types of the alarms that are raised.
+    /// The active alarm types.
     alarms: RwLock<BTreeSet<i32>>,
     limits: Limits,
     cluster: u64,
@@ -92,14 +92,14 @@ impl Shared {
         Ok(self.store.values(positions)?)
     }
 
-    /// A key as it was before a revision; `None` if it was not there, or that is not known any more.
+    /// Returns a key as it was before a revision, or `None` if it did not exist or is no longer known.
     fn before(&self, state: &State, key: &Bytes, revision: i64) -> Result<Option<KeyValue>, Refusal> {
         let Some(version) = state.at(key, revision - 1) else { return Ok(None) };
         let stored = self.read(&[version.position])?.pop().flatten();
         Ok(stored.map(|stored| key_value(key.clone(), &version, value_of(&stored))))
     }
 
-    /// Reads from the current state, and once more from a newer one if what was to be read has been compacted meanwhile.
+    /// Reads from the current state, retrying on a newer one if the data was compacted concurrently.
     fn reading(&self, read: impl Fn(&State) -> Result<Response, Refusal>) -> Result<Response, Refusal> {
         let mut state = self.state.load_full();
         loop {
@@ -121,14 +121,14 @@ pub struct Database {
     shared: Arc<Shared>,
     queue: mpsc::UnboundedSender<Queued>,
     room: Arc<Semaphore>,
-    /// Tells when the applier has ended.
+    /// A signal that the applier has exited.
     ended: watch::Receiver<bool>,
 }
 
 impl Database {
-    /// Opens the database in a folder, which it makes if need be. Must be called on a runtime with several threads.
+    /// Opens the database in a directory, creating it if needed. Requires a multi-threaded runtime.
     pub async fn open(dir: &Path, options: EmbeddedOptions, limits: Limits) -> Result<Arc<Database>, storage::Error> {
-        // History goes when a client says so, and keys expire with their leases.
+        // Clients drive compaction, and keys expire with their leases.
         let options = EmbeddedOptions { compaction_interval: std::time::Duration::ZERO, ..options };
         let path = dir.to_owned();
         let opened = tokio::task::spawn_blocking(move || Embedded::open(&path, options)).await;
@@ -150,7 +150,7 @@ impl Database {
         let (tell, ended) = watch::channel(false);
         let applier = Applier::new(shared.clone(), requests, feed, watch, loaded.superseded);
         let thread = std::thread::Builder::new().name("etcd-applier".into()).spawn(move || {
-            // Told also if it panics.
+            // This also signals on panic.
             let _tell = Tell(tell);
             applier.run();
         });
@@ -171,12 +171,12 @@ impl Database {
         answered.await.unwrap_or(Err(Refusal::Stopped))
     }
 
-    /// Does a request that may write; it was checked, and takes so many bytes.
+    /// Applies a validated request of the given size that may write.
     pub(crate) async fn apply(&self, request: Request, bytes: usize) -> Result<Response, Refusal> {
         self.ask(bytes, |answer| Work::Apply { request, answer }).await
     }
 
-    /// Reads a range. A long one is read on another thread.
+    /// Reads a range, on another thread if it is long.
     pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Refusal> {
         let is_short = request.range_end.is_empty();
         let shared = self.shared.clone();
@@ -190,7 +190,7 @@ impl Database {
         }
     }
 
-    /// Does a transaction that writes nothing.
+    /// Runs a read-only transaction.
     pub(crate) async fn read_txn(&self, request: TxnRequest) -> Result<TxnResponse, Refusal> {
         let shared = self.shared.clone();
         let request = Request::Txn(request);
@@ -206,138 +206,138 @@ impl Database {
         }
     }
 
-    /// Forgets what is older than a revision. Returns the current one.
+    /// Discards history before a revision. Returns the current revision.
     pub(crate) async fn compact(&self, revision: i64) -> Result<i64, Refusal> {
         self.ask(0, |answer| Work::Compact { revision, answer }).await
     }
 
-    /// Grants a lease (0: with a number that is free). Returns its number and its TTL.
+    /// Grants a lease (ID 0 picks a free one). Returns its ID and TTL.
     pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<(i64, i64), Refusal> {
         self.ask(0, |answer| Work::Grant { id, ttl, answer }).await
     }
 
-    /// Revokes a lease, which deletes what is attached to it. Returns the revision then.
+    /// Revokes a lease and deletes its keys. Returns the resulting revision.
     pub(crate) async fn revoke(&self, id: i64) -> Result<i64, Refusal> {
         self.ask(0, |answer| Work::Revoke { id, answer }).await
     }
 
-    /// Keeps a lease alive; its TTL, or 0 if it is gone.
+    /// Renews a lease. Returns its TTL, or 0 if it is gone.
     pub(crate) fn keep_alive(&self, id: i64) -> i64 {
         self.shared.leases().keep_alive(id, Instant::now()).unwrap_or(0)
     }
 
-    /// What is left of a lease.
+    /// Returns a lease's remaining TTL.
     pub(crate) fn remaining(&self, id: i64, with_keys: bool) -> Option<Remaining> {
         self.shared.leases().remaining(id, with_keys, Instant::now())
     }
 
-    /// All leases' numbers.
+    /// Returns all lease IDs.
     pub(crate) fn leases(&self) -> Vec<i64> {
         self.shared.leases().ids()
     }
 
-    /// Raises an alarm or takes it back.
+    /// Raises or clears an alarm.
     pub(crate) async fn set_alarm(&self, alarm: i32, raise: bool) -> Result<(), Refusal> {
         self.ask(0, |answer| Work::Alarm { alarm, raise, answer }).await
     }
 
-    /// The types of the alarms that are raised.
+    /// Returns the active alarm types.
     pub(crate) fn alarms(&self) -> Vec<i32> {
         self.shared.alarms.read().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
     }
 
-    /// The header of an answer, at the current revision.
+    /// Builds a response header at the current revision.
     pub(crate) fn header(&self) -> ResponseHeader {
         self.header_at(self.revision())
     }
 
-    /// The header of an answer at a revision.
+    /// Builds a response header at the given revision.
     pub(crate) fn header_at(&self, revision: i64) -> ResponseHeader {
         let Shared { cluster, member, .. } = *self.shared;
         ResponseHeader { cluster_id: cluster, member_id: member, revision, raft_term: TERM }
     }
 
-    /// The current revision.
+    /// Returns the current revision.
     pub fn revision(&self) -> i64 {
         self.shared.state.load().revision
     }
 
-    /// What stands for the index of etcd's own log: it rises with every write.
+    /// Returns a stand-in for etcd's log index, which increases with every write.
     pub(crate) fn index(&self) -> u64 {
         self.shared.state.load().position
     }
 
-    /// How many keys there are (those deleted and not yet compacted among them).
+    /// Returns the number of keys, including deleted ones not yet compacted.
     pub(crate) fn keys(&self) -> usize {
         self.shared.state.load().len()
     }
 
-    /// The revision that it was compacted to; -1: never.
+    /// Returns the compaction revision, or -1 if never compacted.
     pub(crate) fn compacted(&self) -> i64 {
         self.shared.state.load().compacted
     }
 
-    /// The newest changes.
+    /// Returns the window of recent changes.
     pub(crate) fn window(&self) -> &Window {
         &self.shared.window
     }
 
-    /// What it takes.
+    /// Returns the configured limits.
     pub(crate) fn limits(&self) -> &Limits {
         &self.shared.limits
     }
 
-    /// Whether the store can be written.
+    /// Checks that the store is writable.
     pub(crate) async fn health(&self) -> Result<(), Refusal> {
         Ok(self.shared.store.health().await?)
     }
 
-    /// Bytes on the disk.
+    /// Returns the size on disk, in bytes.
     pub(crate) async fn size(&self) -> Result<u64, Refusal> {
         Ok(self.shared.store.size().await?)
     }
 
-    /// A checksum over all that can be read up to a revision (0: the current one), and that revision.
+    /// Returns a checksum of all readable data up to a revision (0 for the current one), and that revision.
     pub(crate) async fn hash(&self, revision: i64) -> Result<(u32, i64), Refusal> {
         let shared = self.shared.clone();
         off_thread(move || hash(&shared, revision)).await
     }
 
-    /// Gives room on the disk back that is not used.
+    /// Reclaims unused disk space.
     pub(crate) async fn defragment(&self) -> Result<(), Refusal> {
         Ok(self.shared.store.defragment().await?)
     }
 
-    /// The database as it is now, to be read while it serves.
+    /// Takes a snapshot that can be read while the database keeps serving.
     pub(crate) async fn snapshot(&self) -> Result<storage::embedded::Snapshot, Refusal> {
         Ok(self.shared.store.read_snapshot().await?)
     }
 
-    /// The changes from a revision on, as far as they are read at once.
+    /// Reads one batch of changes, starting at a revision.
     pub(crate) async fn replay(&self, from: i64) -> Result<Replay, Refusal> {
         replay::replay(&self.shared, from).await
     }
 
-    /// Returns when it has ended by itself and cannot go on, with the reason.
+    /// Waits for a fatal failure and returns the reason.
     pub async fn failed(&self) -> String {
         let mut ended = self.ended.clone();
         tokio::select! {
             error = self.shared.store.failed() => error.to_string(),
-            // An error says that the thread is gone.
+            // An error means that the thread is gone.
             _ = ended.wait_for(|ended| *ended) => "the applier has ended".into(),
         }
     }
 
-    /// Takes no more requests, finishes those begun, and closes the store.
+    /// Stops accepting requests, finishes those in flight, and closes the store.
     pub async fn close(&self) {
-        // It may have ended already.
+        // The applier may already have exited.
         let _ = self.queue.send(Queued { work: Work::Stop, bytes: 0, _room: None });
         let _ = self.ended.clone().wait_for(|ended| *ended).await;
         self.shared.store.close().await;
     }
 }
 
-/// etcd's terms count elections; the one member has won its own.
+/// The raft term. In etcd it counts elections, and the single member has won its own.
 pub(crate) const TERM: u64 = 2;
 
 struct Tell(watch::Sender<bool>);

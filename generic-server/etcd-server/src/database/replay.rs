@@ -15,19 +15,19 @@ use crate::{
     window::Group,
 };
 
-/// Records read at once, unless one revision has more.
+/// The number of records per read, unless one revision has more.
 const CHUNK: usize = 512;
 
-/// Changes from a revision on.
+/// A batch of changes starting at a revision.
 #[derive(Debug)]
 pub(crate) struct Replay {
     /// The changes, by revision.
     pub(crate) groups: Vec<Arc<Group>>,
-    /// All changes before this revision are there.
+    /// The first revision not covered by this batch.
     pub(crate) next: i64,
 }
 
-/// Reads the changes from a revision on, as far as they are read at once. Fails with [`Refusal::Compacted`].
+/// Reads one batch of changes, starting at a revision. Fails with [`Refusal::Compacted`].
 pub(super) async fn replay(shared: &Arc<Shared>, from: i64) -> Result<Replay, Refusal> {
     let state = shared.state.load_full();
     if from < state.compacted {
@@ -47,7 +47,7 @@ pub(super) async fn replay(shared: &Arc<Shared>, from: i64) -> Result<Replay, Re
     loop {
         let part = shared.store.log_after(position - 1, most).await?;
         if from < shared.state.load().compacted {
-            // Some of it may have been dropped while it was read.
+            // Some records may have been compacted during the read.
             return Err(Refusal::Compacted);
         }
         let upto = part.last.unwrap_or(state.position);
@@ -61,7 +61,7 @@ pub(super) async fn replay(shared: &Arc<Shared>, from: i64) -> Result<Replay, Re
     }
 }
 
-/// Whether all of a revision was read, when all up to a position was.
+/// Returns whether reading up to a position covers a whole revision.
 fn is_whole(state: &State, revision: i64, upto: u64) -> bool {
     revision <= state.revision
         && (upto >= state.position || state.position_of(revision + 1).is_some_and(|next| next <= upto + 1))
@@ -74,7 +74,7 @@ fn groups(shared: &Shared, state: &State, events: Vec<StoreEvent>) -> Result<Vec
         let (version, value) = Version::decode(stored.revision, value).ok_or(Refusal::Corrupt)?;
         let previous = stored.previous.as_ref().and_then(|previous| Version::decode(0, &previous.value));
         let prev_kv = match previous.filter(|(version, _)| version.exists()) {
-            // What the same revision wrote before is not what was there before it.
+            // An earlier write in the same revision is not the previous value.
             Some((previous, _)) if previous.revision == version.revision => {
                 shared.before(state, &key, version.revision)?
             }
@@ -89,10 +89,10 @@ fn groups(shared: &Shared, state: &State, events: Vec<StoreEvent>) -> Result<Vec
     Ok(groups)
 }
 
-/// An event of a watch.
+/// Builds a watch event.
 pub(super) fn event(kv: KeyValue, is_put: bool, prev_kv: Option<KeyValue>) -> Event {
     let r#type = if is_put { EventType::Put } else { EventType::Delete } as i32;
-    // Of a key that is gone there is the revision that deleted it, and nothing else.
+    // A deleted key carries only the revision of its deletion.
     let kv = if is_put { kv } else { KeyValue { key: kv.key, mod_revision: kv.mod_revision, ..KeyValue::default() } };
     Event { r#type, kv: Some(kv), prev_kv }
 }

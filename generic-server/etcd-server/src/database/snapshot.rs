@@ -8,7 +8,7 @@ use storage::embedded::{holds_store, start_from, verify};
 /// Restores a snapshot into a data directory. Does nothing if the directory already contains a store.
 ///
 /// # Errors
-/// The file cannot be read, is damaged or cut short, was made by a newer version, or is no snapshot of this store.
+/// The file is unreadable, corrupt, truncated, from a newer version, or not a snapshot of this store.
 pub fn start_from_saved(snapshot: &Path, dir: &Path) -> anyhow::Result<()> {
     if holds_store(dir) {
         return Ok(());

@@ -5,31 +5,31 @@ use crate::compaction::RetentionError;
 /// A flag error that prevents startup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FlagError {
-    /// An argument is no flag.
+    /// An argument is not a flag.
     #[error("{0:?} is not a valid flag")]
     NoFlag(String),
-    /// There is no flag of this name.
+    /// An unknown flag.
     #[error("flag provided but not defined: -{0}")]
     Unknown(String),
-    /// A flag comes without its value.
+    /// A flag is missing its value.
     #[error("flag needs an argument: -{0}")]
     NoValue(&'static str),
-    /// A flag asks for something that this server does not do.
+    /// A flag requests an unsupported feature.
     #[error("--{flag}={value} cannot be served: {why}")]
     Refused {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The given value.
         value: String,
-        /// What the flag is for.
+        /// The flag's purpose.
         why: &'static str,
     },
-    /// A value cannot be read.
+    /// A value cannot be parsed.
     #[error("invalid value {value:?} for flag -{flag}")]
     Invalid {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The given value.
         value: String,
     },
     /// A value is neither true nor false.
@@ -37,38 +37,38 @@ pub enum FlagError {
     Bool {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The given value.
         value: String,
     },
-    /// A value is no list of URLs of servers.
+    /// A value is not a list of server URLs.
     #[error("invalid value {value:?} for flag -{flag}: {why}")]
     Url {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The given value.
         value: String,
-        /// What is wrong with one of them.
+        /// The error in one of the URLs.
         why: UrlFault,
     },
-    /// Where to listen is given, and not what clients are told.
+    /// Listen URLs are set without advertised client URLs.
     #[error("--advertise-client-urls is required when --listen-client-urls is set explicitly")]
     NotAdvertised,
-    /// The initial cluster is somebody else's; holds this member's name.
+    /// The initial cluster does not include this member; holds the member's name.
     #[error("couldn't find local name {0:?} in the initial cluster configuration")]
     NotOfCluster(String),
     /// The initial cluster has several members; holds the flag's value.
     #[error("--initial-cluster={0} cannot be served: this etcd is one member")]
     Cluster(String),
-    /// Certificates of clients are asked for, and nobody is trusted to sign them.
+    /// Client certificates are required, but there is no trusted CA.
     #[error("--client-cert-auth needs --trusted-ca-file")]
     NoClientAuthority,
-    /// Of certificate and key one is missing.
+    /// Only one of the certificate and key is set.
     #[error("--cert-file and --key-file go together")]
     HalfIdentity,
-    /// How much history to keep cannot be read.
+    /// The history retention cannot be parsed.
     #[error(transparent)]
     Retention(#[from] RetentionError),
-    /// There is no such log level.
+    /// An unknown log level.
     #[error("unrecognized level: {0:?}")]
     LogLevel(String),
 }
@@ -82,16 +82,16 @@ impl FlagError {
 /// The reason a server URL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlFault {
-    /// It has no scheme.
+    /// The scheme is missing.
     #[error("URL must contain a scheme")]
     NoScheme,
-    /// It has another scheme.
+    /// The scheme is unsupported.
     #[error("URL scheme must be http or https: {0}")]
     Scheme(String),
-    /// It has a path.
+    /// The URL has a path.
     #[error("URL must not contain a path: {0}")]
     Path(String),
-    /// It has no port.
+    /// The port is missing.
     #[error("URL address does not have the form \"host:port\": {0}")]
     NoPort(String),
 }

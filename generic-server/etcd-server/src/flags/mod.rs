@@ -16,7 +16,7 @@ use crate::{
     serve::{Config, Listen, TlsFiles},
 };
 
-/// The quota where none is set, as etcd has it.
+/// The default quota, as in etcd.
 const QUOTA: u64 = 2 << 30;
 const CLIENTS: &str = "http://localhost:2379";
 const PEERS: &str = "http://localhost:2380";
@@ -24,20 +24,20 @@ const PEERS: &str = "http://localhost:2380";
 /// The action that the command line requests.
 #[derive(Debug)]
 pub enum Asked {
-    /// To serve.
+    /// Run the server.
     Run(Box<Flags>),
-    /// To tell the version.
+    /// Print the version.
     Version,
-    /// To tell the flags.
+    /// Print the flags.
     Help,
 }
 
 /// The parsed flags.
 #[derive(Debug)]
 pub struct Flags {
-    /// How the server works.
+    /// The server configuration.
     pub config: Config,
-    /// What is logged.
+    /// The log level.
     pub log_level: LevelFilter,
 }
 
@@ -56,10 +56,10 @@ pub fn help() -> String {
 }
 
 impl Flags {
-    /// Reads arguments, and the environment (`ETCD_DATA_DIR` is `--data-dir`), which counts less.
+    /// Parses arguments and the environment (`ETCD_DATA_DIR` is `--data-dir`). Arguments take precedence.
     ///
     /// # Errors
-    /// A flag that there is not or that is refused, a value that is wrong, flags that do not go together.
+    /// A flag is unknown or rejected, a value is invalid, or flags conflict.
     pub fn parse(
         arguments: impl Iterator<Item = String>,
         environment: impl Iterator<Item = (String, String)>,
@@ -99,7 +99,7 @@ fn variable(flag: &str) -> String {
     format!("ETCD_{}", flag.replace('-', "_").to_uppercase())
 }
 
-/// The flags as they were given.
+/// The raw flag values.
 #[derive(Default)]
 struct Given(HashMap<&'static str, String>);
 
@@ -108,7 +108,7 @@ impl Given {
         if row.kind == Kind::Bool {
             parse_bool(row.name, &value)?;
         }
-        // What says that something is off, or as it is anyway, asks for nothing.
+        // A disabled or default value requests nothing.
         let is_nothing = matches!(&*value, "" | "0" | "false" | "0s");
         if row.effect == Effect::Refused && !is_nothing {
             return Err(FlagError::Refused { flag: row.name, value, why: row.help });
@@ -168,7 +168,7 @@ impl Given {
         })
     }
 
-    /// Refuses a cluster of others, or of several.
+    /// Rejects a cluster that excludes this member or has several members.
     fn check_cluster(&self, name: &str) -> Result<(), FlagError> {
         if let Some(state) = self.get("initial-cluster-state").filter(|state| !matches!(*state, "new" | "existing")) {
             return Err(FlagError::invalid("initial-cluster-state", state));
@@ -200,7 +200,7 @@ impl Given {
         match (self.get("cert-file"), self.get("key-file")) {
             (Some(certificate), Some(key)) => {
                 let wanted = self.is_on("client-cert-auth")?;
-                // etcd asks for certificates as soon as it knows who signs them.
+                // etcd requires client certificates whenever a CA is configured.
                 if wanted && ca.is_none() {
                     return Err(FlagError::NoClientAuthority);
                 }
@@ -244,7 +244,7 @@ impl Given {
     }
 }
 
-/// A URL of a server, without a path.
+/// A server URL without a path.
 struct Url {
     tls: bool,
     address: String,
@@ -283,7 +283,7 @@ fn parse_bool(name: &'static str, text: &str) -> Result<bool, FlagError> {
     }
 }
 
-/// A duration as Go writes it: numbers with units, one after the other.
+/// Parses a Go duration: a sequence of numbers with units.
 fn parse_duration(text: &str) -> Option<Duration> {
     let (mut rest, mut all) = (text, Duration::ZERO);
     while !rest.is_empty() {

@@ -1,23 +1,22 @@
 //! The table of etcd's flags, shared by the parser and the help text.
 
-/// What a flag takes.
+/// The kind of argument that a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Nothing, or `=true` and `=false`.
+    /// No argument, `=true` or `=false`.
     Bool,
     /// A value.
     Value,
 }
 
-/// What a flag does here.
+/// How this server treats a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// What it does with etcd.
+    /// The same effect as in etcd.
     Used,
-    /// Nothing: it is about what there is none of here (peers, raft, another storage engine), or about details that are
-    /// always as they are.
+    /// No effect: it configures something that is absent here (peers, raft, another storage engine) or fixed.
     Ignored,
-    /// It stops the start, unless it says what is so anyway: nobody should rely on what is not there.
+    /// A startup error unless the value changes nothing, so that nobody relies on a missing feature.
     Refused,
 }
 

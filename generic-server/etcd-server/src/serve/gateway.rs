@@ -1,7 +1,7 @@
 //! Key reads and writes as JSON over HTTP, compatible with etcd's gateway: `/v3/kv/range`, `put`, `deleterange`,
 //! `compaction`.
 //!
-//! Bytes are in base64, and numbers of 64 bits are strings. What is as it is by default is left out of answers.
+//! Bytes are base64-encoded, and 64-bit numbers are strings. Responses omit default values.
 
 use ::http::StatusCode;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -18,7 +18,7 @@ use crate::{
     services::Kv,
 };
 
-/// Answers a request to a path below `/v3/kv/`; `None` if there is no such.
+/// Handles a request under `/v3/kv/`. Returns `None` for an unknown path.
 pub(super) async fn answer(kv: &Kv, method: &str, body: &[u8]) -> Option<(StatusCode, String)> {
     let call = async {
         let parsed = if body.is_empty() { Ok(json!({})) } else { serde_json::from_slice(body) };
@@ -102,7 +102,7 @@ async fn delete_range(kv: &Kv, fields: &Fields) -> Result<Value, Status> {
     Ok(answer.0.into())
 }
 
-/// What a request says.
+/// The fields of a request.
 struct Fields(Value);
 
 impl Fields {
@@ -182,7 +182,7 @@ fn header(header: Option<ResponseHeader>) -> Value {
     })
 }
 
-/// The status that stands for a code, as gateways have it.
+/// Maps a gRPC code to an HTTP status, as gateways do.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,

@@ -36,7 +36,7 @@ pub(super) async fn answer(context: &Context, method: &Method, uri: &Uri) -> Res
     }
 }
 
-/// An answer of the gateway; without one there is no such path.
+/// Builds a gateway response, or a 404 if there is none.
 pub(super) fn json(answer: Option<(StatusCode, String)>) -> Response<Body> {
     match answer {
         Some((status, body)) => response(status, JSON, body),
@@ -44,12 +44,12 @@ pub(super) fn json(answer: Option<(StatusCode, String)>) -> Response<Body> {
     }
 }
 
-/// A request that cannot be read.
+/// Builds the response to a malformed request.
 pub(super) fn bad_request(why: &str) -> Response<Body> {
     response(StatusCode::BAD_REQUEST, TEXT, format!("{why}\n"))
 }
 
-/// What ails the member, in etcd's words: an alarm that the query does not exclude, or a store that cannot be written.
+/// Returns etcd's message for an unhealthy member: an alarm that the query does not exclude, or an unwritable store.
 async fn trouble(context: &Context, query: &str) -> Option<&'static str> {
     let excluded = |name: &str| query.split('&').any(|pair| pair.strip_prefix("exclude=") == Some(name));
     let raised = context.database.alarms();

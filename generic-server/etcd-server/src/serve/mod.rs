@@ -40,18 +40,18 @@ use crate::{
     services::{Cluster, Context, Election, Identity, Kv, Lease, Lock, Maintenance, Watch},
 };
 
-/// What messages may be larger than requests, for what is around them.
+/// The allowance for message overhead beyond the request size limit, in bytes.
 const OVERHEAD: usize = 512 << 10;
-/// How long a handshake may take.
+/// The handshake timeout.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long answers that are on their way may take when the server stops.
+/// The shutdown grace period for in-flight responses.
 const FAREWELL: Duration = Duration::from_secs(2);
-/// After an accept that failed for want of descriptors, so that the loop does not spin.
+/// The delay after an accept fails for lack of file descriptors, so that the loop does not spin.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// How often a quiet connection is asked whether somebody is there, and how long the answer may take.
+/// The keepalive ping interval and timeout for idle connections.
 const PING: Duration = Duration::from_secs(60);
 const PONG: Duration = Duration::from_secs(20);
-/// Calls at once on a connection, and bytes on their way to one.
+/// The maximum concurrent calls per connection, and the flow control window in bytes.
 const MAX_STREAMS: u32 = 10_000;
 const WINDOW: u32 = 1 << 20;
 
@@ -60,36 +60,36 @@ const WINDOW: u32 = 1 << 20;
 pub struct Listen {
     /// Host and port; port 0 picks a free one.
     pub address: String,
-    /// With TLS.
+    /// Whether to use TLS.
     pub tls: bool,
-    /// Serves metrics and health alone.
+    /// Whether to serve only metrics and health.
     pub metrics_only: bool,
 }
 
 /// The server configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The folder with the data.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// What the folder holds at first, if it holds nothing yet.
+    /// A snapshot to restore if the data directory is empty.
     pub from_snapshot: Option<PathBuf>,
-    /// How the store works.
+    /// The store options.
     pub store: EmbeddedOptions,
-    /// What the database takes.
+    /// The database limits.
     pub limits: Limits,
-    /// Where clients connect.
+    /// The client listeners.
     pub listen: Vec<Listen>,
-    /// Certificates, if an address is with TLS.
+    /// The certificates, if any address uses TLS.
     pub tls: Option<TlsFiles>,
-    /// How the member is called.
+    /// The member name.
     pub name: String,
-    /// Where other members would find it.
+    /// The advertised peer URLs.
     pub peer_urls: Vec<String>,
-    /// Where clients find it.
+    /// The advertised client URLs.
     pub client_urls: Vec<String>,
-    /// How often a quiet watch that asked for it is told how far it is.
+    /// The interval of progress notifications for idle watches that request them.
     pub progress_interval: Duration,
-    /// What history is kept; `None`: all that clients do not compact.
+    /// The history retention; `None` leaves compaction to clients.
     pub retention: Option<Retention>,
 }
 
@@ -100,7 +100,7 @@ pub struct Server {
     addresses: Vec<SocketAddr>,
 }
 
-/// What connections are served with.
+/// The services that handle connections.
 struct App {
     context: Arc<Context>,
     kv: KvServer<Kv>,
@@ -116,7 +116,7 @@ impl Server {
     /// Opens the database and binds the addresses.
     ///
     /// # Errors
-    /// What is wrong with the folder, an address or a certificate.
+    /// The data directory, an address or a certificate is unusable.
     pub async fn start(config: Config) -> anyhow::Result<Server> {
         let acceptor = config.tls.as_ref().map(tls::acceptor).transpose()?;
         let mut listeners = Vec::new();
@@ -163,15 +163,15 @@ impl Server {
         Ok(Server { app: Arc::new(app), listeners, addresses })
     }
 
-    /// Where it listens, in the order of the configuration.
+    /// Returns the bound addresses, in configuration order.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// Serves until it is told to stop, and closes the database. If the database ends by itself, that is the error.
+    /// Serves until asked to stop, then closes the database. Returns an error if the database fails.
     ///
     /// # Errors
-    /// Why the database has ended.
+    /// The database stopped unexpectedly.
     pub async fn run(self, stop: CancellationToken) -> anyhow::Result<()> {
         let graceful = Arc::new(GracefulShutdown::new());
         let mut accepting = JoinSet::new();
@@ -185,10 +185,10 @@ impl Server {
         };
         stop.cancel();
         while accepting.join_next().await.is_some() {}
-        // Watches have no end of their own.
+        // Watches never end on their own.
         context.stopped.cancel();
         if let Some(graceful) = Arc::into_inner(graceful) {
-            // Whoever does not take an answer by then has none.
+            // Responses not read by then are dropped.
             let _ = tokio::time::timeout(FAREWELL, graceful.shutdown()).await;
         }
         context.database.close().await;
@@ -210,7 +210,7 @@ async fn accept(
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         match accepted {
             Ok((stream, _)) => {
-                // It ends with the graceful shutdown, at the latest.
+                // The task ends with graceful shutdown at the latest.
                 tokio::spawn(connection(app.clone(), stream, acceptor.clone(), metrics_only, graceful.watcher()));
             }
             Err(error) => {
@@ -228,7 +228,7 @@ async fn connection(
     metrics_only: bool,
     watcher: Watcher,
 ) {
-    // It only makes answers faster.
+    // This is only a latency optimization.
     let _ = stream.set_nodelay(true);
     let Some(acceptor) = acceptor else { return serve(app, stream, metrics_only, watcher).await };
     match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
@@ -261,7 +261,7 @@ where
 }
 
 impl App {
-    /// Hands a call to its service; what is no call of gRPC is answered as plain HTTP.
+    /// Routes a gRPC call to its service, and handles anything else as plain HTTP.
     async fn answer(&self, request: Request<Incoming>, metrics_only: bool) -> Response<Body> {
         let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         if metrics_only || !content_type.is_some_and(|value| value.starts_with("application/grpc")) {
@@ -279,7 +279,7 @@ impl App {
             "v3electionpb.Election" => self.election.clone().call(request).await,
             _ => return Status::unimplemented(format!("unknown service {service}")).into_http(),
         };
-        // A status that comes before everything else is a refusal; one that comes later cannot be seen yet.
+        // A status in the headers is a rejection; one in the trailers is not visible yet.
         let code = Status::from_header_map(response.headers()).map_or(Code::Ok, |status| status.code());
         if code != Code::Unimplemented {
             self.context.metrics.handled.with_label_values(&[service, method, &format!("{code:?}")]).inc();
@@ -292,7 +292,7 @@ impl App {
             .then(|| request.uri().path().strip_prefix("/v3/kv/").map(str::to_owned))
             .flatten();
         let Some(method) = called else { return http::answer(&self.context, request.method(), request.uri()).await };
-        // In base64 a request is a third longer.
+        // Base64 makes a request a third longer.
         let most = (self.context.database.limits().request_bytes + OVERHEAD) * 4 / 3;
         match Limited::new(request.into_body(), most).collect().await {
             Ok(body) => http::json(gateway::answer(&Kv(self.context.clone()), &method, &body.to_bytes()).await),

@@ -15,9 +15,9 @@ use x509::{CertifiedKeyError, ClientVerifier, Roots};
 pub struct TlsFiles {
     /// The server's certificate, then its intermediates (`--cert-file`).
     pub certificate: PathBuf,
-    /// Its key (`--key-file`).
+    /// The server's key (`--key-file`).
     pub key: PathBuf,
-    /// Who must have signed clients' certificates; `None`: clients show none (`--trusted-ca-file`, `--client-cert-auth`).
+    /// The CA for client certificates; `None` if clients present none (`--trusted-ca-file`, `--client-cert-auth`).
     pub client_ca: Option<PathBuf>,
 }
 

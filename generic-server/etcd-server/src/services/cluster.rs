@@ -14,12 +14,12 @@ use crate::{
     },
 };
 
-/// See the module.
+/// The Cluster service.
 #[derive(Clone)]
 pub(crate) struct Cluster(pub(crate) Arc<Context>);
 
 impl Cluster {
-    /// Why this member cannot be changed, or another one.
+    /// Rejects a change to this member or an unknown one.
     fn refuse<T>(&self, id: u64) -> Result<T, Status> {
         let own = self.0.database.header().member_id;
         Err(if id == own { Refusal::OneMember } else { Refusal::MemberNotFound }.into())

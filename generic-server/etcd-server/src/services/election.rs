@@ -19,14 +19,14 @@ use crate::{
     window::is_delete,
 };
 
-/// Leaders that may wait for a client that observes.
+/// The number of leader updates buffered per observer.
 const WAITING: usize = 16;
 
-/// See the module.
+/// The Election service.
 #[derive(Clone)]
 pub(crate) struct Election(pub(crate) Arc<Context>);
 
-/// Who says that it leads.
+/// Returns the request's required leader key.
 fn leader(given: Option<LeaderKey>) -> Result<LeaderKey, Status> {
     given.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }
@@ -78,7 +78,7 @@ impl election_server::Election for Election {
                 () = send.closed() => return,
             };
             if let Err(status) = observed {
-                // Whoever observes may be gone.
+                // The observer may be gone.
                 let _ = send.send(Err(status)).await;
             }
         });
@@ -94,7 +94,7 @@ impl election_server::Election for Election {
 
 type Leaders = mpsc::Sender<Result<LeaderResponse, Status>>;
 
-/// Tells each leader, and each value that it proclaims.
+/// Streams each leader and each value that it proclaims.
 async fn observe(context: &Context, queue: &Queue, send: &Leaders) -> Result<(), Status> {
     let tell = async |header: Option<ResponseHeader>, kv: KeyValue| {
         send.send(Ok(LeaderResponse { header, kv: Some(kv) })).await.map_err(|_| Status::cancelled("nobody observes"))
@@ -109,7 +109,7 @@ async fn observe(context: &Context, queue: &Queue, send: &Leaders) -> Result<(),
             told = kv.mod_revision;
             tell(header, kv).await?;
         }
-        // Until another one leads: the leader's key is gone, or there is a first one.
+        // Loop until leadership changes: the leader's key is deleted, or a first candidate appears.
         'same: while let Ok(groups) = context.database.window().after(seen) {
             for group in groups {
                 seen = group.revision;

@@ -16,17 +16,17 @@ use crate::{
     txn,
 };
 
-/// See the module.
+/// The KV service.
 #[derive(Clone)]
 pub(crate) struct Kv(pub(crate) Arc<Context>);
 
 impl Kv {
-    /// The whole header, with the revision of what the request has found.
+    /// Builds the full header, keeping the revision that the request observed.
     fn whole(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         header.map(|header| self.0.database.header_at(header.revision))
     }
 
-    /// Does a request that may write, if it is not too large.
+    /// Applies a request that may write, unless it is too large.
     async fn apply(&self, request: txn::Request, bytes: usize) -> Result<Answer, Refusal> {
         if bytes > self.0.database.limits().request_bytes {
             return Err(Refusal::RequestTooLarge);

@@ -12,10 +12,10 @@ use crate::proto::{
     LeaseTimeToLiveResponse, lease_server,
 };
 
-/// Answers that may wait for a client that keeps leases alive.
+/// The number of responses buffered per keep-alive stream.
 const WAITING: usize = 16;
 
-/// See the module.
+/// The Lease service.
 #[derive(Clone)]
 pub(crate) struct Lease(pub(crate) Arc<Context>);
 
@@ -55,7 +55,7 @@ impl lease_server::Lease for Lease {
                     }
                 }
             };
-            // What is cut off is begun again elsewhere.
+            // A client whose stream is cut off reconnects elsewhere.
             let _ = stopped.run_until_cancelled(serve).await;
         });
         Ok(Response::new(stream_of(responses)))

@@ -12,7 +12,7 @@ use crate::proto::{
     v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server},
 };
 
-/// See the module.
+/// The Lock service.
 #[derive(Clone)]
 pub(crate) struct Lock(pub(crate) Arc<Context>);
 
@@ -23,7 +23,7 @@ impl lock_server::Lock for Lock {
         let queue = Queue::new(&self.0, &name);
         let place = queue.enter(lease, Bytes::new()).await?;
         queue.turn(&place).await?;
-        // The lease may have ended while it waited.
+        // The lease may have ended during the wait.
         let (header, found) = queue.get(&place.key).await?;
         match found {
             Some(found) if found.create_revision == place.revision => {

@@ -18,10 +18,10 @@ use crate::{
     },
 };
 
-/// Pieces of a snapshot that may wait for the client.
+/// The number of snapshot pieces buffered for the client.
 const WAITING: usize = 4;
 
-/// See the module.
+/// The Maintenance service.
 #[derive(Clone)]
 pub(crate) struct Maintenance(pub(crate) Arc<super::Context>);
 
@@ -44,8 +44,8 @@ impl Maintenance {
     }
 }
 
-/// Hands on the pieces of a snapshot, each with how many bytes follow, as long as they are taken. Its size and its end are what
-/// clients expect: 32 bytes more than a multiple of 512, the SHA-256.
+/// Sends snapshot pieces, each with the remaining byte count, while they are accepted. As clients expect, the size is a
+/// multiple of 512 plus a trailing 32-byte SHA-256.
 fn send_pieces(mut snapshot: Snapshot, mut take: impl FnMut(Bytes, u64) -> bool) -> Result<(), storage::Error> {
     let mut left = snapshot.size();
     while let Some(piece) = snapshot.next_piece()? {
@@ -127,7 +127,7 @@ impl maintenance_server::Maintenance for Maintenance {
         let (send, pieces) = mpsc::channel(WAITING);
         tokio::task::spawn_blocking(move || {
             let told = |error: storage::Error| Status::unavailable(format!("the snapshot cannot be read: {error}"));
-            // Whoever does not take a piece is gone.
+            // A failed send means that the client is gone.
             let sent = send_pieces(snapshot, |blob, remaining_bytes| {
                 let response =
                     SnapshotResponse { header: Some(header), remaining_bytes, blob, version: VERSION.into() };
@@ -142,7 +142,7 @@ impl maintenance_server::Maintenance for Maintenance {
 
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Result<Response<MoveLeaderResponse>, Status> {
         let header = self.0.database.header();
-        // The one member is the leader already.
+        // The only member is already the leader.
         if request.into_inner().target_id != header.member_id {
             return Err(Refusal::BadTransferee.into());
         }

@@ -25,7 +25,7 @@ pub(crate) use watch::Watch;
 
 use crate::{database::Database, metrics::Metrics};
 
-/// How the one member calls itself.
+/// The identity of the single member.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     /// `--name`.
@@ -36,21 +36,21 @@ pub(crate) struct Identity {
     pub(crate) client_urls: Vec<String>,
 }
 
-/// What all services share.
+/// State shared by all services.
 pub(crate) struct Context {
     pub(crate) database: Arc<Database>,
     pub(crate) identity: Identity,
-    /// How often a quiet watch that asked for it is told how far it is.
+    /// The interval of progress notifications for idle watches that request them.
     pub(crate) progress_interval: Duration,
     pub(crate) metrics: Metrics,
-    /// The server stops.
+    /// The shutdown signal.
     pub(crate) stopped: CancellationToken,
 }
 
-/// Responses of a stream.
+/// A response stream.
 pub(crate) type Streamed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What comes out of a channel.
+/// Converts a channel receiver into a stream.
 fn stream_of<T: Send + 'static>(receiver: mpsc::Receiver<Result<T, Status>>) -> Streamed<T> {
     Box::pin(futures_util::stream::unfold(receiver, async |mut receiver| {
         receiver.recv().await.map(|item| (item, receiver))

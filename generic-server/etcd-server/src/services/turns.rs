@@ -20,28 +20,28 @@ use crate::{
     window::is_delete,
 };
 
-/// How long a lease lasts that is granted for a call, in seconds.
+/// The TTL of a lease granted implicitly for a call, in seconds.
 const TTL: i64 = 60;
 
 /// A queue.
 #[derive(Clone)]
 pub(crate) struct Queue {
     context: Arc<Context>,
-    /// What its keys start with.
+    /// The prefix of the queue's keys.
     prefix: Bytes,
 }
 
-/// A place in a queue.
+/// An entry in a queue.
 pub(crate) struct Place {
     pub(crate) key: Bytes,
     /// The revision that created its key.
     pub(crate) revision: i64,
     pub(crate) lease: i64,
-    /// What was there already, under the same lease.
+    /// The existing entry under the same lease, if any.
     pub(crate) before: Option<KeyValue>,
 }
 
-/// Leaves the queue if whoever waits goes away.
+/// A guard that leaves the queue if the waiter is canceled.
 struct Leaving {
     queue: Queue,
     place: Option<(Bytes, i64)>,
@@ -52,7 +52,7 @@ impl Drop for Leaving {
         let Some((key, revision)) = self.place.take() else { return };
         let queue = self.queue.clone();
         let leave = async move {
-            // If that fails, the lease ends it.
+            // If this fails, lease expiry removes the entry.
             let _ = queue.leave(&key, revision).await;
         };
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -61,7 +61,7 @@ impl Drop for Leaving {
     }
 }
 
-/// The key as it was created: a comparison that holds as long as it is the same one.
+/// Builds a comparison that holds while the key has this create revision.
 fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal as i32,
@@ -77,12 +77,12 @@ fn op(request: request_op::Request) -> Vec<RequestOp> {
 }
 
 impl Queue {
-    /// The queue of this name.
+    /// Returns the queue with this name.
     pub(crate) fn new(context: &Arc<Context>, name: &Bytes) -> Queue {
         Queue { context: context.clone(), prefix: [&name[..], b"/"].concat().into() }
     }
 
-    /// Whether a key is one of its places.
+    /// Returns whether a key belongs to the queue.
     pub(crate) fn has(&self, key: &Bytes) -> bool {
         key.starts_with(&self.prefix)
     }
@@ -95,7 +95,7 @@ impl Queue {
         Ok(self.kv().txn(Request::new(request)).await?.into_inner())
     }
 
-    /// Takes a place with a value, under a lease (0: one that is granted now), or finds the one that the lease has.
+    /// Enqueues a value under a lease (0 grants a new one), or returns the lease's existing entry.
     pub(crate) async fn enter(&self, lease: i64, value: Bytes) -> Result<Place, Status> {
         let lease = match lease {
             0 => self.context.database.grant(0, TTL).await?.0,
@@ -120,7 +120,7 @@ impl Queue {
         Ok(Place { key, revision, lease, before })
     }
 
-    /// Waits until nobody is before a place. Whoever stops to wait leaves the queue.
+    /// Waits until an entry is first in the queue. Canceling the wait removes it.
     pub(crate) async fn turn(&self, place: &Place) -> Result<(), Status> {
         let mut leaving = Leaving { queue: self.clone(), place: Some((place.key.clone(), place.revision)) };
         let stopped = self.context.stopped.clone();
@@ -144,7 +144,7 @@ impl Queue {
             let response = self.kv().range(Request::new(before)).await?.into_inner();
             let Some(before) = response.kvs.into_iter().next() else { return Ok(()) };
             let mut seen = response.header.map_or(0, |header| header.revision);
-            // Until that one has gone, or so much has happened meanwhile that it must be looked for again.
+            // Wait until the predecessor is deleted, or the window has moved on and it must be looked up again.
             while let Ok(groups) = self.context.database.window().after(seen) {
                 let gone = groups
                     .iter()
@@ -162,7 +162,7 @@ impl Queue {
     fn by_creation(&self) -> RangeRequest {
         let mut range_end = self.prefix.to_vec();
         if let Some(last) = range_end.last_mut() {
-            // A slash.
+            // The last byte is a slash.
             *last += 1;
         }
         RangeRequest {
@@ -175,20 +175,20 @@ impl Queue {
         }
     }
 
-    /// Whose turn it is.
+    /// Returns the head of the queue.
     pub(crate) async fn first(&self) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Status> {
         let response = self.kv().range(Request::new(self.by_creation())).await?.into_inner();
         Ok((response.header, response.kvs.into_iter().next()))
     }
 
-    /// The key of a place, if it is still there.
+    /// Returns an entry's key-value pair, if it still exists.
     pub(crate) async fn get(&self, key: &Bytes) -> Result<(Option<ResponseHeader>, Option<KeyValue>), Status> {
         let request = RangeRequest { key: key.clone(), ..RangeRequest::default() };
         let response = self.kv().range(Request::new(request)).await?.into_inner();
         Ok((response.header, response.kvs.into_iter().next()))
     }
 
-    /// Sets the value of a place, if it is still there; `None` if not.
+    /// Sets an entry's value. Returns `None` if it no longer exists.
     pub(crate) async fn put(
         &self,
         key: &Bytes,
@@ -206,7 +206,7 @@ impl Queue {
         Ok(response.header.filter(|_| response.succeeded))
     }
 
-    /// Gives a place up, if it is still there.
+    /// Removes an entry, if it still exists.
     pub(crate) async fn leave(&self, key: &Bytes, revision: i64) -> Result<Option<ResponseHeader>, Status> {
         let delete = DeleteRangeRequest { key: key.clone(), ..DeleteRangeRequest::default() };
         let request = TxnRequest {

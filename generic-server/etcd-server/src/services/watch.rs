@@ -11,10 +11,10 @@ use crate::{
     watch::Stream,
 };
 
-/// Responses that may wait for a client.
+/// The number of responses buffered per client.
 const WAITING: usize = 4;
 
-/// See the module.
+/// The Watch service.
 #[derive(Clone)]
 pub(crate) struct Watch(pub(crate) Arc<Context>);
 

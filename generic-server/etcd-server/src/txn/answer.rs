@@ -12,23 +12,23 @@ use crate::{
     record::{Version, value_of},
 };
 
-/// The keys that a range request has found.
+/// The keys matched by a range request.
 #[derive(Debug, Default)]
 pub(crate) struct Selected {
-    /// The newest revision when it was read.
+    /// The latest revision at the time of the read.
     pub(crate) revision: i64,
     pub(crate) items: Vec<(Bytes, Version)>,
-    /// Keys in the range, whatever the limit and the filters.
+    /// The number of keys in the range, ignoring the limit and filters.
     pub(crate) count: i64,
     pub(crate) more: bool,
     pub(crate) keys_only: bool,
-    /// They are still to be sorted by their values (downwards, if true) and cut at the limit.
+    /// A pending sort by value (descending if true), after which the limit applies.
     pub(crate) by_value: Option<bool>,
     pub(crate) limit: usize,
 }
 
 impl Selected {
-    /// Keeps as many as the limit says (0: all).
+    /// Truncates to the limit (0 keeps all).
     pub(crate) fn cut(&mut self) {
         if self.limit > 0 && self.items.len() > self.limit {
             self.items.truncate(self.limit);
@@ -37,7 +37,7 @@ impl Selected {
     }
 }
 
-/// What a request has found and done.
+/// The result of a request.
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Range(Selected),
@@ -46,11 +46,11 @@ pub(crate) enum Outcome {
     Txn { revision: i64, succeeded: bool, outcomes: Vec<Outcome> },
 }
 
-/// Reads the stored forms of versions by their positions, all at once; `None` for what compaction has dropped.
+/// A batch reader of stored records by position; `None` marks a compacted record.
 pub(crate) type Reading<'a> = dyn Fn(&[u64]) -> Result<Vec<Option<Bytes>>, Refusal> + 'a;
 
 impl Outcome {
-    /// The answer, with the values. Fails with [`Refusal::Compacted`] if one of them is gone.
+    /// Reads the values and builds the response. Fails with [`Refusal::Compacted`] if any is gone.
     pub(crate) fn answer(self, read: &Reading<'_>) -> Result<Response, Refusal> {
         let mut positions = Vec::new();
         self.positions(&mut positions);
@@ -121,7 +121,7 @@ fn range_response(found: Selected, values: &mut dyn Iterator<Item = Bytes>) -> R
     RangeResponse { header: at(revision), kvs, more, count }
 }
 
-/// A version of a key as clients see it.
+/// Converts a key's version to its API form.
 pub(crate) fn key_value(key: Bytes, version: &Version, value: Bytes) -> KeyValue {
     KeyValue {
         key,
@@ -133,7 +133,7 @@ pub(crate) fn key_value(key: Bytes, version: &Version, value: Bytes) -> KeyValue
     }
 }
 
-/// The header of a part of an answer: it has the revision alone.
+/// Builds the header of a nested response, which has only the revision.
 fn at(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }

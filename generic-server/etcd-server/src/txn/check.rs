@@ -14,7 +14,7 @@ use crate::{
     },
 };
 
-/// Refuses a range without a key, or in an order that there is not.
+/// Rejects a range with an empty key or an unknown sort option.
 pub(crate) fn check_range(request: &RangeRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -23,7 +23,7 @@ pub(crate) fn check_range(request: &RangeRequest) -> Result<(), Refusal> {
     if known { Ok(()) } else { Err(Refusal::InvalidSortOption) }
 }
 
-/// Refuses a put without a key, or with what it says to ignore.
+/// Rejects a put that has an empty key or sets a field that it asks to ignore.
 pub(crate) fn check_put(request: &PutRequest) -> Result<(), Refusal> {
     if request.key.is_empty() {
         return Err(Refusal::EmptyKey);
@@ -37,12 +37,12 @@ pub(crate) fn check_put(request: &PutRequest) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a delete without a key.
+/// Rejects a delete with an empty key.
 pub(crate) fn check_delete(request: &DeleteRangeRequest) -> Result<(), Refusal> {
     if request.key.is_empty() { Err(Refusal::EmptyKey) } else { Ok(()) }
 }
 
-/// Refuses a transaction with a part that would be refused alone, with too many operations, or that writes a key twice.
+/// Rejects a transaction that has an invalid part, has too many operations, or writes a key twice.
 pub(crate) fn check_txn(request: &TxnRequest, most_ops: usize) -> Result<(), Refusal> {
     check_parts(request, most_ops)?;
     written(&request.success)?;
@@ -62,22 +62,22 @@ fn check_parts(request: &TxnRequest, most_ops: usize) -> Result<(), Refusal> {
             Some(Request::Put(request)) => check_put(request)?,
             Some(Request::DeleteRange(request)) => check_delete(request)?,
             Some(Request::Txn(request)) => check_parts(request, left)?,
-            // etcd takes an operation without content for a key that is not there.
+            // etcd reports an empty operation as a missing key.
             None => return Err(Refusal::KeyNotFound),
         }
     }
     Ok(())
 }
 
-/// What a list of operations may write.
+/// The write set of a list of operations.
 #[derive(Default)]
 struct Written {
     puts: BTreeSet<Bytes>,
     deletes: Intervals,
 }
 
-/// What operations may write; refuses a key that is put twice, or put and deleted. The two branches of a nested transaction
-/// never happen both, so they may write the same.
+/// Computes the write set, rejecting a key that is put twice, or put and deleted. The branches of a nested transaction
+/// are mutually exclusive, so they may overlap.
 fn written(ops: &[RequestOp]) -> Result<Written, Refusal> {
     let mut all = Written::default();
     for op in ops {
@@ -109,7 +109,7 @@ impl Written {
     }
 }
 
-/// Ranges of keys, none of which touches another: start to end.
+/// Disjoint, non-adjacent key ranges, as a map from start to end.
 #[derive(Default)]
 struct Intervals(BTreeMap<Bytes, Bytes>);
 
@@ -122,8 +122,8 @@ impl Intervals {
                 end.push(0);
                 self.insert(key.clone(), end.into());
             }
-            // etcd reads this end as a key that is before all others, so nothing is in such a range here: a transaction
-            // may delete all keys from one on and write some of them again.
+            // etcd treats this end as the smallest key, so the range is empty here: a transaction may delete an
+            // open-ended range and rewrite some of its keys.
             KeyRange::From(_) => {}
             KeyRange::Between(start, end) => self.insert(start.clone(), end.clone()),
         }
@@ -136,7 +136,7 @@ impl Intervals {
     }
 
     fn insert(&mut self, mut start: Bytes, mut end: Bytes) {
-        // What it meets becomes part of it, so that each range is merged once at most.
+        // Absorb the ranges that this one touches, so that each is merged at most once.
         while let Some((before, until)) = self.last_up_to(&end).filter(|(_, until)| *until >= start) {
             self.0.remove(&before);
             start = start.min(before);
@@ -145,7 +145,7 @@ impl Intervals {
         self.0.insert(start, end);
     }
 
-    /// The last range that starts at or before a key.
+    /// Returns the last range that starts at or before a key.
     fn last_up_to(&self, key: &Bytes) -> Option<(Bytes, Bytes)> {
         self.0.range(..=key.clone()).next_back().map(|(start, end)| (start.clone(), end.clone()))
     }
@@ -155,7 +155,7 @@ impl Intervals {
     }
 }
 
-/// Whether a transaction writes nothing, whatever it finds.
+/// Returns whether a transaction is read-only in all branches.
 pub(crate) fn is_read_only(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(|op| match &op.request {
         Some(Request::Range(_)) | None => true,
@@ -164,7 +164,7 @@ pub(crate) fn is_read_only(request: &TxnRequest) -> bool {
     })
 }
 
-/// Whether a transaction may need room.
+/// Returns whether a transaction may need disk space.
 pub(crate) fn puts_something(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|op| match &op.request {
         Some(Request::Put(_)) => true,

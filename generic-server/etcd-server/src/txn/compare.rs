@@ -13,8 +13,8 @@ use crate::{
     state::State,
 };
 
-/// Whether a comparison holds for every key of its range as it is now. A key that is not there compares as zero, and to no
-/// value. `value` reads the value of a version.
+/// Returns whether a comparison holds for every current key in its range. A missing key compares as zero and fails
+/// value comparisons. `value` reads a version's value.
 pub(crate) fn holds(
     compare: &Compare,
     state: &State,
@@ -67,7 +67,7 @@ fn is_result(compare: &Compare, found: std::cmp::Ordering) -> bool {
         Ok(CompareResult::NotEqual) => found.is_ne(),
         Ok(CompareResult::Greater) => found.is_gt(),
         Ok(CompareResult::Less) => found.is_lt(),
-        // etcd lets a result that it does not know hold.
+        // etcd treats an unknown comparison operator as true.
         Err(_) => true,
     }
 }

@@ -20,6 +20,6 @@ pub(crate) enum Request {
     Put(PutRequest),
     /// Deletes a range.
     DeleteRange(DeleteRangeRequest),
-    /// Compares, and then does several of these as one.
+    /// Compares, then runs several operations atomically.
     Txn(TxnRequest),
 }

@@ -18,25 +18,25 @@ use crate::{
     state::State,
 };
 
-/// One key that was changed.
+/// A change to one key.
 #[derive(Debug)]
 pub(crate) struct Change {
     pub(crate) key: Bytes,
     pub(crate) version: Version,
     /// The client's value; empty for a delete.
     pub(crate) value: Bytes,
-    /// What was there before.
+    /// The previous version.
     pub(crate) previous: Option<Version>,
 }
 
-/// Requests being applied, one after the other.
+/// A staging area for requests applied in sequence.
 pub(crate) struct Staging<'a> {
-    /// The state after them.
+    /// The resulting state.
     pub(crate) state: State,
-    /// What is to be written to the store, at the positions after `before`.
+    /// The pending store writes, at the positions after `before`.
     pub(crate) writes: Vec<(Arc<str>, Option<Bytes>)>,
     before: u64,
-    /// What watches are told.
+    /// The changes to send to watches.
     pub(crate) changes: Vec<Change>,
     /// Bytes of keys and values in `writes`.
     pub(crate) bytes: usize,
@@ -47,7 +47,7 @@ pub(crate) struct Staging<'a> {
 }
 
 impl<'a> Staging<'a> {
-    /// Nothing applied yet.
+    /// Creates an empty staging area.
     pub(crate) fn new(state: State, read: &'a Reading<'a>, has_lease: &'a dyn Fn(i64) -> bool) -> Staging<'a> {
         let before = state.position;
         Staging {
@@ -62,7 +62,7 @@ impl<'a> Staging<'a> {
         }
     }
 
-    /// Applies a request, which was checked. One that is refused changes nothing.
+    /// Applies a validated request. A rejected request changes nothing.
     pub(crate) fn apply(&mut self, request: &Request) -> Result<Outcome, Refusal> {
         let before = (self.state.clone(), self.writes.len(), self.changes.len(), self.bytes);
         let applied = self.apply_all(request);
@@ -77,8 +77,8 @@ impl<'a> Staging<'a> {
         applied
     }
 
-    /// After all that a request writes come the store's own deletes, which let compaction drop keys: so a compaction to just
-    /// before them drops what the request has replaced, and keeps what it has done.
+    /// Appends the store-level deletes that let compaction drop keys. They follow all of the request's writes, so
+    /// compacting to just before them drops what it replaced and keeps what it wrote.
     pub(crate) fn end_request(&mut self) {
         for key in std::mem::take(&mut self.deleted) {
             // One request may delete a key and write it again.
@@ -91,7 +91,7 @@ impl<'a> Staging<'a> {
     fn apply_all(&mut self, request: &Request) -> Result<Outcome, Refusal> {
         match request {
             Request::Put(request) => {
-                // Which of the two is told is up to etcd: alone it is the lease, in a transaction the key.
+                // Match etcd's error precedence: the lease first for a standalone put, the key first in a transaction.
                 self.check_lease(request)?;
                 self.check_put(request)?;
                 self.put(request, self.state.revision + 1)
@@ -110,7 +110,7 @@ impl<'a> Staging<'a> {
         }
     }
 
-    /// The value of a version, which may be one that is not written yet.
+    /// Returns a version's value, which may still be staged.
     fn value(&self, position: u64) -> Result<Bytes, Refusal> {
         if position > self.before {
             let staged = self.writes.get((position - self.before - 1) as usize);
@@ -120,7 +120,7 @@ impl<'a> Staging<'a> {
         stored.map(|stored| value_of(&stored)).ok_or(Refusal::Compacted)
     }
 
-    /// Which branches are taken: all comparisons, also those of nested transactions, are made before the first write.
+    /// Selects the branches to run. All comparisons, including nested ones, are evaluated before the first write.
     fn path<'r>(&self, request: &'r TxnRequest) -> Result<Path<'r>, Refusal> {
         let mut succeeded = true;
         for compare in &request.compare {
@@ -137,7 +137,7 @@ impl<'a> Staging<'a> {
         Ok(Path { succeeded, ops, nested: nested.collect::<Result<_, _>>()? })
     }
 
-    /// Refuses what cannot be done, before anything is: first of all puts, then of all ranges.
+    /// Validates all puts, then all ranges, before anything is applied.
     fn check_path(&self, path: &Path<'_>) -> Result<(), Refusal> {
         self.check_each(path, &|op| match op {
             request_op::Request::Put(request) => self.check_put(request),
@@ -183,7 +183,7 @@ impl<'a> Staging<'a> {
                 (Some(request_op::Request::Put(request)), _) => self.put(request, revision)?,
                 (Some(request_op::Request::DeleteRange(request)), _) => self.delete(request, revision),
                 (_, Some(nested)) => {
-                    // etcd tells the revision in the outermost header alone.
+                    // etcd sets the revision only in the outermost header.
                     let succeeded = nested.succeeded;
                     Outcome::Txn { revision: 0, succeeded, outcomes: self.run(nested, revision)? }
                 }
@@ -227,16 +227,16 @@ impl<'a> Staging<'a> {
         Outcome::DeleteRange { revision: self.state.revision, deleted: found.len() as i64, previous }
     }
 
-    /// Deletes a key that is there. [`Staging::end_request`] must follow.
+    /// Deletes an existing key. [`Staging::end_request`] must follow.
     pub(crate) fn delete_key(&mut self, key: &Bytes, revision: i64) {
         let version = Version { revision, position: self.next_position(), ..Version::default() };
-        // What happened is stored too, for who asks for it later.
+        // Store a tombstone so that the deletion can be read later.
         self.push(store_key(key), Some(version.encode(&[])));
         self.write(key, version, Bytes::new());
         self.deleted.push(key.clone());
     }
 
-    /// Writes something to the store that is no key of a client's.
+    /// Stages a raw store write, such as an internal record.
     pub(crate) fn push(&mut self, name: Arc<str>, stored: Option<Bytes>) {
         self.bytes += name.len() + stored.as_ref().map_or(0, Bytes::len);
         self.writes.push((name, stored));
@@ -253,7 +253,7 @@ impl<'a> Staging<'a> {
     }
 }
 
-/// The operations of a transaction that are to be done, and of those that are transactions theirs.
+/// The selected operations of a transaction and of its nested transactions.
 struct Path<'r> {
     succeeded: bool,
     ops: &'r [RequestOp],

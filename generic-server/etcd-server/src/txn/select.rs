@@ -16,14 +16,14 @@ use crate::{
     state::State,
 };
 
-/// Picks the keys of a range. What is sorted by value is picked whole, to be sorted when the values are there.
+/// Selects the keys in a range. A sort by value selects them all, to be sorted once the values are read.
 pub(crate) fn select(state: &State, request: &RangeRequest) -> Result<Selected, Refusal> {
     let revision = state.readable(request.revision)?;
     let range = KeyRange::of(&request.key, &request.range_end);
     let mut found = Selected { revision: state.revision, keys_only: request.keys_only, ..Selected::default() };
     let limit = usize::try_from(request.limit).unwrap_or(0);
     let (order, target) = order_of(request);
-    // In the order of keys it ends at the limit, but the rest is counted.
+    // In key order, selection stops at the limit, but the rest is still counted.
     let in_order = order == SortOrder::None || (order, target) == (SortOrder::Ascend, SortTarget::Key);
     let most = if limit > 0 && in_order { limit } else { usize::MAX };
     for (key, version) in state.range(&range, revision) {
@@ -54,7 +54,7 @@ pub(crate) fn select(state: &State, request: &RangeRequest) -> Result<Selected, 
     Ok(found)
 }
 
-/// The order that counts: a target other than the key is sorted by, even if no order was asked for.
+/// Returns the effective sort order. A target other than the key implies sorting even if no order is requested.
 fn order_of(request: &RangeRequest) -> (SortOrder, SortTarget) {
     let order = SortOrder::try_from(request.sort_order).unwrap_or_default();
     let target = SortTarget::try_from(request.sort_target).unwrap_or_default();
@@ -78,7 +78,7 @@ fn by(target: SortTarget, (one_key, one): &(Bytes, Version), (other_key, other):
     }
 }
 
-/// Whether a key is within the bounds of revisions that a request sets (0: none).
+/// Returns whether a key is within the request's revision bounds (0 means unbounded).
 fn is_wanted(request: &RangeRequest, version: &Version) -> bool {
     let within = |least: i64, most: i64, found: i64| (least == 0 || found >= least) && (most == 0 || found <= most);
     within(request.min_mod_revision, request.max_mod_revision, version.revision)

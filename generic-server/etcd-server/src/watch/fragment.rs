@@ -4,10 +4,11 @@ use prost::Message as _;
 
 use crate::proto::{Event, WatchResponse};
 
-/// Bytes that are left for what is not events.
+/// The bytes reserved for fields other than events.
 const REST: usize = 64;
 
-/// Cuts a response so that no part is larger than `most`, unless one event is. All parts but the last say that more follows.
+/// Splits a response into fragments no larger than `most`, unless a single event is. All but the last are marked as
+/// continued.
 pub(super) fn fragments(response: WatchResponse, most: usize) -> Vec<WatchResponse> {
     if most == usize::MAX || response.events.len() < 2 || response.encoded_len() + REST < most {
         return vec![response];

@@ -1,9 +1,8 @@
 //! Watches. One task per stream sends changes to all of that client's watchers, as fast as the client reads.
 //!
-//! Watchers that are in step share a position: they have been told of everything up to it. New changes come from the window
-//! of the newest ones. A watcher that begins in the past, and all of a stream whose client was so slow that the window has
-//! moved on, catch up one by one with what is read from the log, and then are in step again. So a slow client costs
-//! a position, not memory.
+//! Synced watchers share a position, up to which they have received everything. New changes come from the window. A
+//! watcher that starts in the past, or whose stream has fallen behind the window, catches up individually from the log
+//! and is then synced. A slow client therefore costs a position, not memory.
 
 mod fragment;
 mod watcher;
@@ -25,24 +24,24 @@ use crate::{
     window::{Group, event_bytes},
 };
 
-/// The number of a watch that was not made, and of progress that all watchers have made.
+/// The watch ID for a failed create and for stream-wide progress.
 const NONE: i64 = -1;
-/// Bytes of events that go into one response, unless one revision has more.
+/// The maximum event bytes per response, unless one revision has more.
 const MAX_BYTES: usize = 1 << 20;
-/// Watchers of a stream.
+/// The maximum number of watchers per stream.
 const MAX_WATCHERS: usize = 100_000;
 
-/// Responses on their way to the client.
+/// The channel for responses to the client.
 pub(crate) type Responses = mpsc::Sender<Result<WatchResponse, Status>>;
 
-/// One stream of a client.
+/// One client watch stream.
 pub(crate) struct Stream {
     database: Arc<Database>,
     responses: Responses,
     watchers: BTreeMap<i64, Watcher>,
-    /// Watchers in step have been told of everything up to this revision.
+    /// The revision up to which synced watchers have received everything.
     position: i64,
-    /// Where the next search for a free number begins.
+    /// The start of the next search for a free watch ID.
     next_id: i64,
     progress_interval: Duration,
 }
@@ -56,10 +55,10 @@ impl Stream {
         Stream { database, responses, watchers: BTreeMap::new(), position, next_id: 0, progress_interval }
     }
 
-    /// Serves the stream until the client leaves it or the server stops.
+    /// Serves the stream until the client closes it or the server stops.
     pub(crate) async fn run(mut self, mut requests: Streaming<WatchRequest>, stopped: CancellationToken) {
         let mut newest = self.database.window().newest();
-        // What came before it was followed is news, too.
+        // Also pick up changes made before subscribing.
         newest.mark_changed();
         let left = tokio::select! {
             left = self.serve(&mut requests, &mut newest) => left,
@@ -71,7 +70,7 @@ impl Stream {
         }
     }
 
-    /// Ends when the client does, or with a reason of its own.
+    /// Runs until the client disconnects or an error ends the stream.
     async fn serve(
         &mut self,
         requests: &mut Streaming<WatchRequest>,
@@ -89,7 +88,7 @@ impl Stream {
                     Ok(()) => self.tell_news().await?,
                     Err(_) => return Ok(Some(Refusal::Stopped)),
                 },
-                // What is behind goes on whenever nothing else is to be done.
+                // Lagging watchers catch up whenever there is no other work.
                 () = std::future::ready(()), if lagging => {
                     if let Some(refusal) = self.catch_up().await? {
                         return Ok(Some(refusal));
@@ -111,12 +110,13 @@ impl Stream {
                 self.send(self.database.revision(), canceled).await
             }
             Some(RequestUnion::Progress(_)) => {
-                // Whoever has read a revision finds it in the answer, though the window gets it a moment after readers do.
+                // The response must cover any revision already read, but the window receives it slightly after readers
+                // do.
                 let read = self.database.revision();
-                // An error says that the server stops.
+                // An error means that the server is stopping.
                 let _ = self.database.window().newest().wait_for(|newest| *newest >= read).await;
                 self.tell_news().await?;
-                // While one is behind there is no answer: it would promise what has not been told.
+                // Do not respond while a watcher lags, since that would claim undelivered progress.
                 if self.watchers.values().any(|watcher| watcher.lags) {
                     return Ok(());
                 }
@@ -162,10 +162,10 @@ impl Stream {
         self.next_id - 1
     }
 
-    /// Tells the watchers in step what is new.
+    /// Sends new events to the synced watchers.
     async fn tell_news(&mut self) -> Result<(), Gone> {
         let Ok(groups) = self.database.window().after(self.position) else {
-            // Too slow: each catches up on its own.
+            // The stream fell behind the window, so each watcher catches up individually.
             let told = std::mem::replace(&mut self.position, self.database.revision());
             for watcher in self.watchers.values_mut().filter(|watcher| !watcher.lags) {
                 watcher.next = watcher.next.max(told + 1);
@@ -182,7 +182,7 @@ impl Stream {
         Ok(())
     }
 
-    /// Tells a watcher what is of interest to it, a revision never in two responses.
+    /// Sends a watcher its matching events, never splitting a revision across responses.
     async fn tell(&mut self, id: i64, groups: &[Arc<Group>]) -> Result<(), Gone> {
         let (mut events, mut bytes, mut revision): (Vec<Event>, usize, i64) = (Vec::new(), 0, 0);
         for group in groups {
@@ -206,7 +206,7 @@ impl Stream {
         let Some(watcher) = self.watchers.get_mut(&id) else { return Ok(()) };
         watcher.quiet = false;
         let response = WatchResponse { watch_id: id, events, ..WatchResponse::default() };
-        // Responses are made small for clients whose own limit is that of requests here.
+        // Fragment responses for clients whose size limit is this server's request limit.
         let most = if watcher.fragments { self.database.limits().request_bytes } else { usize::MAX };
         for part in fragments(response, most) {
             self.send(revision, part).await?;
@@ -214,9 +214,9 @@ impl Stream {
         Ok(())
     }
 
-    /// Brings one watcher that is behind a step further. A refusal ends the stream.
+    /// Advances one lagging watcher by a batch. An error ends the stream.
     async fn catch_up(&mut self) -> Result<Option<Refusal>, Gone> {
-        // The one that is furthest behind.
+        // Pick the watcher that is furthest behind.
         let behind = self.watchers.iter().filter(|(_, watcher)| watcher.lags).min_by_key(|(_, watcher)| watcher.next);
         let Some((id, next)) = behind.map(|(id, watcher)| (*id, watcher.next)) else { return Ok(None) };
         let replay = match self.database.replay(next).await {
@@ -231,7 +231,7 @@ impl Stream {
             }
             Err(refusal) => return Ok(Some(refusal)),
         };
-        // What comes after the position of the others is told to all of them together.
+        // Changes after the shared position are sent to all watchers together.
         let upto = replay.groups.partition_point(|group| group.revision <= self.position);
         self.tell(id, &replay.groups[..upto]).await?;
         if let Some(watcher) = self.watchers.get_mut(&id) {
@@ -241,7 +241,7 @@ impl Stream {
         Ok(None)
     }
 
-    /// Tells watchers that asked for it, and had nothing to be told of for a while, how far they are.
+    /// Sends progress notifications to idle watchers that requested them.
     async fn tell_progress(&mut self) -> Result<(), Gone> {
         self.tell_news().await?;
         let wants = |watcher: &Watcher| watcher.progress && watcher.quiet && !watcher.lags;

@@ -8,28 +8,28 @@ use crate::{
     window::is_delete,
 };
 
-/// See the module.
+/// A watcher's filters and progress.
 pub(super) struct Watcher {
     pub(super) range: KeyRange,
     puts: bool,
     deletes: bool,
     previous: bool,
-    /// Responses are cut in parts.
+    /// Whether responses are fragmented.
     pub(super) fragments: bool,
-    /// It wants to be told how far it is.
+    /// Whether progress notifications were requested.
     pub(super) progress: bool,
-    /// It has not been told anything since it was last looked at.
+    /// Whether nothing has been sent since the last check.
     pub(super) quiet: bool,
-    /// Changes from this revision on are for it.
+    /// The first revision to deliver.
     pub(super) next: i64,
-    /// It is behind the others of its stream.
+    /// Whether the watcher is behind the others on its stream.
     pub(super) lags: bool,
 }
 
 impl Watcher {
-    /// What a request asks for, when the newest revision is this one.
+    /// Creates a watcher from a request, given the current revision.
     pub(super) fn new(request: &WatchCreateRequest, revision: i64) -> Watcher {
-        // No key at all is the first one that there can be.
+        // An empty key means the smallest possible key.
         let key = if request.key.is_empty() { Bytes::from_static(b"\0") } else { request.key.clone() };
         let without = |filter: FilterType| request.filters.contains(&(filter as i32));
         Watcher {
@@ -45,7 +45,7 @@ impl Watcher {
         }
     }
 
-    /// The event as it is told to this watcher; `None` if it is not for it.
+    /// Returns the event as this watcher receives it, or `None` if it does not match.
     pub(super) fn picks(&self, event: &Event) -> Option<Event> {
         let wanted = if is_delete(event) { self.deletes } else { self.puts };
         let key = event.kv.as_ref().map(|kv| &kv.key[..])?;

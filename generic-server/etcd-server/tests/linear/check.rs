@@ -1,21 +1,21 @@
-//! Whether what concurrent clients have seen of registers can be explained by one order of their operations.
+//! A linearizability checker for concurrent operations on registers.
 //!
-//! Every answer carries a revision, and a watch from the beginning tells what each revision wrote. So the order is known, and
-//! what is left to check is that it explains every answer, that it keeps to real time (what was answered before
-//! something else was asked is not after it), and that nothing that was answered is missing.
+//! Every response carries a revision, and a watch from the start shows what each revision wrote, so the order is known.
+//! It remains to check that the order explains every response, respects real time (an operation never follows one that
+//! started after it completed), and includes every acknowledged operation.
 
 use std::collections::BTreeMap;
 
-/// What a client did to a register, and was answered.
+/// An operation on a register, with its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Did {
-    /// Read it: its value, and the revision that wrote it.
+    /// A read, with the value and the revision that wrote it.
     Read(Option<(String, i64)>),
-    /// Wrote a value, whatever was there. Values are never the same.
+    /// An unconditional write. Values are unique.
     Put(String),
-    /// Deleted it; whether it was there.
+    /// A delete, and whether the register existed.
     Delete(bool),
-    /// Wrote a value if it was last written at this revision (0: if it is not there); whether it was.
+    /// A write conditional on the last write's revision (0 for absent), and whether it succeeded.
     Swap { expected: i64, value: String, done: bool },
 }
 
@@ -24,25 +24,25 @@ pub(crate) enum Did {
 pub(crate) struct Operation {
     pub(crate) register: String,
     pub(crate) did: Did,
-    /// When it was asked and answered: numbers of one clock that all clients share.
+    /// The request and response times, on a clock shared by all clients.
     pub(crate) asked: u64,
     pub(crate) answered: u64,
-    /// The revision in the answer.
+    /// The revision in the response.
     pub(crate) revision: i64,
 }
 
-/// What one revision did to a register: its new value, or that it was deleted.
+/// One revision's effect on a register: a new value or a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Written {
     pub(crate) register: String,
     pub(crate) value: Option<String>,
 }
 
-/// What a watch from the beginning was told, by revision.
+/// The events of a watch from the start, by revision.
 pub(crate) type History = BTreeMap<i64, Written>;
 
-/// Checks operations that were answered against the history. `attempted` are all values that anybody ever sent, so that the
-/// history holds nothing that nobody wrote.
+/// Checks completed operations against the history. `attempted` lists every value ever sent, to detect values that no
+/// client wrote.
 pub(crate) fn check(history: &History, operations: &[Operation], attempted: &[String]) -> Result<(), String> {
     check_revisions(history, attempted)?;
     let registers = registers(history);
@@ -52,7 +52,7 @@ pub(crate) fn check(history: &History, operations: &[Operation], attempted: &[St
     check_real_time(operations)
 }
 
-/// Every revision is there once, and every value once and by somebody.
+/// Checks that every revision appears once, and that every value is unique and came from a client.
 fn check_revisions(history: &History, attempted: &[String]) -> Result<(), String> {
     if let (Some((first, _)), Some((last, _))) = (history.first_key_value(), history.last_key_value())
         && last - first + 1 != history.len() as i64
@@ -71,7 +71,7 @@ fn check_revisions(history: &History, attempted: &[String]) -> Result<(), String
     Ok(())
 }
 
-/// Every register's revisions and values, in order.
+/// Returns each register's revisions and values, in order.
 fn registers(history: &History) -> BTreeMap<&str, BTreeMap<i64, Option<&str>>> {
     let mut all: BTreeMap<&str, BTreeMap<i64, Option<&str>>> = BTreeMap::new();
     for (revision, written) in history {
@@ -85,7 +85,7 @@ fn check_answer(
     registers: &BTreeMap<&str, BTreeMap<i64, Option<&str>>>,
     operation: &Operation,
 ) -> Result<(), String> {
-    // As the register was at a revision: its value, and the revision that wrote it.
+    // The register's state at a revision: its value, and the revision that wrote it.
     let at = |revision: i64| -> Option<(String, i64)> {
         let (wrote, value) = registers.get(&*operation.register)?.range(..=revision).next_back()?;
         value.map(|value| (value.to_owned(), *wrote))
@@ -112,11 +112,11 @@ fn check_answer(
     }
 }
 
-/// What was answered before something else was asked comes before it, and two writes never share a revision.
+/// Checks that an operation precedes any that started after it completed, and that no two writes share a revision.
 fn check_real_time(operations: &[Operation]) -> Result<(), String> {
     let writes =
         |operation: &Operation| matches!(operation.did, Did::Put(_) | Did::Delete(true) | Did::Swap { done: true, .. });
-    // Going through the moments in order: the greatest revision that was answered so far.
+    // Walk the events in time order, tracking the highest revision returned so far.
     let mut moments: Vec<(u64, bool, &Operation)> = Vec::with_capacity(2 * operations.len());
     for operation in operations {
         moments.push((operation.asked, false, operation));
@@ -185,7 +185,7 @@ mod tests {
             let found = check(&history, &operations, &attempted()).unwrap_err();
             assert!(found.contains(expect), "{found}");
         };
-        // A write that was answered and is not there.
+        // An acknowledged write that is missing.
         check_bad(&|history, _| drop(history.remove(&5)), "nothing explains");
         check_bad(&|history, _| drop(history.remove(&3)), "3 revisions from 2 to 5");
         // A stale read, by its revision and by the clock.
@@ -200,12 +200,12 @@ mod tests {
             &|_, all| all[4].did = Did::Swap { expected: 3, value: "never".into(), done: false },
             "nothing explains",
         );
-        // The same write twice, and one by nobody.
+        // A duplicate write, and one that no client issued.
         let again = Written { register: "b".into(), value: Some("1".into()) };
         check_bad(&|history, _| drop(history.insert(6, again.clone())), "written twice");
         let nobodys = Written { register: "b".into(), value: Some("x".into()) };
         check_bad(&|history, _| drop(history.insert(6, nobodys.clone())), "by nobody");
-        // Two writes that say the same revision.
+        // Two writes that report the same revision.
         check_bad(&|_, all| all.push(operation(Did::Put("3".into()), 17, 18, 5)), "had been answered before");
     }
 }

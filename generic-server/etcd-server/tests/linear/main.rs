@@ -1,7 +1,7 @@
-//! Concurrent clients and a server that is killed again and again: nothing that was answered is lost, and what was answered
-//! is linearizable.
+//! Runs concurrent clients against a repeatedly killed server, checking that acknowledged operations are durable and
+//! linearizable.
 //!
-//! With `SOAK` in the environment (`make soak`) it is killed 100 times, not 6.
+//! With `SOAK` set in the environment (`make soak`), the server is killed 100 times instead of 6.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod check;
@@ -23,7 +23,7 @@ use support::Process;
 
 const CLIENTS: usize = 8;
 const REGISTERS: usize = 3;
-/// How many answers must have been given before each kill.
+/// The number of responses required before each kill.
 const BETWEEN: usize = 60;
 
 #[derive(Default)]
@@ -39,7 +39,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
 }
 
-/// A client that does one thing after the other until it is told to end. What fails may have been done or not.
+/// Runs operations sequentially until stopped. A failed operation may or may not have taken effect.
 async fn client(record: Arc<Record>, url: String, number: usize) {
     let mut client = Client::connect([url], None).await.unwrap();
     let mut known: HashMap<String, i64> = HashMap::new();
@@ -62,7 +62,7 @@ async fn client(record: Arc<Record>, url: String, number: usize) {
                 record.operations.lock().unwrap().push(Operation { register, did, asked, answered: at, revision });
                 record.answers.fetch_add(1, Ordering::SeqCst);
             }
-            // It is down; it will be back.
+            // The server is down and will restart.
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
@@ -105,7 +105,7 @@ async fn act(
     }
 }
 
-/// All that was ever written, as a watch from the beginning is told.
+/// Returns all writes, as seen by a watch from the start.
 async fn history(url: String) -> History {
     let mut client = Client::connect([url], None).await.unwrap();
     let last = client.put("end", "end", None).await.unwrap().header().unwrap().revision();

@@ -1,4 +1,4 @@
-//! Servers for tests: ours in this process, ours and etcd as processes.
+//! Test servers: ours in-process, and ours or etcd as a child process.
 #![allow(dead_code, clippy::unwrap_used, reason = "each test uses a part; a test that cannot go on fails")]
 
 use std::{
@@ -14,14 +14,14 @@ use storage::embedded::EmbeddedOptions;
 use tokio::{net::TcpStream, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-/// Our server in this process.
+/// Our server, running in-process.
 pub(crate) struct Own {
     pub(crate) address: SocketAddr,
     stop: CancellationToken,
     task: JoinHandle<anyhow::Result<()>>,
 }
 
-/// What it takes by default.
+/// Returns the default configuration.
 pub(crate) fn config(data_dir: &Path) -> Config {
     Config {
         data_dir: data_dir.to_owned(),
@@ -59,7 +59,7 @@ impl Own {
     }
 }
 
-/// A server in a process of its own.
+/// A server in a child process.
 pub(crate) struct Process {
     child: Child,
     binary: PathBuf,
@@ -72,12 +72,12 @@ pub(crate) fn free_port() -> u16 {
 }
 
 impl Process {
-    /// Our binary.
+    /// Starts our binary.
     pub(crate) async fn own(dir: &Path) -> Process {
         Process::start(env!("CARGO_BIN_EXE_etcd").into(), dir).await
     }
 
-    /// The real one.
+    /// Starts real etcd.
     pub(crate) async fn real(dir: &Path) -> Process {
         Process::start(std::env::var_os("ETCD").unwrap_or_else(|| "etcd".into()).into(), dir).await
     }
@@ -125,7 +125,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended.
+        // It may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -10,14 +10,14 @@ use tokio::{
 
 use super::{Stream, failed};
 
-/// How long the proxy may take.
+/// The proxy timeout.
 const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
-/// The longest head of an answer, in bytes (Go's: the same).
+/// The maximum size of a response head, in bytes (same as Go).
 const MAX_HEAD: usize = 1 << 20;
-/// So much of what is no answer is repeated, in bytes.
+/// The maximum bytes quoted from a malformed response.
 const MAX_SHOWN: usize = 256;
 
-/// Asks the proxy `name` for a connection to `address`.
+/// Requests a connection to `address` from the proxy `name`.
 pub(super) async fn ask(mut stream: Box<dyn Stream>, name: &str, address: &str) -> io::Result<Box<dyn Stream>> {
     let unread =
         |why: &str| failed(format!("reading HTTP response from CONNECT to {address} via proxy {name} failed: {why}"));
@@ -37,14 +37,14 @@ pub(super) async fn ask(mut stream: Box<dyn Stream>, name: &str, address: &str) 
     if code != 200 {
         return Err(failed(format!("proxy error from {name} while dialing {address}, code {code}: {status}")));
     }
-    // Who is called through the proxy waits to be spoken to: that would be something else's bytes.
+    // The target waits for the client to send first, so these bytes would come from something else.
     if rest > 0 {
         return Err(failed(format!("unexpected {rest} bytes of buffered data from CONNECT proxy \"{name}\"")));
     }
     Ok(stream)
 }
 
-/// Reads the head of an answer; and how many bytes have come behind it.
+/// Reads a response head. Also returns the number of bytes received after it.
 async fn read_head(stream: &mut Box<dyn Stream>) -> io::Result<(Vec<u8>, usize)> {
     let mut read = Vec::with_capacity(512);
     loop {
@@ -64,7 +64,7 @@ async fn read_head(stream: &mut Box<dyn Stream>) -> io::Result<(Vec<u8>, usize)>
     }
 }
 
-/// The code of an answer, and its status as Go shows it.
+/// Returns a response's code, and its status as Go formats it.
 fn status_of(head: &[u8]) -> Result<(u16, String), String> {
     let line = head.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
     let line = String::from_utf8_lossy(&line[..line.len().min(MAX_SHOWN)]);

@@ -61,7 +61,7 @@ impl Default for EgressMetrics {
 }
 
 impl EgressMetrics {
-    /// Has them shown among these metrics.
+    /// Creates and registers the metrics.
     pub fn registered(registry: &Registry) -> Self {
         let metrics = Self::default();
         let all: [Box<dyn prometheus::core::Collector>; 7] = [
@@ -74,13 +74,13 @@ impl EgressMetrics {
             Box::new(metrics.connections.clone()),
         ];
         for family in all {
-            // Another server in the same process (of a test) may have shown its own.
+            // Another server in the same process (in tests) may have registered its own.
             let _ = registry.register(family);
         }
         metrics
     }
 
-    /// The families of connections that were begun and that failed.
+    /// Returns the counters of started and failed connections.
     #[cfg(test)]
     pub(super) fn starts_for_tests(&self) -> (IntCounterVec, IntCounterVec) {
         (self.starts.clone(), self.failures.clone())
@@ -122,7 +122,7 @@ impl EgressMetrics {
     }
 }
 
-/// A connection that is counted.
+/// A guard for a counted connection.
 pub(super) struct Connection(prometheus::IntGauge);
 
 impl Drop for Connection {

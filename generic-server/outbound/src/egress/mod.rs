@@ -23,16 +23,16 @@ use crate::{
 /// A class of egress destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Network {
-    /// Webhooks that are named by a URL, other API servers, collectors.
+    /// Webhooks addressed by URL, other API servers and collectors.
     ControlPlane,
-    /// The storage.
+    /// The storage backend.
     Etcd,
-    /// What runs in the cluster: kubelets, pods, services, and the servers and webhooks behind services.
+    /// In-cluster targets: kubelets, pods, services, and the servers and webhooks behind services.
     Cluster,
 }
 
 impl Network {
-    /// As configurations call it.
+    /// Returns the name used in configuration.
     pub fn name(self) -> &'static str {
         match self {
             Network::ControlPlane => "controlplane",
@@ -41,7 +41,7 @@ impl Network {
         }
     }
 
-    /// The network of this name.
+    /// Returns the network with this name.
     pub fn named(name: &str) -> Option<Self> {
         [Network::ControlPlane, Network::Etcd, Network::Cluster].into_iter().find(|network| network.name() == name)
     }
@@ -52,25 +52,25 @@ impl Network {
 pub enum Proxy {
     /// `CONNECT`, over TCP to `host:port`.
     ConnectTcp {
-        /// Where the proxy listens.
+        /// The proxy's address.
         address: String,
-        /// How TLS is spoken with it, if it is.
+        /// The TLS settings, if TLS is used.
         tls: Option<ProxyTls>,
     },
-    /// `CONNECT`, over a socket of the host.
+    /// `CONNECT` over a Unix socket.
     ConnectSocket(PathBuf),
-    /// A stream of a konnectivity server, over a socket of the host.
+    /// A konnectivity server stream over a Unix socket.
     Konnectivity(PathBuf),
 }
 
 /// The TLS trust settings and client identity for a proxy.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ProxyTls {
-    /// Authorities of its certificate, PEM; empty: those that the machine believes.
+    /// The PEM CA bundle for the proxy's certificate; empty for the system roots.
     pub bundle: Vec<u8>,
     /// This server's certificate.
     pub identity: Identity,
-    /// The name in the proxy's certificate; `None`: its host.
+    /// The name in the proxy's certificate; `None` uses its host.
     pub server_name: Option<String>,
 }
 
@@ -80,24 +80,24 @@ impl fmt::Debug for ProxyTls {
     }
 }
 
-/// What opens the connections to a network; `None`: they are opened as usual.
+/// A network and its dialer; `None` connects directly.
 type Selection = (Network, Option<Dial>);
 
 /// An error applying the egress configuration.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum EgressConfigError {
-    /// A proxy cannot be called.
+    /// A proxy's dialer cannot be built.
     #[error("failed to create dialer for egressSelection \"{}\": {why}", network.name())]
     Dialer {
-        /// Whose connections it is for.
+        /// The network that the proxy serves.
         network: Network,
-        /// What is wrong with its certificates or its name.
+        /// The problem with its certificates or name.
         why: ClientError,
     },
-    /// No network is configured at all, and one is asked for.
+    /// A network was requested, but none is configured.
     #[error("egress lookup required with egress selector type \"{}\"", .0.name())]
     NothingConfigured(Network),
-    /// This one is not.
+    /// The requested network is not configured.
     #[error("egress lookup for \"{}\" is not configured", .0.name())]
     NotConfigured(Network),
 }
@@ -105,16 +105,16 @@ pub enum EgressConfigError {
 /// The egress route for each network.
 #[derive(Clone, Default)]
 pub struct Egress {
-    /// Of each network that is configured what opens connections; `None` there: they are opened as usual. `None` as a whole:
-    /// nothing is configured.
+    /// The dialer of each configured network. An inner `None` connects directly; an outer `None` means nothing is
+    /// configured.
     selections: Option<Arc<[Selection]>>,
 }
 
 impl Egress {
-    /// Connections to these networks leave through proxies, or (`None`) expressly do not.
+    /// Routes each of these networks through its proxy, or explicitly without one (`None`).
     ///
     /// # Errors
-    /// A certificate that cannot be used.
+    /// A certificate is unusable.
     pub fn new(selections: &[(Network, Option<Proxy>)], metrics: &EgressMetrics) -> Result<Self, EgressConfigError> {
         let selections = selections.iter().map(|(network, proxy)| {
             let failed = |why| EgressConfigError::Dialer { network: *network, why };
@@ -129,15 +129,15 @@ impl Egress {
         found.map(|(_, dial)| dial.as_ref())
     }
 
-    /// How connections to a network are opened; `None`: as usual.
+    /// Returns a network's dialer; `None` connects directly.
     pub fn to(&self, network: Network) -> Option<&Dial> {
         self.selection(network).flatten()
     }
 
-    /// The same for those who may only be reached as it is configured.
+    /// Returns the dialer of a network that must be configured explicitly.
     ///
     /// # Errors
-    /// It is not.
+    /// Egress is not configured for the network.
     pub fn required(&self, network: Network) -> Result<Option<&Dial>, EgressConfigError> {
         if self.selections.is_none() {
             return Err(EgressConfigError::NothingConfigured(network));
@@ -179,7 +179,7 @@ impl Dialer {
         })
     }
 
-    /// As metrics call protocol and transport.
+    /// Returns the protocol and transport metric labels.
     fn labels(&self) -> [&'static str; 2] {
         match self.proxy {
             Proxy::ConnectTcp { .. } => ["http_connect", "tcp"],
@@ -256,7 +256,7 @@ enum Reached {
     Tunnel(Box<tunnel::Tunnel>),
 }
 
-/// What the system said, in Go's words.
+/// Formats an OS error as Go does.
 fn go_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     text.split_once(" (os error").map_or(text.clone(), |(plain, _)| plain.to_lowercase())

@@ -5,7 +5,7 @@ use prost::{Message, Oneof};
 /// The method that opens a stream.
 pub(crate) const PROXY: &str = "/ProxyService/Proxy";
 
-/// What a packet is about.
+/// The type of a packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub(crate) enum PacketType {
@@ -19,7 +19,7 @@ pub(crate) enum PacketType {
 }
 
 impl PacketType {
-    /// As metrics call it.
+    /// Returns the metric label.
     pub(crate) fn name(self) -> &'static str {
         match self {
             PacketType::DialReq => "DIAL_REQ",

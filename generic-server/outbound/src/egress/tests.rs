@@ -1,4 +1,4 @@
-//! Connections through proxies that run in this process: what is dialed echoes what it is sent.
+//! Tests connections to an echo server through in-process proxies.
 
 use std::{collections::HashMap, convert::Infallible, path::Path, sync::Arc};
 
@@ -23,7 +23,7 @@ use super::{
     *,
 };
 
-/// A server that sends back what it gets; its address.
+/// Starts an echo server and returns its address.
 async fn echo() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
@@ -44,7 +44,7 @@ fn egress(proxy: Proxy) -> (Egress, EgressMetrics) {
     (Egress::new(&selections, &metrics).expect("it can be used"), metrics)
 }
 
-/// Has more sent back than any buffer on the way holds, while it is being sent.
+/// Echoes more data than any intermediate buffer holds, reading while writing.
 async fn exchange(stream: Box<dyn Stream>) {
     let (mut read, mut write) = split(stream);
     let sent: Vec<u8> = (0..1_000_000u32).map(|i| (i % 251) as u8).collect();
@@ -55,7 +55,7 @@ async fn exchange(stream: Box<dyn Stream>) {
     assert!(sent == got);
 }
 
-/// A proxy that answers `CONNECT` at a socket: with this head, and then the connection if there is one.
+/// Starts a proxy on a socket that responds to `CONNECT` with this head, then relays the connection, if any.
 fn connect_proxy(socket: &Path, head: &'static str) {
     let listener = UnixListener::bind(socket).expect("a socket");
     tokio::spawn(async move {
@@ -142,7 +142,7 @@ async fn what_a_proxy_refuses_is_told_in_upstreams_words() {
     }
 }
 
-/// A proxy at a port that speaks TLS with a certificate of this name; its address, and the certificate with its key.
+/// Starts a TLS proxy on a port, with a certificate for this name. Returns its address, certificate and key.
 async fn tls_proxy(name: &str) -> (String, Identity) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let params = rcgen::CertificateParams::new(vec![name.to_owned()]).expect("a name");
@@ -202,7 +202,7 @@ fn who_may_only_be_reached_through_a_proxy_needs_one() {
     assert_eq!(why.as_deref(), Some("egress lookup for \"controlplane\" is not configured"));
 }
 
-/// A konnectivity server at a socket that connects itself, as an agent of it would.
+/// Starts a konnectivity server on a socket that dials targets itself, as its agent would.
 fn konnectivity(socket: &Path) -> Arc<std::sync::atomic::AtomicU64> {
     let listener = UnixListener::bind(socket).expect("a socket");
     let closed = Arc::<std::sync::atomic::AtomicU64>::default();
@@ -220,7 +220,7 @@ fn konnectivity(socket: &Path) -> Arc<std::sync::atomic::AtomicU64> {
 
 type Frames = Result<Frame<Bytes>, Infallible>;
 
-/// One stream of packets.
+/// Serves one packet stream.
 async fn proxied(
     request: Request<Incoming>,
     closed: Arc<std::sync::atomic::AtomicU64>,
@@ -337,7 +337,7 @@ async fn what_an_agent_cannot_reach_is_told_in_its_words() {
     konnectivity(&socket);
     let (egress, metrics) = egress(Proxy::Konnectivity(socket));
     let dial = egress.to(Network::Cluster).expect("a proxy");
-    // Nobody listens at a port that was free a moment ago and is held by nobody.
+    // Nothing listens on a port that was just released.
     let free = TcpListener::bind("127.0.0.1:0").await.expect("a port").local_addr().expect("an address");
     let Err(error) = dial(free.to_string()).await else { panic!("nobody is there") };
     assert_eq!(error.to_string(), "dial tcp: connection refused");

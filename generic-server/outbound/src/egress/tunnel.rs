@@ -23,15 +23,15 @@ use super::{
     packet::{CloseDial, CloseRequest, Data, DialRequest, PROXY, Packet, PacketType, Payload},
 };
 
-/// How long the server may take to open a connection, and to close one.
+/// The timeouts for the server to open and to close a connection.
 const DIAL: Duration = Duration::from_secs(30);
 const CLOSE: Duration = Duration::from_secs(10);
-/// So many packets wait to be sent.
+/// The capacity of the send queue, in packets.
 const WAITING: usize = 10;
-/// So many bytes are in one packet, and between the two halves of a connection.
+/// The size of a packet, and of the buffer between a connection's two halves, in bytes.
 const PIECE: usize = 32 << 10;
 
-/// A stream to the server, on which nothing was dialed yet.
+/// A stream to the server that has not dialed a target yet.
 pub(super) struct Tunnel {
     packets: mpsc::Sender<Packet>,
     answers: Streaming<Packet>,
@@ -42,7 +42,7 @@ impl Tunnel {
     /// Opens the stream.
     pub(super) async fn begin(socket: TokioIo<UnixStream>, metrics: &EgressMetrics) -> io::Result<Self> {
         let mut socket = Some(socket);
-        // The connector is asked once: the stream is as long-lived as its connection.
+        // The connector is called once: the stream lives as long as its connection.
         let connector = tower::service_fn(move |_: Uri| {
             let socket = socket.take().ok_or_else(|| io::Error::other("the connection is gone"));
             async move { socket }
@@ -67,7 +67,7 @@ impl Tunnel {
         Ok(Tunnel { packets, answers, state: metrics.connection("created") })
     }
 
-    /// Has the server connect to an address.
+    /// Asks the server to connect to an address.
     pub(super) async fn open(mut self, address: &str, metrics: &EgressMetrics) -> io::Result<Box<dyn Stream>> {
         self.state = metrics.connection("dialing");
         let random = uuid::Uuid::new_v4().as_u64_pair().0 as i64 & i64::MAX;
@@ -103,7 +103,7 @@ impl Tunnel {
         self.packets.send(packet).await.map_err(|_| ("tunnelclosed", "tunnel closed".to_owned()))
     }
 
-    /// Waits for the connection; its number. An error says why there is none, and in a word for metrics.
+    /// Waits for the connection and returns its ID. An error holds a metric label and a message.
     async fn dialed(&mut self, random: i64, metrics: &EgressMetrics) -> Result<i64, (&'static str, String)> {
         while let Some(packet) = next(&mut self.answers, metrics).await {
             match packet.payload {
@@ -120,7 +120,7 @@ impl Tunnel {
     }
 }
 
-/// The next packet; none when the stream is over.
+/// Returns the next packet, or none at the end of the stream.
 async fn next(answers: &mut Streaming<Packet>, metrics: &EgressMetrics) -> Option<Packet> {
     match answers.message().await {
         Ok(packet) => {
@@ -135,7 +135,7 @@ async fn next(answers: &mut Streaming<Packet>, metrics: &EgressMetrics) -> Optio
     }
 }
 
-/// A connection that is there.
+/// An established connection.
 struct Open {
     packets: mpsc::Sender<Packet>,
     answers: Streaming<Packet>,
@@ -144,7 +144,7 @@ struct Open {
 }
 
 impl Open {
-    /// Carries bytes both ways until one end closes. Who does not read holds up the stream, which is its own.
+    /// Relays bytes in both directions until one end closes. A stalled reader blocks only its own stream.
     async fn run(self, inside: DuplexStream) {
         let Open { packets, answers, connect_id, metrics } = self;
         let (read, write) = split(inside);
@@ -189,7 +189,7 @@ async fn receive_all(
     while let Some(packet) = next(&mut answers, metrics).await {
         match packet.payload {
             Some(Payload::Data(data)) if data.connect_id == connect_id => {
-                // Who has let go of the connection needs no bytes, but the end of it is still waited for.
+                // A caller that dropped the connection needs no data, but keep waiting for the close.
                 let _ = write.write_all(&data.data).await;
             }
             Some(Payload::CloseResponse(closed)) if closed.connect_id == connect_id => break,

@@ -14,40 +14,40 @@ pub enum KubeconfigError {
     Open {
         /// The file.
         path: PathBuf,
-        /// What the system says.
+        /// The OS error message.
         why: String,
     },
-    /// What it says is wrong.
+    /// The file's content is invalid.
     #[error("error loading config file {}: {fault}", quote(&path.display().to_string()))]
     Load {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// The problem found.
         fault: KubeconfigFault,
     },
-    /// A file that it names cannot be read.
+    /// A referenced file cannot be read.
     #[error("{}: {why}", path.display())]
     Content {
-        /// That file.
+        /// The referenced file.
         path: PathBuf,
-        /// What the system says.
+        /// The OS error message.
         why: String,
     },
-    /// A file holds no token.
+    /// A token file is empty.
     #[error("read empty token from file {:?}", .0.display().to_string())]
     EmptyToken(PathBuf),
-    /// A token, or a name and a password, cannot be sent in a header. They are not shown.
+    /// The token, or username and password, cannot be sent in a header. The message omits them.
     #[error("the token is no text for a header")]
     Credentials,
-    /// Whom to act as cannot be said in headers.
+    /// The impersonated identity cannot be encoded in headers.
     #[error("{name}: {why}")]
     Impersonation {
         /// The header.
         name: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         why: String,
     },
-    /// No connection can be made of it.
+    /// No client can be built from the configuration.
     #[error(transparent)]
     Client(#[from] ClientError),
 }
@@ -55,16 +55,16 @@ pub enum KubeconfigError {
 /// An error in the content of a kubeconfig file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KubeconfigFault {
-    /// It is no JSON, although it begins like it.
+    /// The file starts like JSON but is not valid JSON.
     #[error("couldn't get version/kind; json parse error: {0}")]
     Json(JsonError),
-    /// It is no YAML.
+    /// The file is not valid YAML.
     #[error(transparent)]
     Yaml(YamlError),
-    /// It is no object; what Go's decoder says of that.
+    /// The document is not an object. Holds the message of Go's decoder.
     #[error("{0}")]
     NoObject(String),
-    /// It is of another kind.
+    /// The document has the wrong kind.
     #[error(
         "no kind {} is registered for version {} in scheme \"pkg/client-go/tools/clientcmd/api/latest/latest.go:50\"",
         quote(kind),
@@ -76,14 +76,14 @@ pub enum KubeconfigFault {
         /// The apiVersion.
         version: String,
     },
-    /// A field has another type.
+    /// A field has the wrong type.
     #[error("{object}.{field} is no {wanted}")]
     Type {
-        /// What kind of object: `config`, `cluster`, `user`, `context`.
+        /// The kind of object: `config`, `cluster`, `user`, `context`.
         object: String,
         /// The field.
         field: String,
-        /// The type that it must have.
+        /// The expected type.
         wanted: &'static str,
     },
     /// Two entries of a list have this name.
@@ -94,31 +94,31 @@ pub enum KubeconfigFault {
         /// The list.
         list: String,
     },
-    /// What is used of it is wrong.
+    /// The part of the file in use is invalid.
     #[error("invalid configuration: {0}")]
     Invalid(Box<KubeconfigFault>),
-    /// There is no context of the name that is the current one.
+    /// The current context does not exist.
     #[error("context was not found for specified context: {0}")]
     NoContext(String),
-    /// It names no cluster.
+    /// No cluster is specified.
     #[error("no configuration has been provided, try setting KUBERNETES_MASTER environment variable")]
     NoCluster,
-    /// A cluster names no server.
+    /// A cluster has no server.
     #[error("no server found for cluster {}", quote(.0))]
     NoServer(String),
     /// A cluster's server is neither a URL nor a host and port.
     #[error("host must be a URL or a host:port pair: {}", quote(.0))]
     Server(String),
-    /// A cluster's URL is of another scheme than HTTP or HTTPS.
+    /// A cluster's URL scheme is neither HTTP nor HTTPS.
     #[error("unsupported protocol scheme {}", quote(.0))]
     Scheme(String),
-    /// A cluster is behind a proxy: a connection would not go where it must.
+    /// A cluster is behind a proxy, which connections would bypass.
     #[error("proxy-url of cluster {} is not followed by this server", quote(.0))]
     Proxy(String),
-    /// A cluster names authorities, and any certificate will do.
+    /// A cluster specifies CAs but also skips certificate verification.
     #[error("specifying a root certificates file with the insecure flag is not allowed")]
     InsecureAuthorities,
-    /// A file and its content are both there.
+    /// Both a file and inline data are set.
     #[error("{data} and {file} are both specified for {object}. {data} will override.")]
     FileAndData {
         /// The field with the content.
@@ -128,7 +128,7 @@ pub enum KubeconfigFault {
         /// `cluster` or `user`.
         object: String,
     },
-    /// A file that is named cannot be opened.
+    /// A referenced file cannot be opened.
     #[error("unable to read {field} {} for {name} due to open {}: {why}", path.display(), path.display())]
     File {
         /// The field.
@@ -137,10 +137,10 @@ pub enum KubeconfigFault {
         path: PathBuf,
         /// The cluster or user.
         name: String,
-        /// What the system says.
+        /// The OS error message.
         why: String,
     },
-    /// A user's credentials come from a program.
+    /// A user's credentials come from a plugin.
     #[error("{plugin} of user {} is not run by this server", quote(user))]
     Plugin {
         /// `exec` or `auth-provider`.
@@ -148,13 +148,13 @@ pub enum KubeconfigFault {
         /// The user.
         user: String,
     },
-    /// A user has a token and a password.
+    /// A user has both a token and a password.
     #[error("more than one authentication method found for {0}; found [token basicAuth], only one is allowed")]
     SeveralMethods(String),
     /// A user has a certificate and no key.
     #[error("client-key-data or client-key must be specified for {0} to use the clientCert authentication method.")]
     NoKey(String),
-    /// A user acts with a uid, groups or extra values as nobody.
+    /// A user impersonates a uid, groups or extra values without a username.
     #[error("requesting uid, groups or user-extra for {0} without impersonating a user")]
     ImpersonatesNobody(String),
 }

@@ -10,10 +10,10 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, Registry};
 
 use super::Operation;
 
-/// Seconds.
+/// Bucket bounds, in seconds.
 const BUCKETS: [f64; 6] = [0.005, 0.025, 0.1, 0.5, 1.0, 2.5];
 
-/// What a plugin is asked to do.
+/// An admission step.
 #[derive(Clone, Copy)]
 pub(super) enum Step {
     Mutate,
@@ -29,7 +29,7 @@ pub struct AdmissionMetrics {
 }
 
 impl AdmissionMetrics {
-    /// Metrics that count nothing yet.
+    /// Creates empty metrics.
     pub fn new(registry: &Registry) -> Self {
         let histogram = |name, help, labels: &[&str]| {
             register(registry, HistogramVec::new(HistogramOpts::new(name, help).buckets(BUCKETS.to_vec()), labels))
@@ -54,13 +54,13 @@ impl AdmissionMetrics {
         }
     }
 
-    /// The times of one plugin; `None`: of all together.
+    /// Returns the latency metrics of one plugin, or of all combined for `None`.
     pub(super) fn times_of(&self, plugin: Option<&'static str>) -> Times {
         Times { metrics: self.clone(), plugin, known: from_fn(|_| OnceLock::new()) }
     }
 }
 
-/// The histograms of one plugin, each looked up when it is first needed; and the quantiles of all together.
+/// One plugin's histograms, each looked up on first use, and the quantiles of all plugins combined.
 pub(super) struct Times {
     metrics: AdmissionMetrics,
     plugin: Option<&'static str>,

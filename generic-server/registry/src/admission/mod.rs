@@ -36,12 +36,12 @@ pub enum Operation {
     Update,
     /// A deletion.
     Delete,
-    /// A request that is handed on (exec, proxy).
+    /// A proxied request (exec, proxy).
     Connect,
 }
 
 impl Operation {
-    /// As webhooks and policies name it.
+    /// Returns the name that webhooks and policies use.
     pub const fn name(self) -> &'static str {
         match self {
             Operation::Create => "CREATE",
@@ -55,43 +55,43 @@ impl Operation {
 /// The options that a write was sent with.
 #[derive(Clone, Copy, Default)]
 pub enum OperationOptions<'a> {
-    /// None: of requests that are handed on.
+    /// No options, for proxied requests.
     #[default]
     None,
-    /// Of a create or an update, whatever verb it is.
+    /// The options of a create or update, whatever the verb.
     Write(&'a WriteOptions),
-    /// Of a deletion.
+    /// The options of a delete.
     Delete(&'a DeleteOptions),
 }
 
 /// The attributes of a write under admission.
 pub struct Attributes<'a> {
-    /// What it does.
+    /// The operation.
     pub operation: Operation,
     /// The row that the request came through.
     pub row: &'a Resource,
     /// The namespace; empty for cluster-scoped resources.
     pub namespace: &'a str,
-    /// The object's name; empty while a generated name is not made yet.
+    /// The object's name; empty if it has yet to be generated.
     pub name: &'a str,
     /// The subresource.
     pub subresource: &'a str,
-    /// Who writes.
+    /// The requesting user.
     pub user: &'a User,
-    /// What is recorded of the request.
+    /// The request's audit recorder.
     pub audit: &'a Recorder,
-    /// Whether nothing will be written.
+    /// Whether this is a dry run.
     pub dry_run: bool,
     /// The options of the request.
     pub options: OperationOptions<'a>,
     /// The object before the write.
     pub old: Option<&'a Value>,
-    /// What plugins remember from the first round to the second.
+    /// Plugin state carried from the first round to the second.
     pub rounds: Reinvocation,
 }
 
 impl Attributes<'_> {
-    /// The options as webhooks and policies see them; null if there are none.
+    /// Returns the options as webhooks and policies see them, or null if there are none.
     pub fn options_document(&self) -> Value {
         let (kind, options) = match (self.options, self.operation) {
             (OperationOptions::None, _) | (_, Operation::Connect) => return Value::Null,
@@ -106,7 +106,7 @@ impl Attributes<'_> {
         document
     }
 
-    /// A refusal of what is written (null for a deletion), which is called by what its name will be made from if it has none yet.
+    /// Builds a rejection of the object (null for a delete), identified by its generateName if it has no name yet.
     pub fn forbidden(&self, object: &Value, why: impl std::fmt::Display) -> Status {
         let meta = Meta::of(object);
         let names = [self.name, meta.name(), meta.generate_name(), "Unknown"];
@@ -114,8 +114,7 @@ impl Attributes<'_> {
         Status::forbidden(&GroupResource::new(self.row.group.clone(), self.row.plural.clone()), name, why)
     }
 
-    /// Notes for those who read the audit log, at levels from `level` on. Keys are names with a prefix; what is none is
-    /// passed over.
+    /// Adds an audit annotation at `level` and above. Keys must be prefixed names; invalid ones are skipped.
     pub fn annotate(&self, level: audit::Level, key: impl Into<Str>, value: impl Into<Str>) {
         if self.audit.level() < level {
             return;
@@ -128,7 +127,7 @@ impl Attributes<'_> {
         self.audit.annotate(key.to_string(), value);
     }
 
-    /// Whether the write is of this resource.
+    /// Returns whether the write targets this resource.
     pub fn is_of(&self, group: &str, plural: &str) -> bool {
         self.row.group == group && self.row.plural == plural
     }
@@ -137,23 +136,23 @@ impl Attributes<'_> {
 /// The admission phases that a plugin takes part in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Steps {
-    /// Of none: it is there for its name.
+    /// Neither step: the plugin exists in name only.
     Neither,
-    /// It changes objects, or refuses them before they are final.
+    /// The plugin mutates objects, or rejects them before they are final.
     Mutate,
-    /// It judges final objects.
+    /// The plugin validates final objects.
     Validate,
-    /// Of both.
+    /// Both steps.
     Both,
 }
 
 /// One admission plugin, or a chain of them.
 #[async_trait]
 pub trait Admission: Send + Sync {
-    /// The steps that it takes part in: it is not asked, and not measured, in others.
+    /// Returns the steps the plugin takes part in. It is neither called nor timed in others.
     fn steps(&self) -> Steps;
 
-    /// May change the object, or refuse. For a delete `object` is null. Warnings go to the client.
+    /// Mutates or rejects the object. For a delete, `object` is null. Warnings go to the client.
     async fn mutate(
         &self,
         _a: &Attributes<'_>,
@@ -163,7 +162,7 @@ pub trait Admission: Send + Sync {
         Ok(())
     }
 
-    /// May refuse, when the object is final.
+    /// Validates the final object.
     async fn validate(&self, _a: &Attributes<'_>, _object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         Ok(())
     }
@@ -178,14 +177,14 @@ pub struct Chain {
     together: Option<Times>,
 }
 
-/// A plugin, and the times that it takes in one step.
+/// A plugin and its latency metrics for one step.
 struct Measured {
     plugin: Arc<dyn Admission>,
     times: Option<Times>,
 }
 
 impl Chain {
-    /// Of plugins with their names, whose times are measured if there are metrics.
+    /// Builds a chain of named plugins, which are timed if metrics are given.
     pub fn new(plugins: Vec<(&'static str, Arc<dyn Admission>)>, metrics: Option<&AdmissionMetrics>) -> Self {
         let times = |plugin| metrics.map(|metrics| metrics.times_of(plugin));
         let of = |step: Steps| {
@@ -225,7 +224,7 @@ impl Chain {
     }
 }
 
-/// Measures one thing after the other: the end of one is the beginning of the next.
+/// A lap timer: each measurement starts where the previous one ended.
 struct Clock(Instant);
 
 impl Clock {
@@ -233,7 +232,7 @@ impl Clock {
         Clock(Instant::now())
     }
 
-    /// Notes how long it took to come to an answer.
+    /// Records how long a result took.
     fn lap(
         &mut self,
         times: Option<&Times>,

@@ -18,14 +18,14 @@ struct Rounds {
     plugins: HashMap<&'static str, Memory>,
 }
 
-/// What a plugin that has several callees (policies, webhooks) remembers of them, by keys of its own.
+/// A plugin's state about its callees (policies, webhooks), under keys of its choice.
 #[derive(Debug, Default)]
 struct Memory {
-    /// The object when the plugin was done with it.
+    /// The object as the plugin left it.
     output: Option<Value>,
-    /// Those that ask to be called again if the object changes after them.
+    /// The callees that request reinvocation if the object changes after them.
     called: HashSet<String>,
-    /// Those of them after which it has changed.
+    /// The subset after which the object did change.
     again: HashSet<String>,
 }
 
@@ -40,19 +40,20 @@ impl Reinvocation {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this is the second round.
+    /// Returns whether this is the second round.
     pub fn is_second(&self) -> bool {
         self.rounds().is_second
     }
 
-    /// Begins the second round, if one is wanted.
+    /// Starts the second round, if one is needed.
     pub(super) fn begin_second(&self) -> bool {
         let mut rounds = self.rounds();
         rounds.is_second = rounds.wanted;
         rounds.wanted
     }
 
-    /// A plugin begins with an object. In the second round it finds out whether others have changed it since.
+    /// Marks the start of a plugin's run. In the second round, detects whether other plugins have changed the object
+    /// since.
     pub fn begin(&self, plugin: &'static str, object: &Value) {
         let mut rounds = self.rounds();
         let is_second = rounds.is_second;
@@ -62,25 +63,25 @@ impl Reinvocation {
         }
     }
 
-    /// Whether a plugin is to call one of its callees: always in the first round, and in the second if that is called for.
+    /// Returns whether a plugin should invoke a callee: always in the first round, and in the second only if needed.
     pub fn may_call(&self, plugin: &'static str, key: &str) -> bool {
         let rounds = self.rounds();
         !rounds.is_second || rounds.plugins.get(plugin).is_some_and(|memory| memory.again.contains(key))
     }
 
-    /// A callee has changed the object: those before it are called again, and all plugins run once more.
+    /// Records that a callee changed the object, so earlier callees are reinvoked and all plugins run again.
     pub fn changed(&self, plugin: &'static str) {
         let mut rounds = self.rounds();
         rounds.wanted = true;
         rounds.plugins.entry(plugin).or_default().changed();
     }
 
-    /// A callee was called that asks to be called again if the object changes.
+    /// Records a call to a callee that requests reinvocation if the object changes.
     pub fn called(&self, plugin: &'static str, key: String) {
         self.rounds().plugins.entry(plugin).or_default().called.insert(key);
     }
 
-    /// A plugin is done with the object.
+    /// Records a plugin's output.
     pub fn end(&self, plugin: &'static str, object: &Value) {
         self.rounds().plugins.entry(plugin).or_default().output = Some(object.clone());
     }

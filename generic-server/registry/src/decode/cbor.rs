@@ -14,13 +14,13 @@ use crate::options::FieldValidation;
 /// Returns the apiVersion and kind that a document declares.
 pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), TypeMetaError> {
     let (api_version, kind) = cbor::type_meta(bytes)?;
-    // A group version that is none counts as not said.
+    // An invalid group version counts as unset.
     let is_none = GroupVersion::parse(&api_version).is_err();
     Ok((if is_none { Str::default() } else { api_version }, kind))
 }
 
 impl Expected<'_> {
-    /// [`super::decode_object`] of CBOR.
+    /// Like [`super::decode_object`], for CBOR.
     pub(super) fn decode_cbor(
         &self,
         bytes: &[u8],
@@ -29,7 +29,7 @@ impl Expected<'_> {
         let own = self.gvk.kind == self.row.kind;
         if own && !self.row.built_in {
             let value = self.check_kind(self.parse_cbor(bytes)?, bytes, Media::Cbor, validation)?;
-            // What the definition does not specify goes without a word here.
+            // Fields outside the definition are pruned silently here.
             let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
             return Ok((value.map_err(|why| self.unhandled(why))?, Vec::new()));
         }
@@ -51,7 +51,7 @@ impl Expected<'_> {
         Ok((value.map_err(|why| self.unhandled(why))?, problems))
     }
 
-    /// The document of a custom resource, which must say what it is.
+    /// Parses a custom resource, which must declare its type.
     pub(super) fn parse_cbor(&self, bytes: &[u8]) -> Result<Value, Status> {
         let value = match cbor::decode(bytes) {
             Ok(value) => value,

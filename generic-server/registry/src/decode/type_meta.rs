@@ -52,7 +52,7 @@ pub fn type_text(document: &Value, key: &'static str, text: Option<&[u8]>) -> Re
     Ok(found.to_owned())
 }
 
-/// Whether Go's decoder takes a member's name for `key`: case is folded, and there is a Kelvin sign.
+/// Returns whether Go's decoder matches a member name to `key`: with case folding, including the Kelvin sign.
 fn is_called(name: &str, key: &str) -> bool {
     match name.is_ascii() {
         true => name.eq_ignore_ascii_case(key),

@@ -1,6 +1,6 @@
 //! Feature gate dependencies. Startup fails if an enabled feature requires a disabled one.
 
-/// A feature and those that it needs, sorted by name.
+/// Features and their dependencies, sorted by name.
 #[rustfmt::skip]
 pub(super) static DEPENDENCIES: &[(&str, &[&str])] = &[
     ("AuthorizeNodeWithSelectors", &["AuthorizeWithSelectors"]),

@@ -4,18 +4,18 @@
 /// The maturity of a feature. `AllAlpha` and `AllBeta` apply to all features at that stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// Off, and may go again.
+    /// Disabled, and may be removed.
     Alpha,
-    /// On or off, and may change.
+    /// Enabled or disabled, and may change.
     Beta,
-    /// Here to stay.
+    /// Generally available.
     Stable,
-    /// Goes one day.
+    /// To be removed.
     Deprecated,
 }
 
 impl Stage {
-    /// As help texts and metrics call it; nothing for what is here to stay.
+    /// Returns the label for help text and metrics; empty for stable features.
     pub const fn label(self) -> &'static str {
         match self {
             Stage::Alpha => "ALPHA",
@@ -33,9 +33,9 @@ pub enum Preset {
     Off,
     /// On.
     On,
-    /// Off, for everyone.
+    /// Locked off.
     LockedOff,
-    /// On, for everyone.
+    /// Locked on.
     LockedOn,
 }
 
@@ -46,25 +46,25 @@ pub type Phase = (u32, Stage, Preset);
 /// A feature gate.
 #[derive(Debug)]
 pub struct Gate {
-    /// Its name.
+    /// The gate's name.
     pub name: &'static str,
-    /// Its life, oldest phase first.
+    /// Its lifecycle, oldest phase first.
     pub phases: &'static [Phase],
 }
 
 /// The stage, default and lock state of a gate in one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spec {
-    /// How far the feature is.
+    /// The feature's maturity.
     pub stage: Stage,
-    /// Whether it is on when nothing is said.
+    /// Whether it is enabled by default.
     pub default: bool,
-    /// Whether nobody may set it to anything but its default.
+    /// Whether it is locked to its default.
     pub locked: bool,
 }
 
 impl Gate {
-    /// What the gate is in a minor version; nothing where that does not have it yet.
+    /// Returns the gate's spec in a minor version, or none if it does not exist there yet.
     pub fn at(&self, minor: u32) -> Option<Spec> {
         let (_, stage, preset) = *self.phases.iter().rev().find(|(since, ..)| *since <= minor)?;
         let (default, locked) = match preset {

@@ -14,10 +14,10 @@ use super::{
 /// An invalid gate setting. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
-    /// There is none of this name.
+    /// No gate has this name.
     #[error("unrecognized feature gate: {0}")]
     Unknown(String),
-    /// The emulated version does not have it.
+    /// The gate does not exist in the emulated version.
     #[error(
         "cannot set feature gate {gate} to {value}, feature is PreAlpha at emulated version {}, min compatibility version {}",
         Minor(.versions.emulated), Minor(.versions.compatible)
@@ -25,25 +25,25 @@ pub enum GateError {
     Newer {
         /// The gate.
         gate: &'static str,
-        /// How it should be.
+        /// The requested value.
         value: bool,
         /// The versions of the server.
         versions: Versions,
     },
-    /// It is as it is.
+    /// The gate is locked.
     #[error("cannot set feature gate {gate} to {value}, feature is locked to {}", !.value)]
     Locked {
         /// The gate.
         gate: &'static str,
-        /// How it should be.
+        /// The requested value.
         value: bool,
     },
-    /// It is on, and others that it needs are not.
+    /// The gate is enabled, but some of its dependencies are not.
     #[error("{gate} is enabled, but depends on features that are disabled: [{}]", .off.join(" "))]
     Unmet {
         /// The gate.
         gate: &'static str,
-        /// Those that it needs and that are off.
+        /// The disabled dependencies.
         off: Vec<&'static str>,
     },
 }
@@ -56,10 +56,10 @@ pub struct GateState {
 }
 
 impl GateState {
-    /// Sets gates by their names.
+    /// Sets gates by name.
     ///
     /// # Errors
-    /// All that cannot be set so.
+    /// Reports every gate that cannot be set as requested.
     pub fn new(versions: Versions, wanted: &BTreeMap<String, bool>) -> Result<Self, Vec<GateError>> {
         let mut wrong = Vec::new();
         let mut set = BTreeMap::new();
@@ -79,23 +79,23 @@ impl GateState {
         if wrong.is_empty() { Ok(state) } else { Err(wrong) }
     }
 
-    /// Whether a feature is on. One that nobody knows is off.
+    /// Returns whether a feature is enabled. Unknown features are disabled.
     pub fn is_on(&self, name: &str) -> bool {
         gates::find(name).is_some_and(|gate| self.is_wanted(gate))
     }
 
-    /// All that are on, for those who know nothing of how they were set.
+    /// Returns the enabled features, for callers that do not care how they were set.
     pub fn features(&self) -> Features {
         GATES.iter().map(|gate| gate.name).filter(|name| self.is_on(name)).collect()
     }
 
-    /// All that there are in the emulated version: how far they are, and whether they are on.
+    /// Returns all gates in the emulated version, with their maturity and whether they are enabled.
     pub fn known(&self) -> impl Iterator<Item = (&'static Gate, Spec, bool)> {
         let spec = |gate: &'static Gate| Some((gate, gate.at(self.versions.emulated)?));
         GATES.iter().filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_on(gate.name)))
     }
 
-    /// Has the metrics say which features there are, and whether they are on.
+    /// Exports each feature and whether it is enabled as a metric.
     pub fn describe(&self, registry: &Registry) {
         let opts = Opts::new("kubernetes_feature_enabled", "Whether a feature is on (1) or off, and how far it is.");
         let enabled = IntGaugeVec::new(opts, &["name", "stage"]).expect("constant names are valid");
@@ -105,7 +105,7 @@ impl GateState {
         registry.register(Box::new(enabled)).expect("the name is registered once");
     }
 
-    /// Whether a feature is asked to be on: it was set, or a group that it is of was, or it is on by default.
+    /// Returns whether a feature is enabled explicitly, through its group, or by default.
     fn is_wanted(&self, gate: &Gate) -> bool {
         let spec = gate.at(self.versions.emulated);
         let group = match spec.map(|spec| spec.stage) {
@@ -127,12 +127,12 @@ impl GateState {
     }
 }
 
-/// Whether a gate is one that speaks of others.
+/// Returns whether a gate controls a group of others.
 fn is_group(gate: &Gate) -> bool {
     matches!(gate.name, "AllAlpha" | "AllBeta")
 }
 
-/// Why a gate cannot be set so.
+/// Returns why a gate cannot be set to this value.
 fn refusal(gate: &Gate, value: bool, versions: Versions) -> Option<GateError> {
     match gate.at(versions.emulated) {
         None => Some(GateError::Newer { gate: gate.name, value, versions }),

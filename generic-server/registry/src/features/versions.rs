@@ -20,24 +20,25 @@ impl fmt::Display for Minor {
 /// The emulated version and the minimum compatibility version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
-    /// Whose APIs and features are there: `--emulated-version`.
+    /// The version whose APIs and features are available: `--emulated-version`.
     pub emulated: u32,
-    /// What others in the control plane may be: objects are stored in versions that it knows. `--min-compatibility-version`.
+    /// The oldest version that other control plane components may run; objects are stored in versions it knows.
+    /// `--min-compatibility-version`.
     pub compatible: u32,
 }
 
 impl Versions {
-    /// Of a server that behaves like a minor version; others may be one minor version older.
+    /// Returns the versions for emulating a minor version, with peers up to one minor version older.
     pub fn emulating(emulated: u32) -> Self {
         Versions { emulated, compatible: emulated.saturating_sub(1).max(OLDEST) }
     }
 
-    /// Whether the server behaves like another version than its own.
+    /// Returns whether the server emulates a version other than its own.
     pub fn emulates(&self) -> bool {
         self.emulated != BINARY
     }
 
-    /// What is wrong with them, in upstream's words.
+    /// Validates the versions, returning upstream's messages.
     pub fn check(&self) -> Vec<String> {
         let (emulated, compatible, oldest) = (Minor(self.emulated), Minor(self.compatible), Minor(OLDEST));
         let mut wrong = Vec::new();

@@ -15,9 +15,9 @@ use crate::{
 /// The source of a column's description.
 #[derive(Clone, Copy)]
 pub enum Doc {
-    /// A member of a type, by the type's name below `io.k8s.api.` or `io.k8s.`.
+    /// A field of a type, named relative to `io.k8s.api.` or `io.k8s.`.
     Of(&'static str, &'static str),
-    /// A text that only the table has.
+    /// A description specific to the table.
     Text(&'static str),
 }
 
@@ -56,19 +56,19 @@ pub const fn boolean(name: &'static str, doc: Doc) -> Heading {
 }
 
 impl Heading {
-    /// Of names.
+    /// Marks the column as holding names.
     pub const fn named(mut self) -> Self {
         self.format = "name";
         self
     }
 
-    /// Shown in wide output alone.
+    /// Shows the column only in wide output.
     pub const fn wide(mut self) -> Self {
         self.priority = 1;
         self
     }
 
-    /// The column, as rows hold it.
+    /// Returns the column definition that rows hold.
     pub fn column(&self) -> Column {
         let description = match self.doc {
             Doc::Text(text) => Str::new_static(text),
@@ -94,35 +94,35 @@ pub struct Table {
     cells: fn(&Value, i64) -> Vec<Value>,
     conditions: fn(&Value) -> Option<Value>,
     rank: Option<fn(&[u8]) -> i64>,
-    /// Without objects there are no rows, rather than an empty list of them.
+    /// Whether an empty table has null rows instead of an empty list.
     nothing: bool,
 }
 
-/// A table at work: its columns are described when they are first asked for.
+/// A table's printer, which builds its column definitions on first use.
 struct Printed {
     table: Table,
     columns: OnceLock<Vec<Column>>,
 }
 
 impl Table {
-    /// Of headings and the function that makes a cell for each of them, given the time.
+    /// Creates a table from headings and a function that builds one cell per heading, given the time.
     pub const fn new(headings: &'static [Heading], cells: fn(&Value, i64) -> Vec<Value>) -> Self {
         Table { headings, cells, conditions: |_| None, rank: None, nothing: false }
     }
 
-    /// With conditions of rows.
+    /// Adds row conditions.
     pub const fn conditions(mut self, conditions: fn(&Value) -> Option<Value>) -> Self {
         self.conditions = conditions;
         self
     }
 
-    /// With rows ordered by a number in their objects' JSON.
+    /// Orders rows by a number in each object's JSON.
     pub const fn ranked(mut self, rank: fn(&[u8]) -> i64) -> Self {
         self.rank = Some(rank);
         self
     }
 
-    /// What prints objects so.
+    /// Returns a printer for this table.
     pub fn printer(self) -> Arc<dyn Printer> {
         Arc::new(Printed { table: self, columns: OnceLock::new() })
     }

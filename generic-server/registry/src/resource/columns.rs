@@ -13,31 +13,31 @@ pub struct Column {
     pub format: Str,
     /// What the column shows.
     pub description: Str,
-    /// 0 is shown always, above only in wide output.
+    /// The priority: 0 is always shown, higher values only in wide output.
     pub priority: i64,
 }
 
 /// A printer that renders the objects of one resource as table rows.
 pub trait Printer: Send + Sync {
-    /// The columns.
+    /// Returns the columns.
     fn columns(&self) -> &[Column];
 
-    /// The cells of an object, one a column. Times are cells of RFC 3339 text only where upstream sends them so; ages
-    /// are computed against `now` (seconds since the epoch) as upstream does.
+    /// Returns an object's cells, one per column. Times are RFC 3339 strings only where upstream sends them that way;
+    /// ages are relative to `now` (seconds since the epoch), as upstream.
     fn cells(&self, object: &Value, now: i64) -> Vec<Value>;
 
-    /// What rows of a list are ordered by, before their names; `None`: by their names alone.
+    /// Returns the key that sorts a list's rows ahead of their names; `None` sorts by name only.
     fn rank(&self) -> Option<fn(&[u8]) -> i64> {
         None
     }
 
-    /// Whether a table of no objects has no rows, rather than an empty list of them: upstream's of kinds without columns of their
-    /// own.
+    /// Returns whether an empty table has null rows instead of an empty list, as upstream's does for kinds without
+    /// their own columns.
     fn has_no_rows(&self) -> bool {
         false
     }
 
-    /// The row's conditions (upstream marks finished pods with one).
+    /// Returns the row's conditions (upstream marks finished pods with one).
     fn conditions(&self, _object: &Value) -> Option<Value> {
         None
     }

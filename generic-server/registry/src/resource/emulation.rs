@@ -11,18 +11,18 @@ use super::{Enablement, REGISTERED, Resource, compare_versions};
 pub struct Emulation {
     /// The minor version of Kubernetes 1.
     pub minor: u32,
-    /// `--emulation-forward-compatible`: newer versions, beta or stable, of what is served in an older one.
+    /// `--emulation-forward-compatible`: also serves newer beta or stable versions of resources served in an older one.
     pub forward: bool,
-    /// `--runtime-config-emulation-forward-compatible`: what is switched on by its name, however new it is.
+    /// `--runtime-config-emulation-forward-compatible`: serves APIs enabled by name, however new.
     pub named_forward: bool,
 }
 
-/// Whether a server serves the rows that were looked at while it behaves like an older version.
+/// Whether each evaluated row is served while emulating an older version.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Emulated(BTreeMap<GroupVersionResource, bool>);
 
 impl Emulated {
-    /// Nothing, if the row is none that was looked at.
+    /// Returns whether the row is served, or none if it was not evaluated.
     pub(super) fn serves(&self, row: &Resource) -> Option<bool> {
         self.0.get(&row.gvr().to_owned()).copied()
     }
@@ -31,7 +31,7 @@ impl Emulated {
 /// The error for an explicitly enabled API that is newer than the emulated version. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EmulationError {
-    /// A version, none of whose resources is there.
+    /// A version with no available resources.
     #[error(
         "cannot enable version {group}/{version} in runtime-config because all the resources have been introduced after the \
          current version 1.{emulated}. Consider setting --runtime-config-emulation-forward-compatible=true"
@@ -41,7 +41,7 @@ pub enum EmulationError {
         group: String,
         /// The version.
         version: String,
-        /// The minor version that is emulated.
+        /// The emulated minor version.
         emulated: u32,
     },
     /// A resource.
@@ -53,21 +53,21 @@ pub enum EmulationError {
     Resource {
         /// The resource.
         resource: GroupVersionResource,
-        /// The minor version that has it first.
+        /// The minor version that introduced it.
         introduced: u32,
-        /// The minor version that is emulated.
+        /// The emulated minor version.
         emulated: u32,
     },
 }
 
 impl Enablement {
-    /// What is served of these rows by a server that behaves like an older version.
+    /// Determines which of these rows are served when emulating an older version.
     ///
     /// # Errors
-    /// What is switched on by its name and not there yet.
+    /// An explicitly enabled API does not exist yet in the emulated version.
     pub fn emulating(mut self, emulation: Emulation, rows: &[Resource]) -> Result<Self, EmulationError> {
         let mut rows: Vec<&Resource> = rows.iter().collect();
-        // What an older version of a resource is decides on the newer ones.
+        // The result for a resource's older versions affects the newer ones.
         rows.sort_by(|a, b| compare_versions(&b.version, &a.version));
         let (mut served, mut lasting) = (BTreeMap::new(), BTreeSet::new());
         for row in &rows {
@@ -93,7 +93,7 @@ impl Enablement {
         Ok(self)
     }
 
-    /// Whether a row is switched on, by what is said of it, or since an older version of it is.
+    /// Returns whether a row is enabled, by its own settings or because an older version is.
     fn allows_emulating(&self, emulation: Emulation, row: &Resource) -> bool {
         let GvrRef { group, version, resource } = row.gvr();
         let said = self.resource(row.gvr()).or_else(|| self.version(group, version));
@@ -108,7 +108,8 @@ impl Enablement {
         })
     }
 
-    /// Whether a row is there although it may be newer. `lasting`: an older version of the resource is served, and no alpha.
+    /// Returns whether a row is available even though it may be newer. `lasting` means an older, non-alpha version of
+    /// the resource is served.
     fn is_there(&self, emulation: Emulation, row: &Resource, lasting: bool) -> Result<bool, EmulationError> {
         let (introduced, minor) = (row.availability.introduced, emulation.minor);
         if row.availability.is_gone(minor) {

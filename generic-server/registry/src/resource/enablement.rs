@@ -7,7 +7,7 @@ use apimachinery::meta::{GroupVersion, GroupVersionResource, GvrRef};
 use super::{REGISTERED, Resource, emulation::Emulated};
 use crate::features::BINARY;
 
-/// A class of versions: its key, and which are of it.
+/// A class of versions: its key and membership predicate.
 type Class = (&'static str, fn(&str) -> bool);
 
 /// Classes of versions, in the order in which they are applied: later ones win.
@@ -18,7 +18,7 @@ const CLASSES: [Class; 4] = [
     ("api/alpha", |version| is_of(version, "alpha")),
 ];
 
-/// Groups with servers of their own, beside those of kube-core.
+/// Groups with their own servers, in addition to kube-core's.
 const OTHERS: [(&str, &[&str]); 2] =
     [("apiextensions.k8s.io", &["v1", "v1beta1"]), ("apiregistration.k8s.io", &["v1", "v1beta1"])];
 
@@ -31,7 +31,7 @@ pub enum EnablementError {
     /// A key that is neither a class, a version nor a resource.
     #[error("runtime-config invalid key {0}")]
     Key(String),
-    /// A key whose resource is not written in lower case.
+    /// A key whose resource is not lowercase.
     #[error("invalid key {key}: group/version/resource and resource is always lowercase plural, not {resource:?}")]
     ResourceName {
         /// The key.
@@ -39,7 +39,7 @@ pub enum EnablementError {
         /// Its resource.
         resource: String,
     },
-    /// Groups, with their versions, that are nobody's.
+    /// Unknown groups, with their versions.
     #[error("unknown api groups {}", .0.iter().map(String::as_str).collect::<Vec<_>>().join(","))]
     UnknownGroups(BTreeSet<String>),
     /// A version that its group does not have.
@@ -53,7 +53,7 @@ pub enum EnablementError {
         /// Its value.
         value: String,
     },
-    /// The value of a version or resource is no boolean.
+    /// The value of a version or resource is not a boolean.
     #[error("invalid value of {key}: {value}, err: strconv.ParseBool: parsing {value:?}: invalid syntax")]
     Value {
         /// The key.
@@ -69,15 +69,15 @@ pub struct Enablement {
     classes: Vec<(&'static str, bool)>,
     versions: BTreeMap<GroupVersion, bool>,
     resources: BTreeMap<GroupVersionResource, bool>,
-    /// What is there, if the server behaves like an older version.
+    /// The served rows when emulating an older version.
     pub(super) emulated: Option<Emulated>,
 }
 
 impl Enablement {
-    /// Reads the flag's pairs.
+    /// Parses the flag's key-value pairs.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A pair is invalid.
     pub fn parse(pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
         let pairs = &complete(pairs);
         if pairs.len() == 1 && pairs.get("api/all").is_some_and(|value| value == "false") {
@@ -119,24 +119,24 @@ impl Enablement {
         Ok(found)
     }
 
-    /// Whether a row is served.
+    /// Returns whether a row is served.
     pub fn serves(&self, row: &Resource) -> bool {
         let emulated = self.emulated.as_ref().and_then(|emulated| emulated.serves(row));
         let allows = || self.allows(row.gvr());
         emulated.unwrap_or_else(|| allows() && !row.availability.is_gone(BINARY))
     }
 
-    /// Whether resources of a version are served only where they are asked for: alpha and beta ones.
+    /// Returns whether a version must be enabled explicitly, as alpha and beta ones must.
     pub fn is_off_by_default(version: &str) -> bool {
         is_of(version, "alpha") || is_of(version, "beta")
     }
 
-    /// Whether a resource is switched on.
+    /// Returns whether a resource is enabled.
     pub(super) fn allows(&self, resource: GvrRef<'_>) -> bool {
         self.resource(resource).unwrap_or_else(|| self.allows_version(resource.group, resource.version))
     }
 
-    /// Whether a version is switched on.
+    /// Returns whether a version is enabled.
     pub(super) fn allows_version(&self, group: &str, version: &str) -> bool {
         self.version(group, version).unwrap_or_else(|| {
             let of_class = |(class, _): &&(&str, bool)| CLASSES.iter().any(|(name, is)| name == class && is(version));
@@ -145,24 +145,24 @@ impl Enablement {
         })
     }
 
-    /// What is said of this resource by its name.
+    /// Returns the explicit setting for this resource.
     pub(super) fn resource(&self, resource: GvrRef<'_>) -> Option<bool> {
         self.resources.get(&resource.to_owned()).copied()
     }
 
-    /// What is said of this version by its name.
+    /// Returns the explicit setting for this version.
     pub(super) fn version(&self, group: &str, version: &str) -> Option<bool> {
         self.versions.get(&GroupVersion::new(group, version)).copied()
     }
 
-    /// The versions that are switched on by their names.
+    /// Returns the versions enabled by name.
     pub(super) fn named_versions(&self) -> impl Iterator<Item = &GroupVersion> {
         self.versions.iter().filter(|(_, on)| **on).map(|(version, _)| version)
     }
 }
 
-/// Replaces the keys of the core group that predate groups: all of them, with or without a resource, stand for the whole
-/// version, and `api/legacy` for nothing.
+/// Normalizes the core group's keys that predate groups. Each stands for the whole version, with or without a resource,
+/// and `api/legacy` is ignored.
 fn complete(pairs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let is_core = |key: &str| {
         let key = key.strip_prefix("api/").unwrap_or(key);
@@ -172,7 +172,7 @@ fn complete(pairs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     pairs.map(|(key, value)| (if is_core(key) { "/v1" } else { key }.to_owned(), value.clone())).collect()
 }
 
-/// Whether the version is one of Kubernetes'; those of other groups are noted.
+/// Returns whether the version belongs to Kubernetes, and records those of unknown groups.
 fn check_version(group: &str, version: &str, unknown: &mut BTreeSet<String>) -> Result<bool, EnablementError> {
     let shown = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
     let Some((_, versions)) = REGISTERED.iter().chain(&OTHERS).find(|(known, _)| *known == group) else {
@@ -185,7 +185,7 @@ fn check_version(group: &str, version: &str, unknown: &mut BTreeSet<String>) -> 
     Err(EnablementError::UnknownVersion(shown))
 }
 
-/// The value of a version or resource: Go's booleans; none at all is on.
+/// Parses the value of a version or resource as a Go boolean. Empty means enabled.
 fn switch(key: &str, value: &str) -> Result<bool, EnablementError> {
     match value {
         "" | "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
@@ -194,7 +194,7 @@ fn switch(key: &str, value: &str) -> Result<bool, EnablementError> {
     }
 }
 
-/// `v1` of the stage nothing, `v1beta2` of `beta`.
+/// Returns whether a version has this stage: empty for `v1`, `beta` for `v1beta2`.
 fn is_of(version: &str, stage: &str) -> bool {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let Some(rest) = version.strip_prefix('v') else { return false };

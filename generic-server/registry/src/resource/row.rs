@@ -27,15 +27,15 @@ pub struct Resource {
     pub kind: Str,
     /// The kind of a list.
     pub list_kind: Str,
-    /// Short names for people.
+    /// The short names.
     pub short_names: Vec<Str>,
-    /// Groups of resources for people (`all`).
+    /// The categories (`all`).
     pub categories: Vec<Str>,
-    /// Whether objects live in namespaces.
+    /// Whether objects are namespaced.
     pub namespaced: bool,
-    /// What the resource serves.
+    /// The supported verbs.
     pub verbs: Verbs,
-    /// The hash in discovery that tells whether two servers store the same version; none for what is not stored.
+    /// The discovery hash that shows whether two servers store the same version; none if the resource is not stored.
     pub storage_version_hash: Option<Str>,
     /// Subresources, by name.
     pub subresources: Vec<Subresource>,
@@ -43,24 +43,23 @@ pub struct Resource {
     pub schema: LazySchema,
     /// Whether objects are a built-in type (decoded as Go decodes a struct) or a custom resource (pruned and validated).
     pub built_in: bool,
-    /// The key's part below the storage prefix: `pods`, `deployments`, `services/specs`, `example.com/widgets`.
+    /// The key path under the storage prefix: `pods`, `deployments`, `services/specs`, `example.com/widgets`.
     pub storage_path: Str,
     /// The group and version that objects are stored in.
     pub storage_version: GroupVersion,
-    /// How objects that are stored in another version become those of this one, and back; none where all are stored in
-    /// this one.
+    /// The converter between other stored versions and this one; none if all objects are stored in this version.
     pub conversion: Option<Converter>,
     /// The kind's rules.
     pub strategy: Arc<dyn Strategy>,
     /// Table columns.
     pub printer: Arc<dyn Printer>,
-    /// Fields beyond metadata.name and metadata.namespace that field selectors know.
+    /// The selectable fields other than metadata.name and metadata.namespace.
     pub selectable_fields: Vec<SelectableField>,
-    /// How a field selector that names any other field is refused.
+    /// The error style for a selector on any other field.
     pub unknown_field: UnknownField,
-    /// What users are told of the version, if it is deprecated.
+    /// The deprecation notice, if the version is deprecated.
     pub deprecation: Option<Deprecation>,
-    /// When the resource is there to be served at all.
+    /// The conditions under which the resource can be served.
     pub availability: Availability,
 }
 
@@ -69,23 +68,23 @@ pub struct Resource {
 pub struct Deprecation {
     /// A Warning header for every request.
     pub warning: Str,
-    /// The minor version of Kubernetes without it, like `1.38`; empty if that is not known.
+    /// The Kubernetes minor version that removes it, like `1.38`; empty if unknown.
     pub removed_in: Str,
 }
 
 /// The conditions for serving a resource, in addition to being enabled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Availability {
-    /// The feature gate that must be on, if there is one.
+    /// The required feature gate, if any.
     pub gate: Option<&'static str>,
-    /// The minor version of Kubernetes 1 that has brought it; zero for those that every emulated version has.
+    /// The minor version of Kubernetes 1 that introduced it; zero if every emulated version has it.
     pub introduced: u32,
-    /// The first minor version of Kubernetes 1 without it; zero if there is none up to this server's.
+    /// The minor version of Kubernetes 1 that removed it; zero if not removed as of this server's version.
     pub removed: u32,
 }
 
 impl Availability {
-    /// Whether a minor version does not have it any more.
+    /// Returns whether it has been removed as of a minor version.
     pub fn is_gone(&self, minor: u32) -> bool {
         self.removed != 0 && self.removed <= minor
     }
@@ -94,15 +93,15 @@ impl Availability {
 /// A field that field selectors can use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SelectableField {
-    /// As in the selector: `spec.nodeName`.
+    /// The name in selectors: `spec.nodeName`.
     pub name: Str,
-    /// Where the value is in the stored object; of several places the first that is not empty.
+    /// The value's paths in the stored object; the first non-empty value wins.
     pub paths: Vec<Vec<Str>>,
-    /// What an object without the field counts as having.
+    /// The value used when the field is absent.
     pub default: Str,
-    /// Whether only another version's selectors know the field: all versions of a resource number the same fields.
+    /// Whether the field is selectable only in another version. All versions of a resource share one field numbering.
     pub hidden: bool,
-    /// Whether the watch cache keeps an index by this field.
+    /// Whether the watch cache indexes this field.
     pub indexed: bool,
 }
 
@@ -121,12 +120,12 @@ pub enum UnknownField {
 }
 
 impl SelectableField {
-    /// A field whose name is also its path in the stored object.
+    /// Creates a field whose name is also its path in the stored object.
     pub fn new(name: &str) -> Self {
         Self::at(name, &[name])
     }
 
-    /// A field that is called one thing in selectors and another in the stored object.
+    /// Creates a field whose selector name differs from its path in the stored object.
     pub fn at(name: &str, paths: &[&str]) -> Self {
         SelectableField {
             name: name.into(),
@@ -137,19 +136,19 @@ impl SelectableField {
         }
     }
 
-    /// With an index, for a field that many clients select by.
+    /// Adds an index, for a field that many clients select by.
     pub fn indexed(mut self) -> Self {
         self.indexed = true;
         self
     }
 
-    /// With what an object without the field counts as having.
+    /// Sets the value used when the field is absent.
     pub fn or(mut self, default: &str) -> Self {
         self.default = default.into();
         self
     }
 
-    /// The text that selectors compare, of an object in the stored version.
+    /// Returns the string that selectors compare, from an object in the storage version.
     pub fn value(&self, stored: &Value) -> Str {
         let texts = self.paths.iter().filter_map(|path| match path.iter().try_fold(stored, |v, k| v.get(k))? {
             Value::String(s) => Some(s.clone()),
@@ -171,13 +170,13 @@ fn split(path: &str) -> Vec<Str> {
 pub struct Subresource {
     /// Its name: `status`, `scale`, `log`.
     pub name: Str,
-    /// What it is, and so who serves it.
+    /// Its type, which determines the handler.
     pub kind: SubresourceKind,
     /// The kind of its documents, where they differ from the resource's.
     pub response_kind: GroupVersionKind,
-    /// What it serves.
+    /// The supported verbs.
     pub verbs: Verbs,
-    /// The feature that it is only there with.
+    /// The feature gate it requires.
     pub gate: Option<&'static str>,
 }
 
@@ -186,60 +185,60 @@ pub struct Subresource {
 pub enum SubresourceKind {
     /// The object itself, where only the status may change.
     Status,
-    /// A `Scale` of the object: where its parts stand in the object.
+    /// A `Scale` of the object, with the paths of its fields in the object.
     Scale {
-        /// Path of the wanted number of replicas.
+        /// The path of the desired replica count.
         spec_replicas: Vec<Str>,
-        /// Path of the number of replicas there are.
+        /// The path of the current replica count.
         status_replicas: Vec<Str>,
-        /// Path of the label selector (an object or its text), if the kind has one.
+        /// The path of the label selector (an object or a string), if the kind has one.
         selector: Option<Vec<Str>>,
     },
-    /// Requests are handed on, whatever their method and the path below; the server that owns the row registers who does so.
+    /// A proxy for any method and subpath. The server that owns the row registers the handler.
     Proxy,
-    /// A rule of its own, which the server that owns the row registers under `resource/subresource`.
+    /// A custom handler, which the server that owns the row registers under `resource/subresource`.
     Other,
 }
 
 impl Resource {
-    /// The kind in the row's version.
+    /// Returns the row's group, version and kind.
     pub fn gvk(&self) -> GvkRef<'_> {
         GvkRef::new(&self.group, &self.version, &self.kind)
     }
 
-    /// The resource in its version.
+    /// Returns the row's group, version and resource.
     pub fn gvr(&self) -> GvrRef<'_> {
         GvrRef::new(&self.group, &self.version, &self.plural)
     }
 
-    /// `v1` or `apps/v1`.
+    /// Returns the apiVersion: `v1` or `apps/v1`.
     pub fn api_version(&self) -> Str {
         if self.group.is_empty() { self.version.clone() } else { Str::from(format!("{}/{}", self.group, self.version)) }
     }
 
-    /// `pods` or `deployments.apps`, as error messages name the resource.
+    /// Returns the name used in error messages: `pods` or `deployments.apps`.
     pub fn qualified(&self) -> Str {
         if self.group.is_empty() { self.plural.clone() } else { Str::from(format!("{}.{}", self.plural, self.group)) }
     }
 
-    /// Whether objects are stored in the row's own version.
+    /// Returns whether objects are stored in the row's own version.
     pub fn is_storage_version(&self) -> bool {
         (&self.group, &self.version) == (&self.storage_version.group, &self.storage_version.version)
     }
 
-    /// Leaves out of discovery in which version objects are stored, unless the feature StorageVersionHash is on.
+    /// Hides the storage version hash from discovery unless the StorageVersionHash feature is enabled.
     pub fn show_hash(&mut self, features: &Features) {
         if let Some(hash) = self.storage_version_hash.as_mut().filter(|_| !features.is_on("StorageVersionHash")) {
             *hash = Str::default();
         }
     }
 
-    /// Whether objects are kept in storage; reviews, bindings and componentstatuses are not.
+    /// Returns whether objects are persisted; reviews, bindings and componentstatuses are not.
     pub fn is_stored(&self) -> bool {
         self.storage_version_hash.is_some()
     }
 
-    /// The text with which a selector on `field` is refused; `None` if the field is known.
+    /// Returns the error message for a selector on `field`, or `None` if the field is known.
     pub fn refuse_field(&self, field: &str) -> Option<String> {
         let known = match field {
             "metadata.name" => true,
@@ -258,7 +257,7 @@ impl Resource {
         })
     }
 
-    /// The subresource called `name`.
+    /// Returns the subresource called `name`.
     pub fn subresource(&self, name: &str) -> Option<&Subresource> {
         self.subresources.iter().find(|s| s.name == name)
     }

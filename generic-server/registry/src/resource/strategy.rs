@@ -19,32 +19,32 @@ pub struct WriteContext<'a> {
     pub namespace: &'a str,
     /// The subresource written through; empty for the resource itself.
     pub subresource: &'a str,
-    /// Who writes.
+    /// The requesting user.
     pub user: &'a User,
-    /// Which features are on.
+    /// The enabled features.
     pub features: &'a Features,
 }
 
 /// The write rules that depend on run-time state: a CRD's schemas, or the feature gates. Everything else about a kind
 /// is data in [`KindTraits`]. Every method has a default.
 ///
-/// Objects come and go in the row's storage version, defaulted. `prepare_*` may change the new object and nothing else;
-/// `validate*` change nothing.
+/// Objects are defaulted and in the row's storage version. `prepare_*` may change only the new object; `validate*`
+/// change nothing.
 pub trait Strategy: Send + Sync {
-    /// What the kind is like.
+    /// Returns the kind's traits.
     fn traits(&self) -> &KindTraits {
         &KindTraits::PLAIN
     }
 
-    /// The same rules in a server with these features, where the defaults differ.
+    /// Returns the strategy for a server with these features, if its defaults differ.
     fn with_features(&self, _features: &Features) -> Option<Arc<dyn Strategy>> {
         None
     }
 
-    /// Defaults that depend on other fields; static ones are in the schema. Runs on every decoded object.
+    /// Applies defaults that depend on other fields; static ones are in the schema. Runs on every decoded object.
     fn default(&self, _object: &mut Value) {}
 
-    /// Brings a new object into its initial state: drops what a client may not set.
+    /// Initializes a new object, dropping fields that clients may not set.
     fn prepare_create(&self, _cx: &WriteContext<'_>, object: &mut Value) {
         if self.traits().has_status
             && let Some(object) = object.as_object_mut()
@@ -53,24 +53,24 @@ pub trait Strategy: Send + Sync {
         }
     }
 
-    /// What is wrong with a new object, beyond its metadata.
+    /// Validates a new object, except its metadata.
     fn validate(&self, _cx: &WriteContext<'_>, _object: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// Brings an update into line: restores what this request may not change.
+    /// Prepares an update, restoring fields that this request may not change.
     fn prepare_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         if self.traits().has_status {
             restore(new, old, "status");
         }
     }
 
-    /// What is wrong with an update, beyond its metadata.
+    /// Validates an update, except its metadata.
     fn validate_update(&self, cx: &WriteContext<'_>, new: &Value, _old: &Value) -> Vec<FieldError> {
         self.validate(cx, new)
     }
 
-    /// Brings an update of the status subresource into line: only status and some metadata may change.
+    /// Prepares a status subresource update, in which only the status and some metadata may change.
     fn prepare_status_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         let fields: Vec<Str> = [new, old]
             .into_iter()
@@ -83,15 +83,15 @@ pub trait Strategy: Send + Sync {
         }
     }
 
-    /// Brings an update through a subresource other than status into line: restores what it may not change.
+    /// Prepares an update through a subresource other than status, restoring fields it may not change.
     fn prepare_subresource_update(&self, _cx: &WriteContext<'_>, _new: &mut Value, _old: &Value) {}
 
-    /// What is wrong with an update through a subresource other than status, beyond the object's metadata.
+    /// Validates an update through a subresource other than status, except the metadata.
     fn validate_subresource_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         self.validate_update(cx, new, old)
     }
 
-    /// What is wrong with an update of the status subresource.
+    /// Validates a status subresource update.
     fn validate_status_update(&self, _cx: &WriteContext<'_>, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()
     }
@@ -101,18 +101,19 @@ pub trait Strategy: Send + Sync {
         Vec::new()
     }
 
-    /// Whether what judges an object of a version may take long although the object is small: it is done outside of the reactor.
+    /// Returns whether validation in this version can be slow even for small objects, and so runs off the reactor.
     fn takes_long(&self, _version: &str) -> bool {
         false
     }
 
-    /// Whether a write in this version drops what its schema has a default for, so that only readers see the default.
+    /// Returns whether a write in this version drops fields that have a schema default, so only readers see the
+    /// default.
     fn leaves_defaults_to_readers(&self, _version: &str) -> bool {
         false
     }
 
-    /// Fields that a write through the resource or a subresource, in this version, does not set, and so nobody comes to own
-    /// through it.
+    /// Returns the fields that a write through the resource or a subresource in this version does not set, and so never
+    /// takes ownership of.
     fn reset_fields(&self, _version: &str, subresource: &str) -> ResetFields {
         match subresource {
             "" if self.traits().has_status => ResetFields::exclude(&[&["status"]]),
@@ -121,23 +122,22 @@ pub trait Strategy: Send + Sync {
         }
     }
 
-    /// Why no object can be made at present.
+    /// Returns why objects cannot currently be created.
     fn refuse_create(&self) -> Option<&'static str> {
         None
     }
-    /// What is wrong with the new object of an update, as far as upstream says so before it looks at what changed in the
-    /// metadata.
+    /// Validates an update's new object with the checks that upstream runs before validating metadata changes.
     fn revalidate(&self, _cx: &WriteContext<'_>, _new: &Value, _old: &Value) -> Vec<FieldError> {
         Vec::new()
     }
 
-    /// What is wrong with an object's name (or, with `prefix`, its generateName), for kinds whose names depend on the object.
+    /// Validates an object's name (with `prefix`, its generateName), for kinds whose valid names depend on the object.
     fn name_errors(&self, _object: &Value, name: &str, prefix: bool) -> Vec<String> {
         (self.traits().names)(name, prefix)
     }
 }
 
-/// Puts a member of the old object into the new one, or removes it if the old one has none.
+/// Copies a member from the old object to the new one, or removes it if the old one lacks it.
 fn restore(new: &mut Value, old: &Value, field: &str) {
     match old.get(field) {
         Some(value) => {

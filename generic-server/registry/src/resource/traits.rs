@@ -6,18 +6,18 @@ use apimachinery::{Value, meta::names};
 /// client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MetadataRevalidation {
-    /// Nothing.
+    /// No checks.
     Nothing,
-    /// What changed.
+    /// The changes only.
     #[default]
     Changes,
-    /// All, as if the object were new.
+    /// All metadata, as if the object were new.
     Whole,
-    /// What changed, then all.
+    /// The changes, then all metadata.
     ChangesThenWhole,
-    /// All, then what changed. What [`super::Strategy::revalidate`] finds comes between the two.
+    /// All metadata, then the changes, with errors from [`super::Strategy::revalidate`] in between.
     WholeThenChanges,
-    /// All, and all again; what [`super::Strategy::revalidate`] finds comes between.
+    /// All metadata twice, with errors from [`super::Strategy::revalidate`] in between.
     WholeTwice,
 }
 
@@ -26,48 +26,48 @@ pub enum MetadataRevalidation {
 pub enum Generation {
     /// The kind has no generation.
     None,
-    /// Something below these members (`spec`, `metadata.annotations`).
+    /// Any change under these members (`spec`, `metadata.annotations`).
     Members(&'static [&'static str]),
-    /// Anything but the metadata.
+    /// Any change outside the metadata.
     Content,
 }
 
 /// The static properties and stateless hooks of a kind.
 #[derive(Clone, Copy, Debug)]
 pub struct KindTraits {
-    /// It has a status that only the status subresource writes.
+    /// Whether the kind has a status that only the status subresource writes.
     pub has_status: bool,
-    /// What counts in `metadata.generation`.
+    /// The changes that increment `metadata.generation`.
     pub generation: Generation,
-    /// Which names it allows.
+    /// The rule for valid names.
     pub names: names::NameRule,
-    /// A generateName is the name as it is: objects are called by what they are.
+    /// Whether a generateName is used verbatim, because objects are named after what they represent.
     pub has_literal_names: bool,
-    /// Finalizers without a domain must be among the standard ones, as for upstream's core kinds.
+    /// Whether finalizers without a domain must be standard ones, as for upstream's core kinds.
     pub knows_standard_finalizers: bool,
-    /// PUT of an object that does not exist creates it.
+    /// Whether a PUT creates a missing object.
     pub allows_create_on_update: bool,
-    /// PUT without a resourceVersion overwrites.
+    /// Whether a PUT without a resourceVersion overwrites.
     pub allows_unconditional_update: bool,
-    /// A new object's metadata are looked at when nothing else is wrong with it, and only then.
+    /// Whether a new object's metadata is validated only if there are no other errors.
     pub judges_metadata_last: bool,
-    /// What the rules of updates look at in the metadata.
+    /// The metadata checks in update validation.
     pub metadata_revalidation: MetadataRevalidation,
-    /// Objects may have dependents: if not, what a deletion says of them is passed over.
+    /// Whether objects can have dependents. If not, a delete's propagation options are ignored.
     pub may_have_dependents: bool,
-    /// A DELETE without a propagation policy leaves dependents alone.
+    /// Whether a DELETE without a propagation policy orphans dependents.
     pub orphans_by_default: bool,
-    /// What whoever deletes an object without a word on its dependents is told.
+    /// The warning for a delete without a propagation policy.
     pub orphan_warning: Option<&'static str>,
     /// The first DELETE only applies `mark_deletion`, without a grace period or a new generation, so that a controller
     /// can remove the content.
     pub marks_deletion: bool,
-    /// A DELETE that is done at once answers the object (as for pods and namespaces) rather than a Status.
+    /// Whether an immediate DELETE returns the object (as for pods and namespaces) instead of a Status.
     pub returns_deleted_object: bool,
-    /// The store forgets objects some time after their last write (events, `--event-ttl`).
+    /// Whether objects expire some time after their last write (events, `--event-ttl`).
     pub expires: bool,
-    /// Annotations that stand for members of upstream's internal type: what only shows metadata is made of that type, and has
-    /// none of them.
+    /// Annotations that represent fields of upstream's internal type. Metadata-only responses derive from that type and
+    /// omit them.
     pub hidden_annotations: &'static [&'static str],
     /// Rejects a well-formed body at decoding, for example if an annotation that encodes a field is malformed.
     pub refuse_document: fn(&Value) -> Option<String>,
@@ -88,7 +88,7 @@ pub struct KindTraits {
 }
 
 impl KindTraits {
-    /// Of a kind without status and generation, named by an RFC 1123 subdomain.
+    /// The traits of a kind with no status or generation, named by an RFC 1123 subdomain.
     pub const PLAIN: KindTraits = KindTraits {
         has_status: false,
         generation: Generation::None,
@@ -116,13 +116,13 @@ impl KindTraits {
         upgrade: |_| {},
     };
 
-    /// Whether the kind has a generation.
+    /// Returns whether the kind has a generation.
     pub fn has_generation(&self) -> bool {
         self.generation != Generation::None
     }
 
-    /// Whether an update, which is not of the status, is a change that the generation counts. (A status that has a
-    /// subresource is the old one here.)
+    /// Returns whether a non-status update increments the generation. (A status that has a subresource is already reset
+    /// to the old one.)
     pub fn counts_as_change(&self, new: &Value, old: &Value) -> bool {
         match self.generation {
             Generation::None => false,
@@ -134,13 +134,13 @@ impl KindTraits {
         }
     }
 
-    /// The name of an object that came with this generateName.
+    /// Generates a name from this generateName.
     pub fn generate_name(&self, base: &str) -> String {
         if self.has_literal_names { base.to_owned() } else { names::generate_name(base) }
     }
 }
 
-/// Whether a member is the same; absent, null and empty are.
+/// Returns whether two members are equal, treating absent, null and empty alike.
 fn same(a: Option<&Value>, b: Option<&Value>) -> bool {
     match (a, b) {
         (Some(a), Some(b)) => a.semantic_eq(b),
@@ -149,7 +149,7 @@ fn same(a: Option<&Value>, b: Option<&Value>) -> bool {
     }
 }
 
-/// Whether two objects are equal but for their metadata.
+/// Returns whether two objects are equal, ignoring metadata.
 fn same_content(a: &Value, b: &Value) -> bool {
     let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else { return a == b };
     let is_content = |key: &str| key != "metadata";

@@ -12,7 +12,8 @@ pub fn compare_versions(a: &str, b: &str) -> Ordering {
     }
 }
 
-/// Maturity (2 stable, 1 beta, 0 alpha), major and minor number of `v1`, `v1beta2`; `None` for any other name.
+/// Parses a name like `v1` or `v1beta2` into maturity (2 stable, 1 beta, 0 alpha), major and minor; `None` for any
+/// other name.
 fn parse(version: &str) -> Option<(u8, u64, u64)> {
     let rest = version.strip_prefix('v')?;
     let (major, rest) = number(rest)?;
@@ -28,7 +29,7 @@ fn parse(version: &str) -> Option<(u8, u64, u64)> {
     rest.is_empty().then_some((maturity, major, minor))
 }
 
-/// A positive number without leading zeros, and what follows it.
+/// Parses a positive number without leading zeros, and returns it with the remainder.
 fn number(text: &str) -> Option<(u64, &str)> {
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (digits, rest) = text.split_at(end);

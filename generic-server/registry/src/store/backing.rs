@@ -22,16 +22,16 @@ use crate::{
 pub struct Backing {
     /// The store.
     pub store: Arc<dyn Store>,
-    /// How values are encrypted there; `None`: not at all.
+    /// The encryption at rest; `None` if disabled.
     pub encryption: Option<Arc<Encryption>>,
-    /// What all keys start with: `/registry`.
+    /// The prefix of all keys: `/registry`.
     pub root: Str,
-    /// What flags say of all stored resources.
+    /// The flag settings shared by all stored resources.
     pub settings: RegistrySettings,
 }
 
 impl Backing {
-    /// The store for one resource's keys.
+    /// Returns the store for one resource's keys.
     pub(super) fn store_of(&self, row: &Resource) -> Arc<dyn Store> {
         let placement = &self.settings.placement;
         let store = placement.other(GrRef::new(&row.group, &row.plural)).unwrap_or(&self.store);
@@ -49,21 +49,21 @@ impl Backing {
     }
 }
 
-/// The gate with which custom resources are written as CBOR.
+/// The feature gate for storing custom resources as CBOR.
 const CBOR: &str = "CBORServingAndStorage";
 
-/// Groups whose objects upstream writes as JSON, whatever it is told.
+/// Groups that upstream stores as JSON regardless of configuration.
 const ALWAYS_JSON: [&str; 2] = ["apiextensions.k8s.io", "apiregistration.k8s.io"];
 
-/// Resources that are stored as one of another group: where that one is kept, they are.
+/// Resources stored as a resource of another group, whose placement they share.
 const STORED_TOGETHER: [[GrRef<'static>; 2]; 1] = [[GrRef::new("events.k8s.io", "events"), GrRef::new("", "events")]];
 
 /// Per-resource store overrides, and the storage encoding of built-in resources.
 #[derive(Clone, Default)]
 pub struct Placement {
-    /// `--storage-media-type`: as protobuf, where a type has such a form. What is read may have either.
+    /// `--storage-media-type`: whether to write protobuf for types that support it. Reads accept either encoding.
     pub protobuf: bool,
-    /// `--etcd-servers-overrides`: other stores, by what they are for.
+    /// `--etcd-servers-overrides`: other stores, by resource.
     pub others: HashMap<GroupResource, Arc<dyn Store>>,
 }
 
@@ -86,27 +86,27 @@ impl std::fmt::Debug for Placement {
 pub struct RegistrySettings {
     /// `--event-ttl`: how long objects of kinds that expire are kept after their last write.
     pub event_ttl: Duration,
-    /// `--min-request-timeout`: a watch without a timeout of its own lasts between this and twice as long; zero: until
-    /// its client ends it.
+    /// `--min-request-timeout`: a watch without its own timeout lasts between this and twice as long. If zero, it lasts
+    /// until the client ends it.
     pub min_watch_timeout: Duration,
-    /// `--delete-collection-workers`, at least 1: objects that a collection's deletion removes at once.
+    /// `--delete-collection-workers`: the number of concurrent deletes per collection, at least 1.
     pub delete_collection_workers: usize,
-    /// `--enable-garbage-collector`: what becomes of dependents is told to the garbage collector by finalizers.
+    /// `--enable-garbage-collector`: whether finalizers pass the propagation policy to the garbage collector.
     pub collects_garbage: bool,
-    /// The feature gate AllowUnsafeMalformedObjectDeletion: whoever may can delete objects that cannot be read.
+    /// The AllowUnsafeMalformedObjectDeletion feature gate: authorized users can delete unreadable objects.
     pub deletes_unreadable: bool,
     /// `--runtime-config`: which built-in versions and resources are served.
     pub apis: Enablement,
-    /// Which features are on.
+    /// The enabled features.
     pub features: Features,
-    /// Which version of Kubernetes the server behaves like, and which others must be able to read what it stores.
+    /// The emulated Kubernetes version, and the versions that must be able to read stored objects.
     pub versions: Versions,
-    /// Where objects are kept, and how they are written.
+    /// Where objects are stored and how they are encoded.
     pub placement: Placement,
 }
 
 impl RegistrySettings {
-    /// Whether a row is served: it is asked for, or on by default, and what it depends on is there.
+    /// Returns whether a row is served: it is enabled, explicitly or by default, and its prerequisites are met.
     pub fn serves(&self, row: &Resource) -> bool {
         self.apis.serves(row) && row.availability.gate.is_none_or(|gate| self.features.is_on(gate))
     }

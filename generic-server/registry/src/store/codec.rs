@@ -1,8 +1,8 @@
 //! Encodes objects for storage and converts stored bytes to response bytes.
 //!
-//! An object is stored as JSON that starts with its kind and apiVersion (so that a list can send the rest alone) and
-//! carries no resourceVersion. That is spliced in once, at the end of the metadata, when the revision is known. Custom
-//! resources are stored in the same way and sent with their apiVersion first, as upstream does.
+//! An object is stored as JSON that starts with its kind and apiVersion (so a list can send just the rest) and has no
+//! resourceVersion. That is spliced in once, at the end of the metadata, when the revision is known. Custom resources
+//! are stored the same way but sent with apiVersion first, as upstream does.
 
 use std::sync::Arc;
 
@@ -22,40 +22,40 @@ use storage::{
 
 use crate::resource::{Conversion, Converter, Resource, SelectableField, Strategy};
 
-/// What upstream's protobuf begins with.
+/// The magic prefix of upstream's protobuf.
 const PROTOBUF: &[u8] = b"k8s\0";
 
 /// The storage format of one resource.
 pub struct StoredForm {
-    /// `{"kind":"K","apiVersion":"V",` which every object starts with.
+    /// The prefix of every object: `{"kind":"K","apiVersion":"V",`.
     head: Bytes,
     kind: Str,
     api_version: Str,
     fields: Vec<SelectableField>,
-    /// Ways from other versions, by apiVersion.
+    /// Conversions from other versions, by apiVersion.
     conversions: Vec<(Str, Arc<dyn Conversion>)>,
     strategy: Arc<dyn Strategy>,
     schema: LazySchema,
     custom: Option<Custom>,
 }
 
-/// What reading stored custom resources needs.
+/// The state needed to read stored custom resources.
 struct Custom {
     versions: Vec<CustomVersion>,
-    /// Objects written later than this revision were written in the schemas as they are now.
+    /// The revision after which objects were written with the current schemas.
     settled: Revision,
 }
 
 /// A version that custom resources may be stored in.
 struct CustomVersion {
     head: Bytes,
-    /// What they start with when they are sent; as long as `head`.
+    /// The prefix used in responses; the same length as `head`.
     sent: Bytes,
     api_version: Str,
     schema: LazySchema,
 }
 
-/// The way from a row's version.
+/// Returns the conversion from a row's version.
 fn rule_of(row: &Resource) -> Option<(Str, Arc<dyn Conversion>)> {
     match &row.conversion {
         Some(Converter::Rule(rule)) => Some((row.api_version(), rule.clone())),
@@ -64,8 +64,8 @@ fn rule_of(row: &Resource) -> Option<(Str, Arc<dyn Conversion>)> {
 }
 
 impl StoredForm {
-    /// The form of a row's objects in its storage version. `versions`: the rows of all versions, which tell how to read
-    /// what was stored in another one.
+    /// Creates the form of a row's objects in its storage version. `versions` holds the rows of all versions, for
+    /// reading objects stored in another one.
     pub fn new(row: &Resource, versions: &[Resource]) -> Self {
         let GroupVersion { group, version } = &row.storage_version;
         let api_version = if group.is_empty() { version.clone() } else { Str::from(format!("{group}/{version}")) };
@@ -81,8 +81,8 @@ impl StoredForm {
         }
     }
 
-    /// The form of custom resources: each is in the version that it was stored in, which may be any of `versions`. Those
-    /// written up to `settled` may be of another schema.
+    /// Creates the form of custom resources, which each stay in whichever of `versions` they were stored in. Those
+    /// written up to `settled` may have a different schema.
     pub fn custom(row: &Resource, versions: &[Resource], settled: Revision) -> Self {
         let version = |row: &Resource| {
             let api_version = row.api_version();
@@ -93,19 +93,19 @@ impl StoredForm {
         StoredForm { custom: Some(custom), ..StoredForm::new(row, &[]) }
     }
 
-    /// What a custom resource starts with when it is sent, if not with what it starts with here.
+    /// Returns a custom resource's prefix in responses, if it differs from the stored one.
     fn sent_head(&self, stored: &[u8]) -> Option<&Bytes> {
         let mut versions = self.custom.iter().flat_map(|custom| &custom.versions);
         versions.find(|version| stored.starts_with(&version.head)).map(|version| &version.sent)
     }
 
-    /// Whether bytes start as this server has written them.
+    /// Returns whether the bytes have a prefix that this server writes.
     fn is_own(&self, stored: &[u8]) -> bool {
         let other = |custom: &Custom| custom.versions.iter().any(|version| stored.starts_with(&version.head));
         stored.starts_with(&self.head) || self.custom.as_ref().is_some_and(other)
     }
 
-    /// What an object starts with.
+    /// Returns an object's prefix.
     fn head_of(&self, object: &Value) -> &Bytes {
         let other = || {
             let found = object.str_at(&["apiVersion"])?;
@@ -114,7 +114,7 @@ impl StoredForm {
         other().map_or(&self.head, |version| &version.head)
     }
 
-    /// What every object starts with; a list of built-in objects sends the rest behind a `{`.
+    /// Returns the prefix of every object. A list of built-in objects sends the rest after a `{`.
     pub fn head(&self) -> &Bytes {
         &self.head
     }
@@ -124,15 +124,15 @@ impl StoredForm {
         encode_after(self.head_of(object), object, false)
     }
 
-    /// Encodes an object that is sent and was not stored, with the version that it came with.
+    /// Encodes an unstored object for a response, keeping the version it came with.
     pub fn encode_unstored(&self, object: &Value) -> Bytes {
         let head = self.head_of(object);
         encode_after(self.sent_head(head).unwrap_or(head), object, true)
     }
 
-    /// Encodes a custom resource that came from another version. It has the defaults of that version, not those of its
-    /// own, and is stored so: whoever reads it finds them in the schema of then, told by the order of its first members.
-    /// Answers the bytes, and what they are to readers.
+    /// Encodes a custom resource converted from another version. It is stored with that version's defaults rather than
+    /// its own; readers detect this from the order of its first members and apply the schema's defaults at read time.
+    /// Returns the bytes and the object that readers see.
     pub fn encode_bare(&self, object: Value) -> Result<(Bytes, Value), DecodeError> {
         let mut read = object.clone();
         if let Some(custom) = &self.custom {
@@ -146,7 +146,7 @@ impl StoredForm {
         Ok((json::encode(&bare).into(), read))
     }
 
-    /// Whether stored bytes hold the same object as others do, however they are written.
+    /// Returns whether two stored values hold the same object, regardless of encoding.
     pub fn same(&self, stored: &[u8], other: &[u8]) -> bool {
         let read = |bytes: &[u8]| {
             let mut object = match bytes.starts_with(cbor::SELF_DESCRIBED) {
@@ -192,8 +192,8 @@ impl StoredForm {
         Ok(Decoded { bytes: bytes.freeze(), version_at, labels: labels(&metadata), fields })
     }
 
-    /// Brings bytes of another writer (protobuf, CBOR, another member order, another version, a resourceVersion within) into
-    /// this form.
+    /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
+    /// resourceVersion) to this form.
     fn rewrite(&self, stored: &[u8]) -> Result<Bytes, DecodeError> {
         if let Some(why) = encrypt::broken(stored) {
             return Err(DecodeError(why.to_owned()));
@@ -218,7 +218,7 @@ impl StoredForm {
         Ok(self.encode(&object))
     }
 
-    /// Reads upstream's protobuf. What is of a version that nobody serves is read as the one that is.
+    /// Decodes upstream's protobuf. An unserved version is decoded as the served one.
     fn read_protobuf(&self, stored: &[u8]) -> Result<Value, DecodeError> {
         let read = protobuf::decode(stored).or_else(|error| match self.schema.shape {
             Shape::Ref(id) => protobuf::decode_as(id, stored),
@@ -227,7 +227,7 @@ impl StoredForm {
         read.map_err(|error| DecodeError(error.to_string()))
     }
 
-    /// From another version of the kind into the stored one.
+    /// Converts another version of the kind to the storage version.
     fn convert(&self, object: &mut Value) {
         let found = Str::from(object.str_at(&["apiVersion"]).unwrap_or(""));
         let group = |api_version: &str| api_version.rsplit_once('/').map_or("", |(group, _)| group).to_owned();
@@ -243,8 +243,8 @@ impl StoredForm {
 }
 
 impl Custom {
-    /// Prunes and defaults what an older schema of the object's version let be. What cannot be read as metadata stays as
-    /// it is. Answers the version.
+    /// Prunes and defaults an object written under an older schema of its version, and returns the version. Undecodable
+    /// metadata is left unchanged.
     fn bring_up_to_date(&self, object: &mut Value) -> Result<&CustomVersion, DecodeError> {
         let found = object.str_at(&["apiVersion"]).unwrap_or("");
         let version = self.versions.iter().find(|version| version.api_version == found);
@@ -266,7 +266,7 @@ impl Decode for StoredForm {
     }
 }
 
-/// Encodes an object, but for kind and apiVersion, behind a head that has them.
+/// Encodes an object without kind and apiVersion, after a prefix that holds them.
 pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> Bytes {
     let mut out = Vec::with_capacity(1024);
     out.extend_from_slice(head);
@@ -286,12 +286,12 @@ pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> 
         }
         out.push(b',');
     }
-    out.pop(); // the last comma: of a member, or of the head
+    out.pop(); // the trailing comma after a member or the head
     out.push(b'}');
     out.into()
 }
 
-/// `{"kind":"K","apiVersion":"V",`
+/// Builds the prefix `{"kind":"K","apiVersion":"V",`.
 pub(super) fn head(kind: &str, api_version: &str) -> Bytes {
     let mut out = b"{\"kind\":".to_vec();
     json::write_string(&mut out, kind);
@@ -301,7 +301,7 @@ pub(super) fn head(kind: &str, api_version: &str) -> Bytes {
     out.into()
 }
 
-/// `{"apiVersion":"V","kind":"K",`: what custom resources start with when they are sent.
+/// Builds `{"apiVersion":"V","kind":"K",`, the prefix of custom resources in responses.
 pub(super) fn custom_head(kind: &str, api_version: &str) -> Bytes {
     let mut out = b"{\"apiVersion\":".to_vec();
     json::write_string(&mut out, api_version);
@@ -311,7 +311,7 @@ pub(super) fn custom_head(kind: &str, api_version: &str) -> Bytes {
     out.into()
 }
 
-/// What selectors look at in an object's JSON: its labels, and the values of these fields.
+/// Extracts the labels and these fields' values from an object's JSON, for selectors.
 pub(super) fn selectable(fields: &[SelectableField], bytes: &[u8]) -> Result<(Labels, Fields), DecodeError> {
     let (metadata, fields) = metadata_and_fields(fields, bytes)?;
     Ok((labels(&metadata), fields))
@@ -333,14 +333,14 @@ fn labels(metadata: &scan::MetaRef<'_>) -> Labels {
     metadata.labels.iter().map(|(k, v)| (Str::from(&**k), Str::from(&**v))).collect()
 }
 
-/// A selectable field's text: of what stands at its places the first that is not empty.
+/// Returns the first non-empty value among a selectable field's paths.
 fn select<'a>(field: &SelectableField, places: impl Iterator<Item = Option<&'a [u8]>>) -> Str {
     let text = |raw: &[u8]| match json::decode(raw) {
         Ok(Value::String(text)) => text,
         Ok(Value::Null) | Err(_) => Str::default(),
         Ok(_) => String::from_utf8_lossy(raw).into_owned().into(),
     };
-    // All places are drawn: the next field's come after them.
+    // Consume all of this field's values, since the next field's follow them.
     let found = places.map(|raw| raw.map(text)).collect::<Vec<_>>();
     found.into_iter().flatten().find(|text| !text.is_empty()).unwrap_or_else(|| field.default.clone())
 }

@@ -9,25 +9,26 @@ use super::{Registry, Write};
 /// A write to be validated.
 #[derive(Clone, Copy, Debug)]
 pub struct ValidationRequest<'a> {
-    /// What is done: [`Verb::Create`], [`Verb::Update`] or [`Verb::Patch`].
+    /// The verb: [`Verb::Create`], [`Verb::Update`] or [`Verb::Patch`].
     pub verb: Verb,
     /// The namespace; empty for cluster-scoped resources.
     pub namespace: &'a str,
     /// The subresource; empty for the resource itself.
     pub subresource: &'a str,
-    /// Who writes.
+    /// The requesting user.
     pub user: &'a User,
 }
 
 /// Validation that needs more than the object itself.
 #[async_trait]
 pub trait Consult: Send + Sync {
-    /// What is wrong. It is told before what the strategy finds. Objects are in the storage version, prepared.
+    /// Returns validation errors, which are reported before the strategy's. Objects are prepared and in the storage
+    /// version.
     async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
 }
 
 impl Registry {
-    /// What the rules that look beyond the object find.
+    /// Runs the validation that looks beyond the object.
     pub(super) async fn consult(
         &self,
         write: &Write<'_>,

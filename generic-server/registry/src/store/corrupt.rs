@@ -16,11 +16,11 @@ use storage::{
 use super::{Deleted, Lister, Registry, Write};
 use crate::admission::{Attributes, Operation};
 
-/// A list names so many of them.
+/// The maximum number of corrupt objects that a list reports.
 const MAX_NAMED: usize = 100;
 
 impl Lister {
-    /// What a get or a delete says of an object that cannot be read.
+    /// Returns the get or delete error for an unreadable object.
     pub fn unreadable(&self, entry: &CacheEntry) -> Status {
         let CacheEntry::Broken(broken) = entry else { return Status::internal_error("the object can be read") };
         match (self.settings.deletes_unreadable, broken.encrypted) {
@@ -30,7 +30,7 @@ impl Lister {
         }
     }
 
-    /// What an update says of it.
+    /// Returns the update error for an unreadable object.
     pub(super) fn unreadable_state(&self, entry: &CacheEntry) -> Status {
         match entry {
             CacheEntry::Broken(broken) if self.settings.deletes_unreadable => Status::internal_error(what(broken)),
@@ -38,8 +38,8 @@ impl Lister {
         }
     }
 
-    /// What a list says that met these: which they are, or, without the feature gate AllowUnsafeMalformedObjectDeletion,
-    /// which the first is.
+    /// Returns the list error that names these unreadable objects, or only the first without the
+    /// AllowUnsafeMalformedObjectDeletion feature gate.
     pub fn unreadable_items(&self, entries: &[&CacheEntry]) -> Status {
         let mut broken = entries.iter().filter_map(|entry| match entry {
             CacheEntry::Broken(broken) => Some(broken),
@@ -67,18 +67,18 @@ impl Lister {
         })
     }
 
-    /// How many a list looks for.
+    /// Returns how many unreadable objects a list looks for.
     pub fn most_unreadable(&self) -> usize {
         if self.settings.deletes_unreadable { MAX_NAMED + 1 } else { 1 }
     }
 
-    /// The key without the prefix that all keys have, with which upstream's storage is asked.
+    /// Strips the root prefix, giving the key that upstream passes to its storage.
     pub(super) fn below_root<'a>(&self, key: &'a str) -> &'a str {
         let below = self.prefix.len().saturating_sub(self.row.storage_path.len() + 2);
         key.get(below..).unwrap_or(key)
     }
 
-    /// Refuses with 422 unless there is an object `name` and it cannot be read.
+    /// Rejects with 422 unless the object `name` exists and is unreadable.
     pub async fn check_unreadable(&self, namespace: &str, name: &str) -> Result<(), Status> {
         match self.entry(&self.key(namespace, name), ReadAt::Latest).await? {
             Some(CacheEntry::Broken(_)) => Ok(()),
@@ -94,7 +94,7 @@ impl Lister {
 }
 
 impl Registry {
-    /// Deletes the object `name`, which cannot be read: without preconditions, and whatever finalizers it may have.
+    /// Deletes the unreadable object `name`, ignoring preconditions and finalizers.
     pub async fn delete_unreadable(&self, write: &mut Write<'_>, name: &str) -> Result<Deleted, Status> {
         let key = self.key(write.namespace, name);
         let entry = self.entry(&key, ReadAt::Latest).await?.ok_or_else(|| self.not_found(name))?;
@@ -102,20 +102,20 @@ impl Registry {
         self.admission.mutate(&attributes, &mut Value::Null, write.warnings).await?;
         self.admission.validate(&attributes, &Value::Null, write.warnings).await?;
         match self.store.delete(&key, entry.revision()).await {
-            // Somebody was faster.
+            // Another request may have deleted it first.
             Ok(_) | Err(StoreError::Conflict { current: None }) => Ok(Deleted::Unread),
             Err(error) => Err(self.store_error(error, "delete", name)),
         }
     }
 }
 
-/// Upstream's error of its storage.
+/// Formats upstream's storage error.
 fn corrupt(key: &str, broken: &Broken) -> String {
     let what = what(broken);
     format!("StorageError: corrupt object, Code: 7, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: {what}")
 }
 
-/// At which step it fails, and why.
+/// Describes which step failed and why.
 fn what(broken: &Broken) -> String {
     let (step, revision) = match broken.encrypted {
         true => ("data from the storage is not transformable", 0),

@@ -22,11 +22,11 @@ use super::{
 };
 use crate::{admission::Operation, store::field_manager};
 
-/// How often a generated name is tried anew when it is taken.
+/// The maximum attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
 
 impl Registry {
-    /// Makes an object. `object` is decoded and defaulted, in the version of `write.row`.
+    /// Creates an object. `object` is decoded and defaulted, in the version of `write.row`.
     pub async fn create(&self, write: &mut Write<'_>, object: Value) -> Result<Written, Status> {
         let name = metadata::text(&object, "name").to_owned();
         match self.create_with(write, object, None).await? {
@@ -35,7 +35,7 @@ impl Registry {
         }
     }
 
-    /// Makes an object, perhaps because a change found none. The conflict is the object that has its name.
+    /// Creates an object, possibly for an update that found none. A conflict holds the existing object with that name.
     pub(super) async fn create_with(
         &self,
         write: &mut Write<'_>,
@@ -48,7 +48,8 @@ impl Registry {
         }
         self.check_size(&object)?;
         metadata::note_repeated_owners(&mut object, "", write.warnings);
-        // One that is none is passed over, as upstream does; and it is the store that minds, which a dry run does not reach.
+        // Like upstream, ignore an invalid resourceVersion. The check belongs to the store, which a dry run does not
+        // reach.
         if !write.options.dry_run && matches!(metadata::asked_version(&object), Ok(1..)) {
             return Err(Status::unknown_error("resourceVersion should not be set on objects to be created"));
         }
@@ -64,7 +65,7 @@ impl Registry {
         let name = metadata::text(&object, "name").to_owned();
         self.admit(Operation::Create, write, &name, None, &mut object).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
-        // The rules of built-in kinds are about the stored version, those of custom resources about the request's.
+        // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let mut object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
         let generated =
             metadata::text(&object, "name").is_empty() && !metadata::text(&object, "generateName").is_empty();
@@ -94,7 +95,7 @@ impl Registry {
         let version = object.at(&["metadata", "resourceVersion"]).filter(|_| write.options.dry_run).cloned();
         metadata::fill_system_fields(&mut object);
         if let Some(version) = version {
-            metadata::metadata_mut(&mut object).insert("resourceVersion", version); // only the store takes it away
+            metadata::metadata_mut(&mut object).insert("resourceVersion", version); // only the store clears it
         }
         if metadata::text(&object, "name").is_empty() {
             let base = metadata::text(&object, "generateName").to_owned();
@@ -108,7 +109,7 @@ impl Registry {
         written
     }
 
-    /// Makes an object that has a name, and what it needs of its kind's pools.
+    /// Creates an object that already has its name and its reservations from the kind's pools.
     async fn create_reserved(
         &self,
         write: &mut Write<'_>,
@@ -117,7 +118,7 @@ impl Registry {
         held: &mut HeldReservation,
     ) -> Result<Attempt<Written>, Status> {
         let strategy = self.row.strategy.clone();
-        // Some kinds write their uid and name elsewhere in the object (jobs), so that both come first.
+        // Some kinds (jobs) copy their uid and name elsewhere in the object, so both are set first.
         write.warnings.extend((strategy.traits().early_warnings)(&object));
         strategy.prepare_create(&write.context(&self.settings), &mut object);
         if strategy.traits().has_generation() {
@@ -126,7 +127,7 @@ impl Registry {
         let mut errors = self.consult(write, Verb::Create, &object, None).await;
         errors.extend(validate::findings_of_new(&self.row, &write.context(&self.settings), &object));
         if errors.is_empty() {
-            // What every kind's names must be is looked at last.
+            // The name rules common to all kinds are checked last.
             errors = validation::validate_path_names(Meta::of(&object));
         }
         let name = metadata::text(&object, "name").to_owned();
@@ -185,7 +186,7 @@ impl Registry {
         }
     }
 
-    /// The error for a taken name.
+    /// Returns the error for a name already in use.
     fn exists(&self, name: &str, taken: Option<KeyValue>) -> Status {
         match taken {
             Some(kv) => self.taken(name, &self.cache().entry_of(kv)),
@@ -193,7 +194,7 @@ impl Registry {
         }
     }
 
-    /// The error for a name that an object has; says so if it is on its way out.
+    /// Returns the error for a name held by an object, noting whether that object is being deleted.
     fn taken(&self, name: &str, by: &CacheEntry) -> Status {
         let mut status = Status::already_exists(&self.group_resource(), name);
         if by.object().is_some_and(|object| scan::field(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()) {
@@ -202,7 +203,7 @@ impl Registry {
         status
     }
 
-    /// Lets admission change the object.
+    /// Runs mutating admission.
     pub(super) async fn admit(
         &self,
         operation: Operation,

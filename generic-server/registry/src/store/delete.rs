@@ -23,24 +23,24 @@ use crate::{
 /// The outcome of a delete.
 #[derive(Clone, Debug)]
 pub enum Deleted {
-    /// The object is gone; its last state, in the storage version.
+    /// The object was removed. Holds its last state, in the storage version.
     Gone(Bytes),
-    /// It lives on until its finalizers or its grace period are done; its state now.
+    /// The object remains until its finalizers or grace period finish. Holds its current state.
     Marked(Bytes),
-    /// The object is gone, and it could not be read.
+    /// The object was unreadable and has been removed.
     Unread,
 }
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
-/// How long an object in deletion was given, if it was given any time.
+/// Returns a terminating object's grace period, if positive.
 fn running_grace(object: &Value) -> Option<i64> {
     let grace = object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64);
     grace.filter(|seconds| *seconds > 0 && metadata::is_deleting(object))
 }
 
-/// The grace period that is asked for; less than none is a second.
+/// Returns the requested grace period. A negative value means one second.
 fn asked_grace(options: &DeleteOptions) -> Option<i64> {
     options.grace_period_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds })
 }
@@ -52,7 +52,7 @@ impl Registry {
         self.delete_with(namespace, name, options, Some((write, name))).await
     }
 
-    /// Deletes the object `name` as one of a collection: admission hears of no name.
+    /// Deletes the object `name` as part of a collection, so admission sees no name.
     pub async fn delete_item(
         &self,
         write: &mut Write<'_>,
@@ -63,7 +63,7 @@ impl Registry {
         self.delete_with(namespace, name, options, Some((write, ""))).await
     }
 
-    /// Deletes the object `name` without asking admission: it has been asked about the document that led to this.
+    /// Deletes the object `name` without admission, which already ran on the document that triggered the delete.
     pub async fn delete_admitted(
         &self,
         namespace: &str,
@@ -85,7 +85,7 @@ impl Registry {
         let warned = admit.as_ref().map_or(0, |(write, _)| write.warnings.len());
         loop {
             if let Some((write, _)) = &mut admit {
-                write.warnings.truncate(warned); // of the attempts only the last one warns
+                write.warnings.truncate(warned); // keep only the last attempt's warnings
             }
             let admit = admit.as_mut().map(|(write, asked_name)| (&mut **write, *asked_name));
             let attempt = self.attempt_delete((&key, name), update.state(), options, admit).await;
@@ -104,7 +104,7 @@ impl Registry {
     ) -> Result<Attempt<Deleted>, Status> {
         let entry = state.entry.as_ref().ok_or_else(|| self.not_found(name))?;
         let found = entry.object().ok_or_else(|| self.unreadable(entry))?;
-        // What cannot be had in the version of the request is not deleted through it.
+        // An object that cannot be converted to the request version cannot be deleted through it.
         let version = admit.as_ref().and_then(|(write, _)| VersionForm::of(write.row, self));
         let in_version = match version.filter(VersionForm::is_remote) {
             Some(version) => Some(self.decode(&self.reconvert(&version, found).await?)?),
@@ -125,8 +125,8 @@ impl Registry {
         audit.timed(Layer::Storage, self.delete_once((key, name), object, revision, options)).await
     }
 
-    /// Whether an object is on its way out, and this request hastens nothing: what becomes of dependents is settled, and
-    /// nobody is asked.
+    /// Returns whether the object is already terminating and this request does not speed that up. The propagation
+    /// policy is then fixed, and admission is skipped.
     fn is_settled(&self, object: &Value, options: &DeleteOptions) -> bool {
         let strategy = &self.row.strategy;
         if strategy.traits().marks_deletion {
@@ -137,7 +137,7 @@ impl Registry {
         running.is_some_and(|running| asked_grace(options).is_none_or(|asked| asked >= running))
     }
 
-    /// Asks admission about the object as it is: it may have become one that stays.
+    /// Runs admission on the current object, which may since have become one that must not be deleted.
     async fn admit_delete(
         &self,
         write: &mut Write<'_>,
@@ -145,7 +145,7 @@ impl Registry {
         old: &Value,
         options: &DeleteOptions,
     ) -> Result<(), Status> {
-        // Of an object that is deleted by its name, admission sees the grace period that it is given.
+        // For a delete by name, admission sees the effective grace period.
         let mut shown = options.clone();
         if !asked_name.is_empty() {
             let grace = (self.row.strategy.traits().grace_period)(old, options.grace_period_seconds);
@@ -160,7 +160,7 @@ impl Registry {
         self.admission.validate(&attributes, &Value::Null, write.warnings).await
     }
 
-    /// Refuses with 409 unless the object is the one that the options name.
+    /// Rejects with 409 unless the object meets the options' preconditions.
     pub fn check_preconditions(&self, name: &str, object: &Value, options: &DeleteOptions) -> Result<(), Status> {
         let kind = apimachinery::meta::gvk::GroupResource::new(self.row.group.clone(), self.row.kind.clone());
         if let Some(uid) = &options.uid {
@@ -206,7 +206,7 @@ impl Registry {
     ) -> Result<Attempt<Deleted>, Status> {
         let strategy = &self.row.strategy;
         let grace = (strategy.traits().grace_period)(&object, options.grace_period_seconds);
-        // One that is running is shortened.
+        // A grace period already in progress is shortened.
         let grace =
             grace.and_then(|given| if running_grace(&object).is_some() { asked_grace(options) } else { Some(given) });
         let mut marked = object.clone();
@@ -231,7 +231,7 @@ impl Registry {
                 Attempt::Conflict(found) => Attempt::Conflict(found),
             });
         }
-        // Kinds with a grace period are marked even if it is over at once: watchers see the mark before the end.
+        // Kinds with a grace period are marked even if it is zero, so watchers see the mark before the removal.
         let before = self.form.encode(&object);
         let mut object = object;
         if grace.is_some() {
@@ -245,7 +245,7 @@ impl Registry {
         self.remove((key, name), &object, (revision, is_marked)).await
     }
 
-    /// Takes the object away, whose deletion is to be marked first if it `is_marked` not yet.
+    /// Removes the object, first marking it for deletion unless `is_marked`.
     async fn remove(
         &self,
         (key, name): (&str, &str),
@@ -260,7 +260,7 @@ impl Registry {
         }
         match self.store.delete(key, revision).await {
             Ok(_) => self.release(object).await,
-            // Once it is marked, whoever is in charge of it may take it away first.
+            // Once the object is marked, the component responsible for it may remove it first.
             Err(StoreError::Conflict { current: None }) if !is_marked => {}
             Err(StoreError::Conflict { current }) => return Ok(Attempt::Conflict(current.map(|kv| *kv))),
             Err(error) => return Err(self.store_error(error, "delete", name)),
@@ -268,7 +268,7 @@ impl Registry {
         self.state_after(object, revision).map(Deleted::Gone).map(Attempt::Done)
     }
 
-    /// Writes an object that is marked as being deleted; the revision.
+    /// Writes an object marked for deletion and returns the revision.
     async fn write_mark(&self, (key, name): (&str, &str), marked: &Value, at: u64) -> Result<Attempt<u64>, Status> {
         let span = self.update_span(key);
         match span.within(pin!(self.store.put(key, self.form.encode(marked), Expect::Revision(at), None))).await {
@@ -278,15 +278,15 @@ impl Registry {
         }
     }
 
-    /// An object as it is, or would be, at a revision.
+    /// Encodes an object as it is, or would be, at a revision.
     fn state_after(&self, object: &Value, revision: u64) -> Result<Bytes, Status> {
         self.form.with_revision(&self.form.encode(object), revision).map_err(|e| Status::internal_error(e.0))
     }
 
-    /// Adds and removes the finalizers by which the garbage collector knows what becomes of dependents.
+    /// Adds and removes the finalizers that pass the propagation policy to the garbage collector.
     fn set_finalizers(&self, object: &mut Value, options: &DeleteOptions) {
         if !self.settings.collects_garbage {
-            return; // nobody would take them away
+            return; // nothing would remove them
         }
         let present = |name: &str| {
             let finalizers = object.at(&["metadata", "finalizers"]).and_then(Value::as_array).unwrap_or(&[]);
@@ -329,7 +329,7 @@ impl Registry {
         let before = object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64);
         if metadata::is_deleting(object) && before.is_none_or(|before| grace >= before) {
             if before.is_none() {
-                metadata::metadata_mut(object).insert("deletionGracePeriodSeconds", 0); // marked by a rule of its own
+                metadata::metadata_mut(object).insert("deletionGracePeriodSeconds", 0); // marked by its own rule
             }
             return;
         }

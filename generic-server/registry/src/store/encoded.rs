@@ -8,17 +8,17 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error, Expect, Layer, Revision, Store};
 
-/// What objects are written as.
+/// The storage encoding of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// Built-in ones.
+    /// For built-in objects.
     Protobuf,
-    /// Custom resources.
+    /// For custom resources.
     Cbor,
 }
 
 impl Form {
-    /// How it begins in the store.
+    /// Returns the magic prefix of stored values.
     fn magic(self) -> &'static [u8] {
         match self {
             Form::Protobuf => protobuf::MAGIC,
@@ -36,7 +36,7 @@ impl Form {
     }
 }
 
-/// The store of one resource, whose objects have such a form.
+/// The store of one resource whose objects use this encoding.
 pub(super) struct Encoded {
     pub(super) store: Arc<dyn Store>,
     pub(super) form: Form,
@@ -63,7 +63,7 @@ impl Layer for Encoded {
         self.store.put_series(key, self.form.encode(&value)?, then, expect).await
     }
 
-    /// What is there in JSON is written anew by an update that changes nothing, so that a migration ends.
+    /// Treats values stored as JSON as stale, so a no-op update rewrites them and a migration can finish.
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         let (found, _) = self.store.get(key).await?;
         Ok(found.is_some_and(|found| !found.value.starts_with(self.form.magic())) || self.store.is_stale(key).await?)

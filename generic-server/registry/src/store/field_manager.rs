@@ -26,17 +26,17 @@ use crate::{
     store::{Change, Registry, Write, timestamp_comparison::keep_times_timed},
 };
 
-/// The versions that a stored resource is served in: to compare what was set through one with what is set through another.
+/// The served versions of a stored resource, used to compare fields set through different versions.
 ///
-/// The engine is pure, but a conversion may have to be asked for. Then the engine is told that it failed, and runs once
-/// more when the answer is there.
+/// The engine is pure, but a conversion may need a remote call. The engine then sees a failure, and is rerun once the
+/// result is available.
 struct Siblings<'a> {
     rows: &'a [Resource],
     answers: &'a [Answer],
     asked: RefCell<Option<Question>>,
 }
 
-/// An object, its version, and the one that it is wanted in.
+/// A conversion request: an object and its source and target versions.
 #[derive(Clone, PartialEq)]
 struct Question {
     object: Value,
@@ -44,12 +44,12 @@ struct Question {
     to: Str,
 }
 
-/// A question, and what came of it.
+/// A conversion request and its result.
 type Answer = (Question, Result<Value, ConvertError>);
 
 const UNSERVED: ConvertError = ConvertError(Str::new_static("a version that is not served"));
 
-/// More conversions than this are not asked for on behalf of one write.
+/// The maximum number of remote conversions per write.
 const MAX_QUESTIONS: usize = 64;
 
 impl Siblings<'_> {
@@ -87,7 +87,7 @@ impl Versions for Siblings<'_> {
     }
 }
 
-/// Runs what may need conversions that have to be asked for, until it has all of them.
+/// Reruns a function until it has all the remote conversions it needs.
 async fn with_answers<T>(registry: &Registry, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
     let mut answers: Vec<Answer> = Vec::new();
     loop {
@@ -109,7 +109,7 @@ async fn with_answers<T>(registry: &Registry, mut run: impl FnMut(&Siblings<'_>)
     }
 }
 
-/// Calls `run` with what the apply engine wants to know of a write.
+/// Calls `run` with the apply engine's view of a write.
 fn with_write<T>(
     row: &Resource,
     siblings: &Siblings<'_>,
@@ -129,7 +129,7 @@ fn with_write<T>(
     })
 }
 
-/// Notes in `new` which fields this write sets. Both objects are in the version of the request.
+/// Records in `new` the fields this write sets. Both objects are in the request version.
 pub(crate) async fn track(write: &Write<'_>, registry: &Registry, old: Option<&Value>, new: &mut Value) {
     let (row, manager) = (write.row, &write.options.field_manager);
     let mut written = new.clone();
@@ -225,7 +225,7 @@ pub struct Apply<'a> {
     subresource: &'a str,
     options: &'a WriteOptions,
     config: Value,
-    /// Keys that the document repeats.
+    /// Duplicate keys in the document.
     repeated: Option<String>,
 }
 

@@ -2,8 +2,8 @@
 //! stale, retries with the latest one until the write succeeds, is rejected against the actual stored state, or the
 //! request times out.
 //!
-//! The first state is the cache's, which costs nothing. A cache of a remote store may be behind, so a refusal that was found
-//! on its state counts only if the store has the same one.
+//! The first attempt uses the cached state, which is free. The cache of a remote store may lag, so a rejection based on
+//! it stands only if the store has the same state.
 
 use apimachinery::{Value, meta::status::Status};
 use storage::{
@@ -13,41 +13,41 @@ use storage::{
 
 use super::Registry;
 
-/// What one attempt at a write came to.
+/// The outcome of one write attempt.
 #[derive(Debug)]
 pub(super) enum Attempt<T> {
-    /// It is done.
+    /// The write completed.
     Done(T),
-    /// Another write came between; what it left behind, if anything.
+    /// Another write intervened. Holds the resulting value, if any.
     Conflict(Option<KeyValue>),
 }
 
 /// The state of an object that an attempt starts from.
 pub(super) struct State {
-    /// `None`: there is no such object.
+    /// The entry, or `None` if the object does not exist.
     pub(super) entry: Option<CacheEntry>,
-    /// The store held it when it was read; else it is of a cache that may be behind.
+    /// Whether it matched the store when read, rather than coming from a cache that may lag.
     pub(super) is_latest: bool,
 }
 
 impl State {
-    /// The revision that a write must find; 0 if there is no object.
+    /// Returns the revision that a write expects; 0 if there is no object.
     fn revision(&self) -> u64 {
         self.entry.as_ref().map_or(0, CacheEntry::revision)
     }
 }
 
-/// An object that there is, as an attempt works on it.
+/// An existing object, as an attempt sees it.
 pub(super) struct Current {
-    /// In the storage version, resourceVersion included.
+    /// The object in the storage version, including resourceVersion.
     pub(super) value: Value,
-    /// The revision that a write must find.
+    /// The revision that a write expects.
     pub(super) revision: u64,
     /// See [`State::is_latest`].
     pub(super) is_latest: bool,
 }
 
-/// A write to one key under way.
+/// An in-progress write to one key.
 pub(super) struct GuaranteedUpdate<'a> {
     registry: &'a Registry,
     key: &'a str,
@@ -57,7 +57,7 @@ pub(super) struct GuaranteedUpdate<'a> {
 }
 
 impl<'a> GuaranteedUpdate<'a> {
-    /// Begins with the state that the cache has. What it does not have, the store is asked for.
+    /// Starts from the cached state, falling back to the store on a miss.
     pub(super) async fn begin(
         registry: &'a Registry,
         (key, name): (&'a str, &'a str),
@@ -72,7 +72,7 @@ impl<'a> GuaranteedUpdate<'a> {
         Ok(update)
     }
 
-    /// Begins with the state that the store has, for what is answered without a write.
+    /// Starts from the store's state, for requests that complete without a write.
     pub(super) async fn begin_latest(
         registry: &'a Registry,
         (key, name): (&'a str, &'a str),
@@ -82,12 +82,12 @@ impl<'a> GuaranteedUpdate<'a> {
         Ok(GuaranteedUpdate { registry, key, name, verb, state: State { entry, is_latest: true } })
     }
 
-    /// The state for the next attempt.
+    /// Returns the state for the next attempt.
     pub(super) fn state(&self) -> &State {
         &self.state
     }
 
-    /// Takes what came of an attempt: the result, or nothing if there must be another attempt.
+    /// Handles an attempt's outcome. Returns the result, or none if a retry is needed.
     pub(super) async fn settle<T>(&mut self, attempt: Result<Attempt<T>, Status>) -> Result<Option<T>, Status> {
         match attempt {
             Ok(Attempt::Done(done)) => return Ok(Some(done)),
@@ -116,10 +116,10 @@ impl<'a> GuaranteedUpdate<'a> {
 }
 
 impl Registry {
-    /// The object of a state; `None` if there is none.
+    /// Decodes a state's object; `None` if there is none.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// The stored object cannot be decoded.
     pub(super) fn current(&self, state: &State) -> Result<Option<Current>, Status> {
         let Some(entry) = &state.entry else { return Ok(None) };
         let object = entry.object().ok_or_else(|| self.unreadable_state(entry))?;

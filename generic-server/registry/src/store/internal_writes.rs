@@ -18,7 +18,7 @@ use crate::{
     store::{field_manager, field_manager::Apply},
 };
 
-/// The manager of fields that the server sets where nothing else is said.
+/// The default field manager for the server's own writes.
 const MANAGER: &str = "kube-apiserver";
 
 /// An object's namespace (empty if cluster-scoped), name, and subresource (empty for the object itself).
@@ -28,7 +28,7 @@ fn options_of(manager: &'static str) -> WriteOptions {
     WriteOptions { field_manager: Str::new_static(manager), ..Default::default() }
 }
 
-/// A change by a function of the current state.
+/// A change computed from the current state by a function.
 struct Edit<F>(F);
 
 #[async_trait]
@@ -42,12 +42,12 @@ where
 }
 
 impl Registry {
-    /// Makes an object as the server itself. It is decoded and defaulted here, as a client's would be.
+    /// Creates an object as the server itself, decoding and defaulting it like a client's.
     pub async fn create_as_server(&self, object: Value) -> Result<Written, Status> {
         self.create_as(MANAGER, object).await
     }
 
-    /// The same, with a manager of its own for the fields.
+    /// Creates an object as the server, with the given field manager.
     pub async fn create_as(&self, manager: &'static str, object: Value) -> Result<Written, Status> {
         let row = &self.row;
         let kind = row.gvk();
@@ -64,7 +64,7 @@ impl Registry {
         self.delete_as_server_if(namespace, name, &DeleteOptions::default()).await
     }
 
-    /// The same, if the preconditions among these options hold.
+    /// Deletes an object as the server if the options' preconditions hold.
     pub async fn delete_as_server_if(
         &self,
         namespace: &str,
@@ -90,7 +90,7 @@ impl Registry {
         self.edit_as(MANAGER, (namespace, name, subresource), edit).await
     }
 
-    /// The stored form of what an object's status becomes after `first`, one write of the server's after the other.
+    /// Encodes the states that follow `first` for storage, as successive status writes by the server.
     pub(super) async fn encode_sequel(&self, states: Vec<Value>, first: Value) -> Vec<Bytes> {
         let (options, user, mut warnings) = (options_of(MANAGER), User::loopback(), Vec::new());
         let write = self.own(&options, &user, &mut warnings, ("", "status"));
@@ -106,7 +106,7 @@ impl Registry {
         encoded
     }
 
-    /// The same, with a manager of its own for the fields.
+    /// Edits an object as the server, with the given field manager.
     pub async fn edit_as<F>(&self, manager: &'static str, place: Place<'_>, edit: F) -> Result<Written, Status>
     where
         F: Fn(&Value) -> Result<Value, Status> + Send + Sync,
@@ -117,7 +117,7 @@ impl Registry {
         self.update(&mut write, name, &Edit(edit)).await
     }
 
-    /// Applies a configuration (server-side apply), taking over what others manage.
+    /// Applies a configuration (server-side apply), taking ownership of conflicting fields.
     pub async fn apply_as(&self, manager: &'static str, place: Place<'_>, config: &Value) -> Result<Written, Status> {
         let (namespace, name, subresource) = place;
         let options = WriteOptions { force: true, ..options_of(manager) };

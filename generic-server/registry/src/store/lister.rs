@@ -24,7 +24,7 @@ pub struct Lister {
     /// The row of the storage version.
     pub row: Arc<Resource>,
     pub(super) store: Arc<dyn Store>,
-    /// Started when it is first needed: thousands of resources may have no objects.
+    /// The cache, started lazily because thousands of resources may have no objects.
     cache: OnceLock<Arc<Cache>>,
     pub(super) form: Arc<StoredForm>,
     pub(super) settings: RegistrySettings,
@@ -35,13 +35,13 @@ pub struct Lister {
 }
 
 impl Lister {
-    /// A lister with its cache started, of a resource in one version.
+    /// Creates a lister for a single-version resource and starts its cache.
     pub fn start(row: Resource, backing: &Backing) -> Arc<Self> {
         Self::start_versions(row, Vec::new(), Vec::new(), backing)
     }
 
-    /// A lister with its cache started, of a resource that is served in the versions of these rows. `others` are rows of
-    /// versions that are not served: objects may have been stored in them.
+    /// Creates a lister for a resource served in these rows' versions and starts its cache. `others` holds the rows of
+    /// unserved versions that objects may have been stored in.
     pub fn start_versions(
         row: Resource,
         versions: Vec<Resource>,
@@ -55,9 +55,9 @@ impl Lister {
         lister
     }
 
-    /// A lister of custom resources, whose cache starts when it is first asked for something. `row` is that of the version
-    /// which objects are stored in, `versions` are the rows of all versions. Objects written up to the revision `settled`
-    /// may be of an older schema, and are brought into the present one of their version when they are read.
+    /// Creates a custom resource lister whose cache starts on first use. `row` is the storage version's row, and
+    /// `versions` holds the rows of all versions. Objects written up to revision `settled` may have an older schema,
+    /// and are updated to their version's current one on read.
     pub fn custom(row: Resource, versions: &[Resource], settled: u64, backing: &Backing) -> Arc<Self> {
         let form = StoredForm::custom(&row, versions, settled);
         Self::with_form(row, form, versions.to_vec(), backing)
@@ -76,7 +76,7 @@ impl Lister {
         })
     }
 
-    /// The watch cache, for reads.
+    /// Returns the watch cache, for reads.
     pub fn cache(&self) -> &Arc<Cache> {
         self.cache.get_or_init(|| {
             let indexed = self.indexed_fields();
@@ -85,7 +85,7 @@ impl Lister {
         })
     }
 
-    /// The watch cache, if it has been needed.
+    /// Returns the watch cache if it has been started.
     pub fn running_cache(&self) -> Option<&Arc<Cache>> {
         self.cache.get()
     }
@@ -96,7 +96,7 @@ impl Lister {
         (0..fields.len()).filter(|i| fields[*i].indexed).collect()
     }
 
-    /// Waits until the cache knows the objects, for the patience of a read.
+    /// Waits for the cache to sync, up to the read timeout.
     pub async fn ready(&self) -> Result<(), Status> {
         if self.cache().is_live() {
             return Ok(());
@@ -105,34 +105,34 @@ impl Lister {
         read.map(|_| ()).map_err(|e| read_error(&e))
     }
 
-    /// Ends the cache and its watches: the resource is gone, or another registry takes its place.
+    /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
     pub fn stop(&self) {
         if let Some(cache) = self.cache.get() {
             cache.stop();
         }
     }
 
-    /// The rows of all versions; empty if there is just one.
+    /// Returns the rows of all versions; empty if there is only one.
     pub fn versions(&self) -> &[Resource] {
         &self.versions
     }
 
-    /// How long the common start of all objects' bytes is (kind and apiVersion): a list leaves it out.
+    /// Returns the length of the objects' common prefix (kind and apiVersion), which lists omit.
     pub fn head_len(&self) -> usize {
         self.form.head().len()
     }
 
-    /// What the keys of all objects start with.
+    /// Returns the key prefix of all objects.
     pub fn prefix(&self) -> &str {
         &self.prefix
     }
 
-    /// What the keys of a namespace's objects start with.
+    /// Returns the key prefix of a namespace's objects.
     pub fn namespace_prefix(&self, namespace: &str) -> String {
         self.key(namespace, "")
     }
 
-    /// The key of an object.
+    /// Returns an object's key.
     pub fn key(&self, namespace: &str, name: &str) -> String {
         if namespace.is_empty() || !self.row.namespaced {
             [&*self.prefix, name].concat()
@@ -141,7 +141,7 @@ impl Lister {
         }
     }
 
-    /// The resource's name in errors.
+    /// Returns the resource's name for errors.
     pub fn group_resource(&self) -> GroupResource {
         GroupResource::new(self.row.group.clone(), self.row.plural.clone())
     }
@@ -154,7 +154,7 @@ impl Lister {
         Status::not_found(&self.group_resource(), name)
     }
 
-    /// Reads what is stored at a key.
+    /// Reads the entry at a key.
     pub(super) async fn entry(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, Status> {
         let read = self.cache().get(key, at).await;
         read.map_err(|e| read_error(&e))
@@ -168,8 +168,8 @@ impl Lister {
         }
     }
 
-    /// Whether there is an object, and which: as the cache has it, or, if the cache may just not know it yet, as the store
-    /// has it. For what must exist, and may have changed.
+    /// Looks up an object in the cache, falling back to the store if the cache may not have it yet. For callers that
+    /// need the object to exist but tolerate a stale copy.
     pub async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
         let key = self.key(namespace, name);
         let entry = match self.cache().peek(&key) {
@@ -179,13 +179,13 @@ impl Lister {
         Ok(entry.and_then(|entry| entry.object().cloned()))
     }
 
-    /// The latest state of an object, as a tree in the storage version.
+    /// Returns an object's latest state, decoded in the storage version.
     pub async fn get_value(&self, namespace: &str, name: &str) -> Result<Value, Status> {
         let object = self.get(namespace, name, ReadAt::Latest).await?;
         self.decode(object.bytes())
     }
 
-    /// How many objects there are; asks the store where no cache knows.
+    /// Counts the objects, querying the store if no cache is live.
     pub async fn count(&self) -> Result<usize, StoreError> {
         match self.cache.get().filter(|cache| cache.is_live()) {
             Some(cache) => Ok(cache.latest().len()),
@@ -193,18 +193,18 @@ impl Lister {
         }
     }
 
-    /// What is stored, as far as a cache that runs knows.
+    /// Returns the stored volume according to the cache, if it is running.
     pub fn stored(&self) -> flowcontrol::Stored {
         let (objects, bytes) = self.cache.get().map_or((0, 0), |cache| cache.volume());
         flowcontrol::Stored { objects, bytes }
     }
 
-    /// How many watchers a change of this object would reach.
+    /// Returns the number of watchers that a change to this object would reach.
     pub fn watchers_of(&self, namespace: &str, name: &str) -> u64 {
         self.cache.get().map_or(0, |cache| cache.watchers_of(&self.key(namespace, name)))
     }
 
-    /// What flags say of stored resources.
+    /// Returns the flag settings for stored resources.
     pub fn settings(&self) -> &RegistrySettings {
         &self.settings
     }

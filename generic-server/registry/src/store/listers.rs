@@ -28,28 +28,28 @@ impl<T> Default for ByResource<T> {
 }
 
 impl<T> ByResource<T> {
-    /// That of a resource, if it is there.
+    /// Returns a resource's entry, if present.
     pub fn get(&self, group: &str, plural: &str) -> Option<&T> {
         self.0.get(&GroupResource::new(group, plural))
     }
 
-    /// That of a resource which no flag switches off.
+    /// Returns the entry of a resource that no flag can disable.
     ///
     /// # Panics
-    /// Where there is no such resource: names are those of rows in the code.
+    /// If the resource does not exist. The names must be those of rows defined in the code.
     pub fn of(&self, group: &str, plural: &str) -> &T {
         self.get(group, plural).unwrap_or_else(|| panic!("no row of {plural} in the group {group:?} is stored"))
     }
 
-    /// All, in no order.
+    /// Returns all entries in arbitrary order.
     pub fn values(&self) -> impl Iterator<Item = &T> {
         self.0.values()
     }
 }
 
 impl Listers {
-    /// Starts a lister for each stored resource among the rows. One of alpha and beta versions alone, of which none is served,
-    /// gets none: it costs nothing.
+    /// Starts a lister for each stored resource among the rows. A resource with only unserved alpha and beta versions
+    /// gets none, and so costs nothing.
     pub fn start(rows: &[Resource], backing: &Backing) -> Self {
         let settings = &backing.settings;
         let mut listers = HashMap::new();
@@ -65,7 +65,7 @@ impl Listers {
         ByResource(listers)
     }
 
-    /// Finds services, or, with `to_endpoints`, what is behind them; `egress` is how they are reached.
+    /// Returns a resolver for services or, with `to_endpoints`, their endpoints, reached through `egress`.
     pub fn services(&self, to_endpoints: bool, egress: Egress) -> Arc<Resolver> {
         let (services, slices) = (self.of("", "services"), self.of("discovery.k8s.io", "endpointslices"));
         Arc::new(Resolver {
@@ -80,13 +80,13 @@ impl Listers {
 }
 
 impl Registries {
-    /// A registry for each lister.
+    /// Creates a registry for each lister.
     pub fn new(listers: &Listers, admission: &Arc<dyn Admission>) -> Self {
         let registry = |lister: &Arc<Lister>| Arc::new(Registry::new(lister.clone(), admission.clone()));
         ByResource(listers.0.iter().map(|(place, lister)| (place.clone(), registry(lister))).collect())
     }
 
-    /// Puts another in the place of a resource's registry, if the resource is there.
+    /// Replaces a resource's registry, if the resource exists.
     pub fn change(&mut self, group: &str, plural: &str, change: impl FnOnce(Registry) -> Registry) {
         if let Some(registry) = self.0.get_mut(&GroupResource::new(group, plural)) {
             *registry = Arc::new(change(Registry::clone(registry)));
@@ -94,7 +94,7 @@ impl Registries {
     }
 }
 
-/// A row in the storage version for each place in the store. Where there is none in that version it is made of another.
+/// Returns a storage version row for each storage path, deriving it from another version if needed.
 fn stored_rows(rows: &[Resource]) -> Vec<Resource> {
     let rows = rows.iter().filter(|row| row.is_stored());
     let mut stored: Vec<Resource> = rows.clone().filter(|row| row.is_storage_version()).cloned().collect();

@@ -6,22 +6,22 @@ use apimachinery::{
     value::{Content, Seen},
 };
 
-/// Now, as objects carry it.
+/// Returns the current time as an object timestamp.
 pub(super) fn now() -> Value {
     Value::from(Timestamp::now().text(TimeForm::Seconds))
 }
 
-/// A new uid.
+/// Generates a uid.
 pub(super) fn new_uid() -> Value {
     Value::from(uuid::Uuid::new_v4().to_string())
 }
 
-/// The metadata of an object for writing; made if it is not there.
+/// Returns an object's mutable metadata, creating it if absent.
 pub(super) fn metadata_mut(object: &mut Value) -> &mut Map {
     object.at_mut(&["metadata"]).make_object()
 }
 
-/// A text member of the metadata; empty if absent.
+/// Returns a string member of the metadata; empty if absent.
 pub(super) fn text<'a>(object: &'a Value, key: &str) -> &'a str {
     object.str_at(&["metadata", key]).unwrap_or("")
 }
@@ -34,7 +34,7 @@ pub fn wipe_system_fields(object: &mut Value) {
     }
 }
 
-/// Sets what only the server sets on a new object.
+/// Sets the server-owned fields of a new object.
 pub(super) fn fill_system_fields(object: &mut Value) {
     wipe_system_fields(object);
     let metadata = metadata_mut(object);
@@ -43,7 +43,7 @@ pub(super) fn fill_system_fields(object: &mut Value) {
     metadata.insert("uid", new_uid());
 }
 
-/// Members of an update that come from the stored object: some whatever the client sends, some if it left them out.
+/// Copies members from the stored object into an update: some always, others only if the client omitted them.
 pub(super) fn carry_over(new: &mut Value, old: &Value) {
     let metadata = metadata_mut(new);
     metadata.remove("selfLink");
@@ -53,7 +53,7 @@ pub(super) fn carry_over(new: &mut Value, old: &Value) {
         }
     }
     if let Some(value) = old.at(&["metadata", "deletionTimestamp"]) {
-        metadata.insert("deletionTimestamp", value.clone()); // a deletion once begun is not taken back
+        metadata.insert("deletionTimestamp", value.clone()); // deletion cannot be undone
     }
     for key in ["creationTimestamp", "generation"] {
         match old.at(&["metadata", key]) {
@@ -67,27 +67,27 @@ pub(super) fn carry_over(new: &mut Value, old: &Value) {
     }
 }
 
-/// Drops who manages which field, so that the object gets smaller. Whether there was anything to drop.
+/// Drops managedFields to shrink the object. Returns whether there were any.
 pub(super) fn forget_managers(object: &mut Value) -> bool {
     object.remove_at(&["metadata", "managedFields"]).is_some()
 }
 
-/// Whether there are finalizers.
+/// Returns whether the object has finalizers.
 pub(super) fn has_finalizers(object: &Value) -> bool {
     object.at(&["metadata", "finalizers"]).and_then(Value::as_array).is_some_and(|f| !f.is_empty())
 }
 
-/// Whether deletion has begun.
+/// Returns whether deletion has begun.
 pub(super) fn is_deleting(object: &Value) -> bool {
     object.at(&["metadata", "deletionTimestamp"]).is_some()
 }
 
-/// The generation.
+/// Returns the generation.
 pub(super) fn generation(object: &Value) -> i64 {
     object.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// Whether two objects are the same but for the resourceVersion and the times in managedFields.
+/// Returns whether two objects are equal, ignoring the resourceVersion.
 pub(super) fn unchanged(new: &Value, old: &Value) -> bool {
     let strip = |object: &Value| {
         let mut object = object.clone();
@@ -97,10 +97,10 @@ pub(super) fn unchanged(new: &Value, old: &Value) -> bool {
     strip(new) == strip(old)
 }
 
-/// What the warning about repeated owners says of those that are there once admission has run, or come with a patch.
+/// The phrase in the warning for duplicate owners found after admission or introduced by a patch.
 pub(super) const AFTER_ADMISSION: &str = " after mutating admission happens";
 
-/// Of equal owner references the first one stays; a warning names what was repeated, and says `when` it was found.
+/// Deduplicates owner references, keeping the first. A warning names the duplicates and says `when` they were found.
 pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mut Vec<String>) {
     let Some(owners) = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array) else { return };
     let (mut owner_seen, mut uid_seen) = (Seen::default(), Seen::default());
@@ -118,7 +118,7 @@ pub(super) fn note_repeated_owners(object: &mut Value, when: &str, warnings: &mu
     ));
     object.set(&["metadata", "ownerReferences"], kept);
 }
-/// The resourceVersion that a client's object names; 0 if it names none.
+/// Returns the resourceVersion in a client's object; 0 if unset.
 pub(super) fn asked_version(object: &Value) -> Result<u64, String> {
     match text(object, "resourceVersion") {
         "" => Ok(0),

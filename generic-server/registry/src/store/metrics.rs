@@ -17,7 +17,7 @@ use crate::resource::Resource;
 
 const LABELS: [&str; 3] = ["operation", "group", "resource"];
 
-/// The families, which are one in a process whatever the store. They are etcd's by name, for that is what dashboards ask for.
+/// The process-wide metric families. They use etcd's names for every store, because dashboards query those.
 struct Families {
     requests: IntCounterVec,
     durations: HistogramVec,
@@ -40,7 +40,7 @@ pub fn register_storage_operations(registry: &Prometheus) {
     register(registry, Ok(FAMILIES.durations.clone()));
 }
 
-/// What is told apart.
+/// The operations that metrics distinguish.
 #[derive(Clone, Copy)]
 enum Operation {
     Create,
@@ -51,7 +51,7 @@ enum Operation {
     Count,
 }
 
-/// As metrics call them, in the order of [`Operation`].
+/// The metric labels, in [`Operation`] order.
 const NAMES: [&str; 6] = ["create", "update", "delete", "get", "list", "listWithCount"];
 
 /// The store for one resource's keys.
@@ -59,7 +59,7 @@ pub(super) struct Measured {
     store: Arc<dyn Store>,
     group: Str,
     resource: Str,
-    /// By [`Operation`], each made when it first happens: most never do for most resources.
+    /// The series by [`Operation`], created on first use because most resources never need most of them.
     operations: [OnceLock<(IntCounter, Histogram)>; 6],
 }
 
@@ -87,7 +87,7 @@ impl Measured {
     }
 }
 
-/// A resource that is gone leaves no numbers behind.
+/// Removes the series of a resource that is gone.
 impl Drop for Measured {
     fn drop(&mut self) {
         for place in (0..NAMES.len()).filter(|place| self.operations[*place].get().is_some()) {
@@ -98,7 +98,7 @@ impl Drop for Measured {
     }
 }
 
-/// What a write of a key is.
+/// Classifies a write to a key.
 fn write(expect: &Expect) -> Operation {
     if matches!(expect, Expect::Absent) { Operation::Create } else { Operation::Update }
 }

@@ -60,13 +60,13 @@ use crate::{
 pub struct Registry {
     lister: Arc<Lister>,
     admission: Arc<dyn Admission>,
-    /// The pools that objects take from, if the kind has any.
+    /// The pools that objects reserve from, if the kind has any.
     reserve: Option<Arc<dyn Reserve>>,
     /// Rules that look beyond the object, if the kind has any.
     consult: Option<Arc<dyn Consult>>,
 }
 
-/// A registry reads as its lister does.
+/// A registry delegates reads to its lister.
 impl Deref for Registry {
     type Target = Lister;
 
@@ -77,15 +77,15 @@ impl Deref for Registry {
 
 /// The context of a write in the registry: its user, options, and target.
 pub struct Write<'a> {
-    /// The row that the request came through (perhaps another version than the stored one).
+    /// The request's row, which may not be the storage version.
     pub row: &'a Resource,
     /// The namespace; empty for cluster-scoped resources.
     pub namespace: &'a str,
     /// The subresource; empty for the resource itself.
     pub subresource: &'a str,
-    /// Who.
+    /// The requesting user.
     pub user: &'a User,
-    /// What is recorded of it.
+    /// The audit recorder.
     pub audit: &'a Recorder,
     /// The options.
     pub options: &'a WriteOptions,
@@ -94,7 +94,7 @@ pub struct Write<'a> {
 }
 
 impl<'a> Write<'a> {
-    /// The write as admission sees it.
+    /// Returns the write's admission attributes.
     fn attributes<'b>(&self, operation: Operation, name: &'b str, old: Option<&'b Value>) -> Attributes<'b>
     where
         'a: 'b,
@@ -136,32 +136,32 @@ pub struct Written {
 }
 
 impl Registry {
-    /// Writes what the lister reads, if `admission` admits it.
+    /// Creates the write side of a lister, guarded by `admission`.
     pub fn new(lister: Arc<Lister>, admission: Arc<dyn Admission>) -> Self {
         Registry { lister, admission, reserve: None, consult: None }
     }
 
-    /// The same, whose objects take from these pools.
+    /// Sets the pools that objects reserve from.
     pub fn reserving(self, pools: Arc<dyn Reserve>) -> Self {
         Registry { reserve: Some(pools), ..self }
     }
 
-    /// The same, whose writes are judged by these rules too.
+    /// Sets additional rules that validate writes.
     pub fn consulting(self, rules: Arc<dyn Consult>) -> Self {
         Registry { consult: Some(rules), ..self }
     }
 
-    /// What it reads with.
+    /// Returns the lister.
     pub fn lister(&self) -> &Arc<Lister> {
         &self.lister
     }
 
-    /// When the store is to forget an object that is written now.
+    /// Returns the TTL of an object written now.
     fn ttl(&self) -> Option<std::time::Duration> {
         self.row.strategy.traits().expires.then_some(self.settings.event_ttl)
     }
 
-    /// The object that was written at `revision`: the cache's own, or made here if the cache is not there yet.
+    /// Returns the object written at `revision` from the cache, or builds it if the cache has not caught up.
     fn written(&self, key: &str, stored: &Bytes, revision: u64, created: bool) -> Result<Written, Status> {
         let cached =
             self.cache().latest().get(key).and_then(|e| e.object().cloned()).filter(|o| o.revision() == revision);
@@ -172,16 +172,16 @@ impl Registry {
         Ok(Written { bytes, created })
     }
 
-    /// Refuses a custom resource that defaults have made much larger than any store takes, before it is written down.
+    /// Rejects, before encoding, a custom resource that defaulting has grown far beyond any store's limit.
     fn check_size(&self, object: &Value) -> Result<(), Status> {
-        const FAR_TOO_LARGE: usize = 6 << 20; // four times what etcd takes
+        const FAR_TOO_LARGE: usize = 6 << 20; // four times etcd's limit
         if !self.row.built_in && json::is_longer_than(object, FAR_TOO_LARGE) {
             return Err(Status::request_entity_too_large("etcdserver: request is too large"));
         }
         Ok(())
     }
 
-    /// What a failed write means for the client.
+    /// Converts a failed write into an error for the client.
     fn store_error(&self, error: StoreError, verb: &str, name: &str) -> Status {
         match error {
             StoreError::Conflict { .. } => Status::stale(&self.group_resource(), name),
@@ -203,8 +203,8 @@ impl Registry {
     }
 }
 
-/// Whether the store refused a write because the object is too large. Without its managers it may fit: those of an object
-/// with very many fields take as much as the fields, and only applies need them.
+/// Returns whether the store rejected an object as too large. It may fit without managedFields, which for objects with
+/// very many fields are as large as the fields themselves, and which only apply needs.
 fn is_too_large(status: &Status) -> bool {
     status.code == 413
 }

@@ -1,7 +1,7 @@
 //! Allocation from finite pools (addresses, ports): reserved before a write and released if it fails.
 //!
-//! Rather leaked than given out twice: once a write may have reached the store, a reservation is only taken back when the
-//! store has said that it did not happen. What leaks, the kind's repair task finds.
+//! A leak is better than a double allocation: once a write may have reached the store, its reservation is rolled back
+//! only if the store reports that it failed. The kind's repair task finds leaks.
 
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
@@ -12,11 +12,11 @@ use super::{Registry, Write};
 /// The pools that a kind's objects allocate from.
 #[async_trait]
 pub trait Reserve: Send + Sync {
-    /// Reserves what `new` asks for beyond `old`, and writes into it what was chosen. Objects are in the storage version,
-    /// as the client and admission left them. A dry run looks, and takes nothing.
+    /// Reserves what `new` needs beyond `old`, and writes the chosen values into it. Objects are in the storage
+    /// version, as the client and admission left them. A dry run only checks.
     ///
     /// # Errors
-    /// What the client hears when a pool has not what is asked for.
+    /// Returns the status for the client if a pool cannot satisfy the request.
     async fn reserve(
         &self,
         new: &mut Value,
@@ -24,44 +24,44 @@ pub trait Reserve: Send + Sync {
         dry_run: bool,
     ) -> Result<Box<dyn Reservation>, Status>;
 
-    /// The object is gone: gives back what it held.
+    /// Releases what a deleted object held.
     async fn release(&self, object: &Value);
 }
 
 /// The allocations reserved by one write.
 #[async_trait]
 pub trait Reservation: Send {
-    /// The states that a new object goes through at once after `object`, the one that a create writes: each of them is a
-    /// write to its status by the server, told to watchers like any other, and all are done together with the create. Asked
-    /// for when nothing else can refuse the create but the store.
+    /// Returns the states that immediately follow `object`, the one a create writes. Each is a status write by the
+    /// server that watchers see like any other, and all are written together with the create. Called once only the
+    /// store can still reject the create.
     async fn sequel(&mut self, _object: &Value) -> Vec<Value> {
         Vec::new()
     }
 
-    /// The object and its sequel are written; the last write's revision.
+    /// Receives the last revision once the object and its follow-up states are written.
     fn written(&mut self, _last: Revision) {}
 
-    /// The write is done: the object keeps what was reserved, and what it held before and no longer needs is given back.
+    /// Keeps the reservation after a successful write, and releases what the object no longer needs.
     async fn commit(self: Box<Self>);
 
-    /// The write did not happen: what was reserved for it is given back.
+    /// Releases the reservation of a write that did not happen.
     async fn roll_back(self: Box<Self>);
 }
 
 /// A write's reservation, if its kind has pools.
 pub(super) struct HeldReservation {
     reservation: Option<Box<dyn Reservation>>,
-    /// The write is on its way, and nobody knows yet whether it happened.
+    /// Whether the write is in flight with an unknown outcome.
     in_doubt: bool,
 }
 
 impl HeldReservation {
-    /// The write goes to the store now.
+    /// Marks the write as sent to the store.
     pub(super) fn writing(&mut self) {
         self.in_doubt = true;
     }
 
-    /// The states that follow a new object's first.
+    /// Returns the states that follow a new object's initial one.
     pub(super) async fn sequel(&mut self, object: &Value) -> Vec<Value> {
         match &mut self.reservation {
             Some(reservation) => reservation.sequel(object).await,
@@ -69,19 +69,19 @@ impl HeldReservation {
         }
     }
 
-    /// All is written; the revision of the last write.
+    /// Records the last revision once everything is written.
     pub(super) fn written(&mut self, last: Revision) {
         if let Some(reservation) = &mut self.reservation {
             reservation.written(last);
         }
     }
 
-    /// The store has refused the write.
+    /// Marks the write as rejected by the store.
     pub(super) fn refused(&mut self) {
         self.in_doubt = false;
     }
 
-    /// Keeps the reservation if the write was done, gives it back if it was not.
+    /// Commits the reservation if the write happened, and rolls it back if it did not.
     pub(super) async fn settle(mut self, done: bool) {
         let Some(reservation) = self.reservation.take() else { return };
         if done {
@@ -92,7 +92,7 @@ impl HeldReservation {
     }
 }
 
-/// The request was given up halfway.
+/// Handles a request that was canceled midway.
 impl Drop for HeldReservation {
     fn drop(&mut self) {
         if let Some(reservation) = self.reservation.take()
@@ -119,7 +119,7 @@ impl Registry {
         Ok(HeldReservation { reservation, in_doubt: false })
     }
 
-    /// Gives back what an object held that is gone.
+    /// Releases what a deleted object held.
     pub(super) async fn release(&self, object: &Value) {
         if let Some(pools) = &self.reserve {
             pools.release(object).await;

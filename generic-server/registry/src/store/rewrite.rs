@@ -19,37 +19,37 @@ use crate::admission::{Attributes, Operation};
 /// Preconditions on the object being written. Empty strings are not checked.
 #[derive(Clone, Debug, Default)]
 pub struct Preconditions {
-    /// Its uid.
+    /// The expected uid.
     pub uid: Str,
-    /// Its resourceVersion.
+    /// The expected resourceVersion.
     pub resource_version: Str,
 }
 
 impl Registry {
-    /// Lets admission change or refuse a document that is posted to a subresource of the object `name`.
+    /// Runs mutating admission on a document posted to a subresource of the object `name`.
     pub async fn mutate_posted(&self, write: &mut Write<'_>, name: &str, document: &mut Value) -> Result<(), Status> {
         let attributes = write.attributes(Operation::Create, name, None);
         self.admission.mutate(&attributes, document, write.warnings).await
     }
 
-    /// Lets admission judge such a document when it is complete.
+    /// Runs validating admission on the final posted document.
     pub async fn validate_posted(&self, write: &mut Write<'_>, name: &str, document: &Value) -> Result<(), Status> {
         let attributes = write.attributes(Operation::Create, name, None);
         self.admission.validate(&attributes, document, write.warnings).await
     }
 
-    /// Lets admission judge a request that is handed on (exec, proxy); its options are in `options`.
+    /// Runs admission on a proxied request (exec, proxy) and its `options`.
     pub async fn admit_connect(&self, write: &mut Write<'_>, name: &str, options: &mut Value) -> Result<(), Status> {
         let attributes = Attributes { dry_run: false, ..write.attributes(Operation::Connect, name, None) };
         self.admission.mutate(&attributes, options, write.warnings).await?;
         self.admission.validate(&attributes, options, write.warnings).await
     }
 
-    /// Writes what `change` makes of the object's state, which is in the storage version. It is called again for each newer
-    /// state, and must refuse what it does not allow.
+    /// Applies `change` to the object in the storage version and writes the result. It is called again for each newer
+    /// state, and must reject anything it does not allow.
     ///
     /// # Errors
-    /// 404 if there is no such object, 409 if a precondition fails, what `change` says, or what the store says.
+    /// 404 if the object does not exist, 409 if a precondition fails, or an error from `change` or the store.
     pub async fn rewrite(
         &self,
         (namespace, name): (&str, &str),
@@ -79,7 +79,7 @@ impl Registry {
         change: &(impl Fn(&mut Value) -> Result<(), Status> + Send + Sync),
     ) -> Result<Attempt<Written>, Status> {
         let Some(current) = self.current(state)? else { return Err(self.not_found(name)) };
-        // A dry run ends above the storage, which puts its prefix before all keys.
+        // A dry run stops above the storage layer, which adds the prefix to all keys.
         let shown = if dry_run { self.below_root(key) } else { key };
         self.check_state(shown, name, &current.value, preconditions)?;
         let mut new = current.value.clone();

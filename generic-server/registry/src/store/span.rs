@@ -6,17 +6,17 @@ use traces::Span;
 
 use super::{Lister, Registry};
 
-/// Groups whose Go package is not called as their name begins.
+/// Groups whose Go package name differs from their first label.
 const PACKAGES: [(&str, &str); 3] =
     [("", "core"), ("internal.apiserver.k8s.io", "apiserverinternal"), ("events.k8s.io", "core")];
 
 impl Registry {
-    /// An object is made.
+    /// Starts the span of a create.
     pub(super) fn create_span(&self, key: &str) -> Span {
         self.storage_span("Create etcd3", key)
     }
 
-    /// An object is changed.
+    /// Starts the span of an update.
     pub(super) fn update_span(&self, key: &str) -> Span {
         let span = self.storage_span("GuaranteedUpdate etcd3", key);
         span.event("initial value restored", |_| {});
@@ -33,7 +33,7 @@ impl Registry {
         })
     }
 
-    /// The type that upstream stores.
+    /// Returns the Go type that upstream stores.
     fn go_type(&self) -> Str {
         if !self.row.built_in {
             return Str::new_static("*unstructured.Unstructured");
@@ -46,7 +46,7 @@ impl Registry {
 }
 
 impl Lister {
-    /// The key of an object as upstream's storage is asked for it.
+    /// Returns an object's key as upstream passes it to its storage.
     pub fn shown_key(&self, namespace: &str, name: &str) -> String {
         self.below_root(&self.key(namespace, name)).to_owned()
     }

@@ -1,4 +1,4 @@
-//! Writes and reads of one resource over a store in memory.
+//! Tests reads and writes of one resource against an in-memory store.
 
 use std::sync::{
     Arc,
@@ -167,7 +167,7 @@ async fn finalizers_keep_an_object_until_the_last_is_gone() {
     let Deleted::Marked(bytes) = marked else { panic!("{marked:?}") };
     let marked = json::decode(&bytes).expect("JSON");
     assert!(Meta::of(&marked).is_terminating());
-    // What goes on is no new life.
+    // An update cannot revive an object that is being deleted.
     let mut free = marked.clone();
     free.set(&["metadata", "finalizers"], Vec::<Value>::new());
     free.set(&["metadata", "deletionTimestamp"], Value::Null);
@@ -176,7 +176,7 @@ async fn finalizers_keep_an_object_until_the_last_is_gone() {
     assert_eq!(code(delete(&registry, "a", &DeleteOptions::default()).await), (404, "NotFound".into()));
 }
 
-/// Labels what it mutates, and refuses what says so.
+/// A plugin that labels objects and rejects those marked for rejection.
 struct Labeller;
 
 #[async_trait]
@@ -206,7 +206,7 @@ async fn admission_changes_what_is_stored_and_refuses_what_is_not() {
     assert_eq!(code(registry.get(NAMESPACE, "b", ReadAt::Latest).await), (404, "NotFound".into()));
 }
 
-/// One place: it is taken, kept and given back.
+/// A pool that counts reservations taken, kept and released.
 #[derive(Default)]
 struct Pool {
     taken: AtomicUsize,
@@ -252,7 +252,7 @@ async fn what_a_write_has_reserved_is_kept_or_given_back() {
     assert_eq!(counts(), [2, 1, 2], "the object held it");
 }
 
-/// Finds fault with everything.
+/// A validator that rejects everything.
 struct Critic;
 
 #[async_trait]

@@ -11,10 +11,10 @@ use apimachinery::{
 };
 use prometheus::{Histogram, HistogramOpts, HistogramVec};
 
-/// Seconds.
+/// Bucket bounds, in seconds.
 const BUCKETS: [f64; 10] = [0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 5.0];
 
-/// The family, which is one in a process, and what is counted by the outcome.
+/// The process-wide metric family and its series by outcome.
 static COMPARISONS: LazyLock<(HistogramVec, [Histogram; 3])> = LazyLock::new(|| {
     let opts = HistogramOpts::new(
         "apiserver_request_timestamp_comparison_time",
@@ -31,7 +31,7 @@ pub fn register_timestamp_comparisons(metrics: &prometheus::Registry) {
     histograms::register(metrics, Ok(COMPARISONS.0.clone()));
 }
 
-/// [`keep_times`], timed.
+/// Calls [`keep_times`] and records its duration.
 pub(crate) fn keep_times_timed(old: &Value, new: &mut Value) {
     let begun = Instant::now();
     let outcome = keep_times(old, new);

@@ -30,37 +30,37 @@ use crate::{
 /// Computes an object's new state from its current one. Called again for each newer state.
 #[async_trait]
 pub trait Change: Send + Sync {
-    /// The new state, decoded and defaulted, in the version of the request. `current` is `None` if there is no such
-    /// object: whoever can only change answers `None` then.
+    /// Returns the new state, decoded and defaulted, in the request version. `current` is `None` if the object does not
+    /// exist; a change that cannot create it then returns `None`.
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status>;
 
-    /// Whether the fields' managers are already noted (server-side apply does so itself).
+    /// Returns whether the change tracks field managers itself, as server-side apply does.
     fn tracks_fields(&self) -> bool {
         false
     }
 
-    /// Refuses the creation of an object that was not there, once it is known to be sound.
+    /// Checks that a missing object may be created, once it is known to be valid.
     async fn may_create(&self) -> Result<(), Status> {
         Ok(())
     }
 
-    /// Whether the new state is the client's document as it stands (PUT), not made from the current one.
+    /// Returns whether the new state is the client's document as is (PUT), rather than derived from the current state.
     fn replaces(&self) -> bool {
         false
     }
 }
 
-/// An update of one object, through all its attempts.
+/// An update of one object, across all its attempts.
 struct Update<'a> {
     key: &'a str,
     name: &'a str,
     change: &'a dyn Change,
-    /// The object is too large with its fields' managers.
+    /// Whether the object is too large with its managedFields.
     forgets_managers: bool,
 }
 
 impl Registry {
-    /// Changes the object `name`. The change is made anew on each newer state, until it is written or refused.
+    /// Updates the object `name`, reapplying the change to each newer state until it is written or rejected.
     pub async fn update(&self, write: &mut Write<'_>, name: &str, change: &dyn Change) -> Result<Written, Status> {
         let key = self.key(write.namespace, name);
         let place = (key.as_str(), name);
@@ -81,7 +81,7 @@ impl Registry {
     ) -> Result<Written, Status> {
         let warned = write.warnings.len();
         loop {
-            write.warnings.truncate(warned); // of the attempts only the last one warns
+            write.warnings.truncate(warned); // keep only the last attempt's warnings
             let attempt = self.attempt(write, update, guaranteed.state()).await;
             let may_forget = !update.forgets_managers && !update.change.tracks_fields();
             if attempt.as_ref().is_err_and(is_too_large) && may_forget {
@@ -110,7 +110,7 @@ impl Registry {
     async fn create_by_update(&self, write: &mut Write<'_>, update: &Update<'_>) -> Result<Attempt<Written>, Status> {
         let Update { name, change, .. } = *update;
         let Some(mut object) = change.apply(None, write.warnings).await? else { return Err(self.not_found(name)) };
-        // Whatever version is meant, an object is made; but it must be one.
+        // The object is created whatever its resourceVersion, but the value must parse.
         metadata::asked_version(&object).map_err(Status::unknown_error)?;
         if !change.tracks_fields() {
             self.check_uid(write, name, &object, "")?;
@@ -119,7 +119,7 @@ impl Registry {
         self.create_with(write, object, Some(change)).await
     }
 
-    /// One attempt on an object that is there.
+    /// Makes one attempt to update an existing object.
     async fn update_current(
         &self,
         write: &mut Write<'_>,
@@ -148,7 +148,7 @@ impl Registry {
             metadata::forget_managers(&mut new);
         }
         metadata::note_repeated_owners(&mut new, metadata::AFTER_ADMISSION, write.warnings);
-        // The rules of built-in kinds are about the stored version, those of custom resources about the request's.
+        // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let (mut new, old) = match self.row.built_in {
             true => (self.in_stored_version(write.row, new).await?, &current.value),
             false => (new, &old_versioned),
@@ -160,7 +160,7 @@ impl Registry {
         attempt
     }
 
-    /// Writes the new state, which has what it needs of its kind's pools.
+    /// Writes the new state, which already has its reservations from the kind's pools.
     async fn update_reserved(
         &self,
         write: &mut Write<'_>,
@@ -209,14 +209,14 @@ impl Registry {
         }
     }
 
-    /// What a write is answered with that leaves the revision as it is.
+    /// Builds the result of a write that leaves the revision unchanged.
     pub(super) fn unwritten(&self, stored: &Bytes, current: &Current) -> Result<Written, Status> {
         let bytes = self.form.with_revision(stored, current.revision).map_err(|e| Status::internal_error(e.0))?;
         Ok(Written { bytes, created: false })
     }
 
-    /// Checks the resourceVersion and uid that the new state names. One that was made from the current state names that
-    /// state's, unless the client's document names another.
+    /// Checks the new state's resourceVersion and uid. A state derived from the current one inherits them unless the
+    /// client's document overrides them.
     fn check_version(
         &self,
         write: &Write<'_>,
@@ -231,14 +231,14 @@ impl Registry {
         let names_one = match (self.row.built_in, write.subresource) {
             (true, "" | "scale") => !pinned,
             (false, "scale") => true,
-            // A patch cannot be about another object: what it makes of the uid is judged with the rest.
+            // A patch cannot refer to another object, so a changed uid is left to regular validation.
             (false, "") => update.change.replaces(),
             _ => false,
         };
         if names_one {
             self.check_uid(write, name, new, old_uid)?;
         }
-        // A scale without a version goes by the object's own.
+        // A scale without a resourceVersion uses the object's.
         if !pinned && write.subresource != "scale" && !self.row.strategy.traits().allows_unconditional_update {
             let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
             let resource = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
@@ -250,14 +250,14 @@ impl Registry {
         Ok(())
     }
 
-    /// Checks the uid that the new state names against the object's own; none if there is no object.
+    /// Checks the new state's uid against the existing one, which is empty if there is no object.
     fn check_uid(&self, write: &Write<'_>, name: &str, new: &Value, old_uid: &str) -> Result<(), Status> {
         let uid = metadata::text(new, "uid");
         if uid.is_empty() || uid == old_uid {
             return Ok(());
         }
         let key = self.key(write.namespace, name);
-        let key = if write.options.dry_run { self.below_root(&key) } else { &key }; // as it is above the storage
+        let key = if write.options.dry_run { self.below_root(&key) } else { &key }; // without the storage prefix
         let why = format!(
             "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: \
              UID in precondition: {uid}, UID in object meta: {old_uid}"
@@ -265,7 +265,7 @@ impl Registry {
         Err(Status::conflict(&self.group_resource(), name, why))
     }
 
-    /// Puts the object where the request says it is.
+    /// Sets the object's namespace from the request.
     fn place(&self, write: &Write<'_>, new: &mut Value) {
         if self.row.namespaced {
             metadata::metadata_mut(new).insert("namespace", write.namespace);
@@ -281,7 +281,7 @@ impl Registry {
             "status" => strategy.prepare_status_update(&write.context(&self.settings), new, old),
             _ => strategy.prepare_subresource_update(&write.context(&self.settings), new, old),
         }
-        // A status is no wish.
+        // Status is not desired state.
         if write.subresource != "status" && strategy.traits().counts_as_change(new, old) {
             metadata::metadata_mut(new).insert("generation", metadata::generation(old) + 1);
         }
@@ -317,7 +317,7 @@ impl Registry {
         self.admission.validate(&attributes, new, write.warnings).await
     }
 
-    /// A kind's rules look at the metadata once more, and both findings reach the client.
+    /// Revalidates the metadata under the kind's rules. Errors from both passes reach the client.
     fn look_again(&self, cx: &WriteContext<'_>, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
         let strategy = &self.row.strategy;
         let look = match strategy.traits().metadata_revalidation {
@@ -352,13 +352,13 @@ impl Registry {
         errors.extend(looks.iter().flat_map(|look| look()));
     }
 
-    /// Whether nothing is left to do for an object in deletion: its grace period is zero.
+    /// Returns whether a terminating object has nothing left to wait for: its grace period is zero.
     fn finishes_deletion(&self, object: &Value) -> bool {
         object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64).unwrap_or(0) == 0
             && (self.row.strategy.traits().may_finish_deletion)(object)
     }
 
-    /// The update took the last finalizer of an object in deletion: it goes.
+    /// Deletes a terminating object whose last finalizer the update removed.
     async fn finish(
         &self,
         write: &Write<'_>,
@@ -375,16 +375,16 @@ impl Registry {
                 self.release(&current.value).await;
                 Ok(Attempt::Done(written))
             }
-            // Somebody else took the last finalizer, too, and was faster.
+            // A concurrent update removed the last finalizer first.
             Err(StoreError::Conflict { current: None }) if current.is_latest => Ok(Attempt::Done(written)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
             Err(error) => Err(self.store_error(error, "update", update.name)),
         }
     }
 
-    /// Whether the store holds the object as it would be written. The cache may be behind, and an old key may encrypt it;
-    /// custom resources may have been written through another version, or in an older schema, and differ from what readers
-    /// see. (What is not stored so is written, and then the compare-and-swap decides.)
+    /// Returns whether the store already holds the object as it would be written. The cache may lag or an old key may
+    /// encrypt the value, and a custom resource written through another version or an older schema may differ from what
+    /// readers see. (Otherwise the object is written, and the compare-and-swap decides.)
     async fn is_stored(&self, update: &Update<'_>, current: &Current, stored: &Bytes) -> Result<bool, Status> {
         let failed = |error| self.store_error(error, "update", update.name);
         if !self.row.built_in || !current.is_latest {
@@ -397,7 +397,7 @@ impl Registry {
         Ok(!self.store.is_stale(update.key).await.map_err(failed)?)
     }
 
-    /// A write that changes nothing for readers keeps the resourceVersion.
+    /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.
     fn same_as_stored(&self, new: &Value, current: &Current, stored: &Bytes) -> bool {
         metadata::unchanged(new, &current.value) || self.form.encode(&current.value) == *stored
     }

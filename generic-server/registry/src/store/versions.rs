@@ -1,6 +1,6 @@
 //! Converts objects to versions other than their storage version.
 //!
-//! What an object is converted to is kept beside it, so that it is converted once for all who read or watch it.
+//! Conversion results are cached with the object, so it is converted once for all readers and watchers.
 
 use std::{iter::Peekable, sync::Arc, vec};
 
@@ -13,19 +13,19 @@ use tokio::sync::Semaphore;
 use super::{Lister, codec};
 use crate::resource::{Conversion, Converter, RemoteConversion, Resource};
 
-/// So many numbers are there for the forms of one version.
+/// The number of form IDs per version.
 const FORMS: u32 = 32;
-/// How many objects are sent to be converted at once, and how many bytes of them.
+/// The maximum objects and bytes per conversion batch.
 const BATCH_OBJECTS: usize = 200;
 const BATCH_BYTES: usize = 2 << 20;
-/// How many batches of a list are under way at once.
+/// The number of concurrent batches per list.
 const BATCHES: usize = 2;
-/// Where an object says which state it is; what is stored does not.
+/// The path of the resourceVersion, which stored objects omit.
 const RESOURCE_VERSION: [&str; 2] = ["metadata", "resourceVersion"];
-/// Those who wait for the same object meet at one of so many doors.
+/// The number of locks. Callers waiting for the same object share one.
 const LOCKS: usize = 16;
 
-/// Lets one of those who want the same object in the same version ask for it; the others find what it has brought.
+/// Single-flight locks: one caller converts an object to a version, and the others reuse the result.
 pub(super) struct ConversionLocks([Semaphore; LOCKS]);
 
 impl Default for ConversionLocks {
@@ -38,15 +38,15 @@ impl Default for ConversionLocks {
 #[derive(Clone)]
 pub struct VersionForm {
     api_version: Str,
-    /// What the bytes of objects in this version start with.
+    /// The byte prefix of objects in this version.
     head: Bytes,
-    /// From 1 on; tells the forms of this version from those of others.
+    /// A 1-based index that distinguishes this version's forms from those of others.
     number: u32,
     converter: Converter,
 }
 
 impl VersionForm {
-    /// The form of a row's version; `None` if all objects are stored in it.
+    /// Returns the form of a row's version, or `None` if all objects are stored in it.
     pub fn of(row: &Resource, lister: &Lister) -> Option<Self> {
         let converter = row.conversion.clone()?;
         let at = lister.versions().iter().position(|r| r.version == row.version && r.group == row.group);
@@ -55,22 +55,22 @@ impl VersionForm {
         Some(VersionForm { api_version, head, number: at.map_or(0, |i| i as u32) + 1, converter })
     }
 
-    /// The number of a form of objects in this version, of a few that a version has; 0 is their JSON.
+    /// Returns the ID of one of this version's few forms; 0 is JSON.
     pub fn form(&self, form: u32) -> FormId {
         FormId(self.number * FORMS + form)
     }
 
-    /// Whether somebody else is asked to convert.
+    /// Returns whether conversion is remote.
     pub fn is_remote(&self) -> bool {
         matches!(self.converter, Converter::Remote(_))
     }
 
-    /// How long the start is that objects in this version have in common.
+    /// Returns the length of the common prefix of objects in this version.
     pub fn head_len(&self) -> usize {
         self.head.len()
     }
 
-    /// Whether an object is in this version.
+    /// Returns whether an object is in this version.
     fn is_in(&self, bytes: &[u8]) -> bool {
         bytes.starts_with(&self.head)
     }
@@ -81,7 +81,7 @@ impl VersionForm {
 }
 
 impl Lister {
-    /// The JSON of one object in a version: its own, what it was converted to before, or what it is converted to now.
+    /// Returns an object's JSON in a version: as stored, from a cached conversion, or newly converted.
     pub async fn in_version(&self, version: &VersionForm, object: &Arc<Object>) -> Result<Bytes, Status> {
         if let Some(bytes) = self.known_in(version, object) {
             return Ok(bytes);
@@ -119,7 +119,7 @@ impl Lister {
         converted.into_iter().next().map(|(_, bytes)| bytes).ok_or_else(|| Status::internal_error("nothing converted"))
     }
 
-    /// The JSON of one object in a version that a rule of this server converts to; `keep`: kept beside the object.
+    /// Returns an object's JSON in a locally converted version. `keep` caches the result with the object.
     pub fn by_rule_in_version(&self, version: &VersionForm, object: &Arc<Object>, keep: bool) -> Result<Bytes, Status> {
         match (self.known_in(version, object), &version.converter) {
             (Some(bytes), _) => Ok(bytes),
@@ -131,8 +131,8 @@ impl Lister {
         }
     }
 
-    /// The JSON of many objects in a version, in their order, batch by batch: of what is not drawn only the next batches
-    /// are converted.
+    /// Streams the objects' JSON in a version, in order and in batches. Only the next few batches are converted ahead
+    /// of the consumer.
     pub fn stream_in_version(
         self: &Arc<Self>,
         version: VersionForm,
@@ -169,12 +169,12 @@ impl Lister {
         Ok(found)
     }
 
-    /// What selectors look at in an object that is in this version of the resource.
+    /// Extracts the labels and selectable fields of an object in this version of the resource.
     pub fn selectable(&self, row: &Resource, bytes: &[u8]) -> Result<(Labels, Fields), Status> {
         codec::selectable(&row.selectable_fields, bytes).map_err(|e| Status::internal_error(e.0))
     }
 
-    /// The JSON of an object that is in no cache.
+    /// Converts the JSON of an uncached object.
     pub async fn bytes_in_version(&self, version: &VersionForm, bytes: &Bytes) -> Result<Bytes, Status> {
         if version.is_in(bytes) {
             return Ok(bytes.clone());
@@ -183,7 +183,7 @@ impl Lister {
         Ok(version.encode(&self.convert_stored(&version.converter, &version.api_version, object).await?))
     }
 
-    /// An object as it is stored, in the version of a row.
+    /// Converts a stored object to a row's version.
     pub async fn value_in_version(&self, row: &Resource, object: Value) -> Result<Value, Status> {
         match &row.conversion {
             Some(converter) => self.convert_stored(converter, &row.api_version(), object).await,
@@ -191,7 +191,7 @@ impl Lister {
         }
     }
 
-    /// An object that a request is about, in the version of a row.
+    /// Converts a request's object to a row's version.
     pub(crate) async fn value_of_request(&self, row: &Resource, object: Value) -> Result<Value, Status> {
         match &row.conversion {
             Some(converter) => self.convert(converter, &row.api_version(), object).await,
@@ -199,10 +199,10 @@ impl Lister {
         }
     }
 
-    /// An object, in whichever version of the resource it is, in the version of a row.
+    /// Converts an object from any version of the resource to a row's version.
     ///
     /// # Errors
-    /// What a webhook that converts answers.
+    /// A conversion webhook fails.
     pub async fn value_as(&self, row: &Resource, object: Value) -> Result<Value, Status> {
         let is_in = |row: &Resource| object.str_at(&["apiVersion"]) == Some(&row.api_version());
         if is_in(row) {
@@ -218,7 +218,7 @@ impl Lister {
         self.value_in_version(row, stored).await
     }
 
-    /// An object, in the version of a row, in the version that objects are stored in.
+    /// Converts an object from a row's version to the storage version.
     pub(super) async fn in_stored_version(&self, row: &Resource, object: Value) -> Result<Value, Status> {
         match &row.conversion {
             None => Ok(object),
@@ -227,8 +227,8 @@ impl Lister {
         }
     }
 
-    /// What the store is to hold of an object that was judged, and what that is to readers. Built-in objects are judged in
-    /// the version that they are stored in.
+    /// Returns the bytes to store for a validated object, and the object that readers will see. Built-in objects are
+    /// validated in the storage version.
     pub(super) async fn to_be_stored(&self, row: &Resource, object: Value) -> Result<(Bytes, Value), Status> {
         let is_stored_version = row.version == self.row.version;
         if self.row.built_in || is_stored_version && !self.row.strategy.leaves_defaults_to_readers(&row.version) {
@@ -251,7 +251,7 @@ impl Lister {
         }
     }
 
-    /// Converts on the way out of the store or into it, where objects have no resourceVersion.
+    /// Converts an object entering or leaving the store, where it has no resourceVersion.
     async fn convert_stored(
         &self,
         converter: &Converter,
@@ -281,7 +281,7 @@ impl Lister {
         Ok(version.encode(&rule.from_storage(self.decode(object.bytes())?)))
     }
 
-    /// Has a batch converted, and keeps what comes of it.
+    /// Converts a batch remotely and caches the results.
     async fn ask(
         &self,
         version: &VersionForm,
@@ -303,16 +303,16 @@ impl Lister {
     }
 }
 
-/// Objects that are converted together: neither too many nor too large.
+/// Objects converted together, bounded in count and size.
 struct Batch {
-    /// The JSON of each, where it is known; else nothing yet.
+    /// Each object's JSON, or empty if not yet known.
     found: Vec<Bytes>,
-    /// The others, by their position.
+    /// The objects still to convert, with their positions.
     missing: Vec<(usize, Arc<Object>)>,
 }
 
 impl Batch {
-    /// The next one; `None` at the end.
+    /// Takes the next batch; `None` at the end.
     fn take(
         objects: &mut Peekable<vec::IntoIter<Arc<Object>>>,
         known: impl Fn(&Arc<Object>) -> Option<Bytes>,

@@ -13,12 +13,12 @@ use registry::{
     resource::{Availability, Resource, Strategy, UnknownField},
 };
 
-/// Has no rules of its own.
+/// A strategy with no rules of its own.
 struct Plain;
 
 impl Strategy for Plain {}
 
-/// Config maps, without rules of their own.
+/// Returns a config map row with no rules of its own.
 pub(crate) fn config_maps() -> Resource {
     let id = builtin::by_gvk(GvkRef::new("", "v1", "ConfigMap")).expect("it is built in");
     let text = Str::new_static;

@@ -1,9 +1,8 @@
 //! Streams a list body. Objects are encoded into pieces as the client reads, so a list of any size needs memory only
 //! for its index and one piece.
 //!
-//! What can be wrong is found before the header is sent: the first pieces are made then, and objects whose text has not
-//! been parsed before are parsed once. Only a webhook that fails to convert what comes after the first megabytes cuts a
-//! list short.
+//! Errors are detected before headers are sent: the first pieces are built then, and any object that has never been
+//! parsed is parsed once. A list is truncated only if a conversion webhook fails after the first few megabytes.
 
 mod items;
 mod layout;
@@ -34,11 +33,11 @@ use crate::{
     response::Response,
 };
 
-/// Encoded objects are kept beside them for lists whose objects are no larger together: a page, not everything.
+/// The maximum total size of a list whose encodings are cached with its objects: a page, not everything.
 const KEPT: usize = 4 << 20;
 
 impl View {
-    /// A list of cached objects.
+    /// Responds with a list of cached objects.
     pub async fn list(
         self,
         lister: &Arc<Lister>,
@@ -93,7 +92,7 @@ impl View {
         Ok(response)
     }
 
-    /// What is recorded of a list, if that is wanted: the shared bytes of its objects, or what is sent.
+    /// Returns what to audit for a list, if needed: its objects' shared bytes, or the body as sent.
     fn pieces_to_record(&self, lister: &Lister, objects: &[Arc<Object>], meta: &ListMeta) -> Option<Shown> {
         if !self.audit.wants_response() {
             return None;
@@ -123,10 +122,10 @@ impl View {
         Some(Shown::Json { pieces, is_lean: lean })
     }
 
-    /// A list from shared bytes: head, item, comma, item, …, tail. Nothing is decoded or copied.
+    /// Builds a list from shared bytes: head, item, comma, item, …, tail. Nothing is decoded or copied.
     fn raw_list(&self, lister: &Lister, objects: Vec<Arc<Object>>, meta: &ListMeta) -> Response {
         let (head, tail) = Layout::of(self, meta).texts(self);
-        // Built-in items carry no kind and apiVersion: what follows their common head is sent behind a brace.
+        // Built-in items omit kind and apiVersion, so send a brace in place of their common prefix.
         let skip = if self.entry.row.built_in { lister.head_len() } else { 0 };
         let (first, more): (&'static [u8], &'static [u8]) = if skip > 0 { (b"{", b",{") } else { (b"", b",") };
         let separators =
@@ -146,7 +145,7 @@ impl View {
     fn list_meta(&self, meta: &ListMeta) -> Value {
         let mut value = object! { "resourceVersion" => meta.revision.to_string() };
         let object = value.make_object();
-        // Custom resources' lists always carry the member.
+        // Custom resource lists always include this member.
         let whole = matches!(self.accepted.form, Form::Whole | Form::Aggregated { .. });
         if !meta.continuation.is_empty() || (whole && !self.entry.row.built_in) {
             object.insert("continue", meta.continuation.as_str());

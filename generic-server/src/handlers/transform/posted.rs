@@ -14,7 +14,7 @@ use crate::{
 /// Renders a posted, unstored object in the negotiated form. A Status is never transformed.
 ///
 /// # Errors
-/// It is no list.
+/// A metadata list was requested, but the object is not a list.
 pub fn posted(value: &Value, accepted: Accepted) -> Result<Response, Status> {
     let kind = value.str_at(&["kind"]).unwrap_or_default();
     match accepted.form {
@@ -36,7 +36,7 @@ pub fn posted(value: &Value, accepted: Accepted) -> Result<Response, Status> {
 /// Rejects negotiated forms that cannot apply to a streamed response, which is not an API object.
 ///
 /// # Errors
-/// It was to be metadata.
+/// Metadata was requested.
 pub fn streamed(accepted: Accepted) -> Result<(), Status> {
     match accepted.form {
         Form::Metadata { .. } => Err(Status::unknown_error("object does not implement the Object interfaces")),

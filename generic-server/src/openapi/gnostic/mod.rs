@@ -20,21 +20,21 @@ use apimachinery::{
 
 use super::members::Part;
 
-/// How a value is written.
+/// How a value is encoded.
 pub(super) enum Type {
     Text,
     Flag,
     Integer,
     Number,
-    /// Anything, as YAML in a message of its own.
+    /// Any value, as YAML in its own message.
     Any,
     /// A message whose fields are members of an object.
     Message(&'static [Field]),
-    /// A message that holds one of several things under a number of its own.
+    /// A message that holds one of several alternatives, each with its own field number.
     Choice(fn(&Value) -> Option<(u32, &'static Type)>),
-    /// A message of pairs of a name and a value, for an object with any members.
+    /// A message of name-value pairs, for an object with arbitrary members.
     Named(u32, &'static Type),
-    /// A message of several values, for an array or for a value that may stand alone.
+    /// A message of repeated values, for an array or a single value.
     List(u32, &'static Type),
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Field {
     of: &'static Type,
 }
 
-/// The member name of a field that takes all of `x-…`.
+/// The member name of a field that collects all `x-…` members.
 const EXTENSIONS: &str = "x-";
 
 const fn one(member: &'static str, number: u32, of: &'static Type) -> Field {
@@ -62,7 +62,7 @@ const fn extensions(number: u32) -> Field {
     many(EXTENSIONS, number, &Type::Any)
 }
 
-/// Appends a member of a document's paths or definitions, as it stands in the message of all of them.
+/// Appends a member of a document's paths or definitions, as encoded in the enclosing message.
 pub(super) fn put_member(out: &mut Vec<u8>, flavor: Flavor, part: Part, name: &str, value: &Value) {
     let of = match (flavor, part) {
         (Flavor::V2, Part::Paths) => &v2::PATHS,
@@ -77,7 +77,7 @@ pub(super) fn put_member(out: &mut Vec<u8>, flavor: Flavor, part: Part, name: &s
     }
 }
 
-/// The fields of a message.
+/// Encodes the fields of a message.
 pub(super) fn encode(of: &Type, document: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     put_body(&mut out, of, document);
@@ -95,7 +95,7 @@ fn put_message(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>))
     }
 }
 
-/// Appends a field. `zeros`: also where the value is what an absent field means.
+/// Appends a field. With `zeros`, default values are written too.
 fn put(out: &mut Vec<u8>, number: u32, of: &Type, value: &Value, zeros: bool) {
     match of {
         Type::Text => {

@@ -7,11 +7,11 @@ use super::{
     extensions, many, one,
 };
 
-/// The number of the document's paths.
+/// The field number of the document's paths.
 pub(in super::super) const PATHS_FIELD: u32 = 8;
-/// The number of its definitions.
+/// The field number of its definitions.
 pub(in super::super) const DEFINITIONS_FIELD: u32 = 9;
-/// The number of its shared parameters.
+/// The field number of its shared parameters.
 pub(in super::super) const PARAMETERS_FIELD: u32 = 10;
 
 pub(in super::super) static DOCUMENT: Type = Message(&[

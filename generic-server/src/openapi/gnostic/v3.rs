@@ -7,11 +7,11 @@ use super::{
     extensions, many, one,
 };
 
-/// The number of the document's paths.
+/// The field number of the document's paths.
 pub(in super::super) const PATHS_FIELD: u32 = 4;
-/// The number of its components.
+/// The field number of its components.
 pub(in super::super) const COMPONENTS_FIELD: u32 = 5;
-/// The number of the schemas among them.
+/// The field number of the schemas within the components.
 pub(in super::super) const SCHEMAS_FIELD: u32 = 1;
 
 pub(in super::super) static DOCUMENT: Type = Message(&[
@@ -80,7 +80,7 @@ static OPERATION: Type = Message(&[
     extensions(13),
 ]);
 
-/// Whether a value is a reference to what it should be.
+/// Returns whether a value is a reference.
 fn refers(value: &Value) -> bool {
     value.get("$ref").is_some()
 }
@@ -189,7 +189,7 @@ static ITEMS: Type = List(1, &SCHEMA_OR_REFERENCE);
 static ADDITIONAL: Type =
     Choice(|value| Some(if value.as_bool().is_some() { (2, &Flag) } else { (1, &SCHEMA_OR_REFERENCE) }));
 
-/// Defaults can be scalars alone.
+/// A default value, which can only be a scalar.
 static DEFAULT: Type = Choice(|value: &Value| match value {
     Value::Int(_) | Value::Float(_) => Some((1, &Number)),
     Value::Bool(_) => Some((2, &Flag)),

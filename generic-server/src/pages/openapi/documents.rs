@@ -36,14 +36,14 @@ pub(super) struct Documents {
     v2_hash: OnceLock<Str>,
 }
 
-/// One document of v3.
+/// One v3 document.
 pub(super) struct Document {
-    /// What clients keep it by: it changes when the rows do.
+    /// The cache key for clients, which changes when the rows do.
     pub(super) hash: Str,
     /// Its member in the index.
     line: Vec<u8>,
     source: Source,
-    /// Of built-in ones the whole document, by encoding.
+    /// The whole document by encoding, for built-in documents only.
     pieces: [OnceLock<Vec<Arc<Piece>>>; 2],
 }
 
@@ -53,14 +53,14 @@ enum Source {
     Page(&'static v3::Page),
 }
 
-/// What the document of v2 has of built-in rows, by encoding.
+/// The built-in rows' part of the v2 document, by encoding.
 struct BuiltIn {
     described: Described,
     entries: Vec<Arc<TableEntry>>,
     parts: [OnceLock<(Parts, BTreeSet<TypeId>)>; 2],
 }
 
-/// Built-in definitions for documents of custom resources: those of kinds with the same subresources refer to the same.
+/// Built-in definitions for custom resource documents. Kinds with the same subresources reference the same set.
 pub(super) struct Shared {
     described: Described,
     kept: Mutex<HashMap<SharedKey, Vec<Arc<Piece>>>>,
@@ -69,8 +69,7 @@ pub(super) struct Shared {
 type SharedKey = (Flavor, Encoding, Vec<TypeId>);
 
 impl Documents {
-    /// The documents of these tables. What has the same rows as before stays as it is; only groups whose rows have changed
-    /// are looked at.
+    /// Builds the documents for these tables. Examines only groups whose rows changed, and reuses the rest.
     pub(super) fn after(
         before: Option<&Documents>,
         tables: Vec<Arc<ResourceTable>>,
@@ -110,17 +109,17 @@ impl Documents {
         }
     }
 
-    /// Whether they are those of these tables.
+    /// Returns whether the documents were built from these tables.
     pub(super) fn are_of(&self, tables: &[Arc<ResourceTable>]) -> bool {
         self.tables.iter().zip(tables).all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// A document of v3.
+    /// Returns a v3 document by name.
     pub(super) fn document(&self, name: &str) -> Option<&Document> {
         self.by_name.get(name).map(|document| &**document)
     }
 
-    /// The index of v3.
+    /// Returns the v3 index.
     pub(super) fn index(&self) -> Bytes {
         let write = || {
             let length: usize = self.by_name.values().map(|document| document.line.len() + 1).sum();
@@ -138,12 +137,12 @@ impl Documents {
         self.index.get_or_init(write).clone()
     }
 
-    /// The rows of custom resources.
+    /// Returns the custom resource rows.
     pub(super) fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
         self.tables.iter().flat_map(|t| t.entries()).filter(|entry| !entry.row.built_in)
     }
 
-    /// The hash of the document of v2, in every encoding.
+    /// Returns the hash of the v2 document, which is the same for all encodings.
     pub(super) fn v2_hash(&self, published: &Published, described: Described) -> &str {
         self.v2_hash.get_or_init(|| {
             hash_with(|context| {
@@ -155,7 +154,7 @@ impl Documents {
         })
     }
 
-    /// The document of v2.
+    /// Returns the v2 document.
     pub(super) fn v2(&self, encoding: Encoding, shared: &Shared, published: &Published) -> Vec<Arc<Piece>> {
         let (base, known) = self.built_in.parts(encoding);
         let mut parts = base.clone();
@@ -199,7 +198,7 @@ fn pages(published: &Published, described: Described) -> OrdMap<Str, Arc<Documen
     v3::PAGES.iter().map(page).collect()
 }
 
-/// What the documents of a group are made of, by their names.
+/// Returns the sources of a group's documents, by document name.
 fn named_sources(tables: &[Arc<ResourceTable>], group: &Str) -> Vec<(Str, Source)> {
     let mut versions: Vec<(&Str, Vec<Arc<TableEntry>>)> = Vec::new();
     for entry in rows_of(tables, group) {
@@ -221,7 +220,7 @@ fn named_sources(tables: &[Arc<ResourceTable>], group: &Str) -> Vec<(Str, Source
 }
 
 impl Source {
-    /// Whether two documents have the same source, so that they are the same.
+    /// Returns whether two documents have the same source and are therefore identical.
     fn is(&self, other: &Source) -> bool {
         match (self, other) {
             (Source::Rows(a), Source::Rows(b)) => a.len() == b.len() && a.iter().zip(b).all(|(a, b)| Arc::ptr_eq(a, b)),
@@ -231,7 +230,7 @@ impl Source {
         }
     }
 
-    /// The rows, if they are custom resources.
+    /// Returns the rows if they are custom resources.
     fn customs(&self) -> Option<&[Arc<TableEntry>]> {
         match self {
             Source::Rows(rows) if !rows[0].row.built_in => Some(rows),
@@ -254,12 +253,12 @@ impl Document {
         Document { line: index_line(name, &hash), hash, source, pieces: Default::default() }
     }
 
-    /// The rows of custom resources that it is made of.
+    /// Returns the custom resource rows that the document is built from.
     pub(super) fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
         self.source.customs().unwrap_or_default().iter()
     }
 
-    /// The document.
+    /// Returns the encoded document.
     pub(super) fn pieces(&self, encoding: Encoding, shared: &Shared, published: &Published) -> Vec<Arc<Piece>> {
         if let Some(rows) = self.source.customs() {
             return custom(rows, encoding, shared, published);
@@ -283,7 +282,7 @@ impl Document {
     }
 }
 
-/// The document of a group version of custom resources.
+/// Builds the document for a group version of custom resources.
 fn custom(rows: &[Arc<TableEntry>], encoding: Encoding, shared: &Shared, published: &Published) -> Vec<Arc<Piece>> {
     let (mut parts, mut needs) = (Parts::default(), BTreeSet::new());
     for entry in rows {
@@ -294,7 +293,7 @@ fn custom(rows: &[Arc<TableEntry>], encoding: Encoding, shared: &Shared, publish
     if encoding == Encoding::Json
         && let Some(first) = parts.paths.first_mut()
     {
-        *first = Piece::plain(first.text().slice(1..)); // nothing is before its comma
+        *first = Piece::plain(first.text().slice(1..)); // drop the leading comma
     }
     let own = std::mem::take(&mut parts.definitions);
     parts.definitions = shared.first(Flavor::V3, encoding, needs);
@@ -332,12 +331,12 @@ impl BuiltIn {
 }
 
 impl Shared {
-    /// Nothing yet. `described` is what documents of built-in groups say that they describe.
+    /// Creates an empty cache. `described` specifies what the documents of built-in groups describe.
     pub(super) fn new(described: Described) -> Self {
         Shared { described, kept: Mutex::default() }
     }
 
-    /// These definitions, before all others.
+    /// Returns these definitions, encoded to precede all others.
     fn first(&self, flavor: Flavor, encoding: Encoding, ids: BTreeSet<TypeId>) -> Vec<Arc<Piece>> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (flavor, encoding, ids.into_iter().collect::<Vec<_>>());
@@ -349,7 +348,7 @@ impl Shared {
         pieces
     }
 
-    /// These definitions, behind others.
+    /// Returns these definitions, encoded to follow others.
     fn following(&self, flavor: Flavor, encoding: Encoding, ids: BTreeSet<TypeId>) -> Vec<Arc<Piece>> {
         let mut pieces = self.first(flavor, encoding, ids);
         if encoding == Encoding::Json {
@@ -359,7 +358,7 @@ impl Shared {
     }
 }
 
-/// The member of the index for a document.
+/// Encodes a document's member of the index.
 fn index_line(name: &Str, hash: &str) -> Vec<u8> {
     let mut line = json::encode(&Value::from(name));
     line.push(b':');

@@ -32,7 +32,8 @@ pub struct OpenApi {
 }
 
 impl OpenApi {
-    /// Of these servers' tables. `published` knows the schemas of custom resources; `described` is what the built-in ones are of.
+    /// Creates the endpoint for these servers' tables. `published` provides custom resource schemas; `described`
+    /// specifies what the built-in documents describe.
     pub fn new(
         tables: Vec<Arc<ArcSwap<ResourceTable>>>,
         published: Published,
@@ -43,7 +44,7 @@ impl OpenApi {
         Arc::new(OpenApi { tables, published, described, made, shared })
     }
 
-    /// The documents for the rows as they are now. Those whose rows are the same stay as they are.
+    /// Returns the documents for the current rows, reusing those whose rows are unchanged.
     fn made(&self) -> Arc<Documents> {
         let tables: Vec<Arc<ResourceTable>> = self.tables.iter().map(|t| t.load_full()).collect();
         let before = self.made.load_full();
@@ -57,7 +58,7 @@ impl OpenApi {
         made
     }
 
-    /// Makes what these custom resources add to documents, if it is not there yet. Others have their turn in between.
+    /// Builds any missing document parts of these custom resources, yielding after each.
     async fn make<'a>(&self, entries: impl Iterator<Item = &'a Arc<TableEntry>>, flavor: Flavor, encoding: Encoding) {
         for entry in entries {
             if entry.openapi.known(flavor, encoding).is_none() {
@@ -87,7 +88,8 @@ fn response(status: StatusCode, media: Option<&'static str>, body: Body) -> Resp
     response
 }
 
-/// The media types of one version of OpenAPI: as clients name them below `application/`, and as answers do.
+/// The media types of one OpenAPI version: the `application/` subtype that clients request, and the response content
+/// type.
 type Offer = [(&'static str, Encoding, &'static str); 3];
 
 const JSON: &str = "application/json";
@@ -110,7 +112,7 @@ const V3: Offer = {
     ]
 };
 
-/// What a client takes, as Go's OpenAPI handlers read `Accept`: best clauses first, each against the offer in order.
+/// Negotiates `Accept` like Go's OpenAPI handlers: best clauses first, each matched against the offer in order.
 fn negotiate(headers: &HeaderMap, offer: &Offer) -> Option<(Encoding, &'static str)> {
     let accept = headers.get(header::ACCEPT).and_then(|v| v.to_str().ok()).filter(|a| !a.is_empty()).unwrap_or("*/*");
     let mut clauses: Vec<(f32, &str)> = accept
@@ -122,7 +124,7 @@ fn negotiate(headers: &HeaderMap, offer: &Offer) -> Option<(Encoding, &'static s
             (quality.unwrap_or(1.0), media)
         })
         .collect();
-    clauses.sort_by(|a, b| b.0.total_cmp(&a.0)); // stable: of equals the first named wins
+    clauses.sort_by(|a, b| b.0.total_cmp(&a.0)); // stable: the first listed wins ties
     clauses.into_iter().find_map(|(_, media)| {
         let (kind, sub) = media.split_once('/')?;
         let fits = |name: &str| (kind == "application" || kind == "*") && (sub == name || sub == "*");
@@ -130,7 +132,7 @@ fn negotiate(headers: &HeaderMap, offer: &Offer) -> Option<(Encoding, &'static s
     })
 }
 
-/// A year from now, as Go writes it: `Sat, 27 Nov 2027 10:00:00 UTC`.
+/// Returns the time a year from now in Go's format: `Sat, 27 Nov 2027 10:00:00 UTC`.
 fn in_a_year() -> String {
     let then = SystemTime::now() + Duration::from_secs(365 * 24 * 60 * 60);
     httpdate::fmt_http_date(then).replace("GMT", "UTC")
@@ -140,13 +142,13 @@ fn empty(status: StatusCode) -> Response {
     response(status, None, Body::empty())
 }
 
-/// Whether the client has the document of this hash.
+/// Returns whether the client already has the document with this hash.
 fn has(request: &Request, hash: &str) -> bool {
     let known = request.headers.get(header::IF_NONE_MATCH).and_then(|v| v.to_str().ok());
     known.and_then(|known| known.strip_prefix('"')?.strip_suffix('"')) == Some(hash)
 }
 
-/// Says by which hash clients keep a document.
+/// Sets the caching headers for a document with this hash.
 fn hashed(mut out: Response, hash: &str, immutable: bool) -> Response {
     let etag = format!("\"{hash}\"");
     let headers = out.headers_mut();

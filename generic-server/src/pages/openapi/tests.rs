@@ -1,4 +1,4 @@
-//! Documents as clients get them.
+//! Tests of the documents that clients receive.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ fn entry(row: Resource) -> Arc<TableEntry> {
     })
 }
 
-/// A server of custom resources, all with one schema, which can change.
+/// A server whose custom resources share one replaceable schema.
 struct Server {
     table: Arc<ArcSwap<ResourceTable>>,
     schema: Arc<ArcSwap<Value>>,
@@ -109,7 +109,7 @@ impl Server {
         Server { table, schema, openapi }
     }
 
-    /// Serves just these rows in a group.
+    /// Replaces the rows of a group.
     fn set(&self, group: &str, rows: Vec<Resource>) {
         let table = self.table.load().with_group(&group.into(), rows.into_iter().map(entry).collect());
         self.table.store(Arc::new(table));
@@ -131,7 +131,7 @@ impl Server {
         json::decode(&response.into_body().collect().await.expect("a body").to_bytes()).expect("JSON")
     }
 
-    /// The URLs of the index.
+    /// Returns the URLs in the index.
     async fn index(&self) -> Vec<(Str, String)> {
         let index = self.get("/openapi/v3").await;
         let paths = index.get("paths").and_then(Value::as_object).expect("paths");
@@ -244,7 +244,7 @@ async fn a_change_in_one_group_changes_the_hash_of_its_documents_alone() {
     let definitions = towers.at(&["components", "schemas"]).and_then(Value::as_object).expect("schemas");
     assert!(definitions.contains_key("dev.example.a.v1.Tower") && !definitions.contains_key("dev.example.a.v1.Bell"));
 
-    // The same rows with another schema, as an update of their definition makes them.
+    // The same rows with a different schema, as after an update of their definition.
     server.schema.store(Arc::new(object! { "type" => "object", "description" => "A large clock." }));
     server.set("time.example.dev", vec![clocks()]);
     let rewritten = server.index().await;

@@ -15,7 +15,7 @@ const UID: &str = "impersonate-uid";
 const GROUP: &str = "impersonate-group";
 const EXTRA: &str = "impersonate-extra-";
 
-/// How a refusal shows headers that name no user.
+/// The error format for impersonation headers that name no user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// As a user.
@@ -24,7 +24,7 @@ pub(super) enum Form {
     Legacy,
 }
 
-/// The user that the headers name, as they name it; `None` if there are no such headers. The headers go no further.
+/// Removes the impersonation headers and returns the user exactly as they specify it, or `None` if there are none.
 pub(super) fn take(headers: &mut HeaderMap, form: Form) -> Result<Option<User>, Status> {
     let is_ours = |name: &str| matches!(name, USER | UID | GROUP) || name.starts_with(EXTRA);
     let names: Vec<HeaderName> = headers.keys().filter(|name| is_ours(name.as_str())).cloned().collect();
@@ -57,8 +57,8 @@ pub(super) fn take(headers: &mut HeaderMap, form: Form) -> Result<Option<User>, 
     }))
 }
 
-/// A header's value. What is no UTF-8 shows as such in answers, and is dropped nowhere: a group that is missing can undo a
-/// denial.
+/// Decodes a header value. Invalid UTF-8 stays visible in responses and is never dropped, since a missing group could
+/// bypass a denial.
 fn text(value: &[u8]) -> Str {
     String::from_utf8_lossy(value).into()
 }
@@ -67,7 +67,7 @@ fn extra_key(encoded: &str) -> Str {
     strict_percent_decode(encoded).map_or_else(|| encoded.into(), |key| text(&key))
 }
 
-/// A user as Go prints the struct (`%#v`).
+/// Formats a user as Go prints the struct (`%#v`).
 fn struct_text(user: &User) -> String {
     let list = |items: &[Str]| format!("{{{}}}", items.iter().map(|i| quote(i)).collect::<Vec<_>>().join(", "));
     let groups = if user.groups.is_empty() { "(nil)".to_owned() } else { list(&user.groups) };
@@ -81,7 +81,8 @@ fn struct_text(user: &User) -> String {
     )
 }
 
-/// The same as a list of object references (`%v`): kind, namespace, name, uid, apiVersion, resourceVersion, fieldPath.
+/// Formats a user as a list of object references (`%v`): kind, namespace, name, uid, apiVersion, resourceVersion,
+/// fieldPath.
 fn references_text(user: &User) -> String {
     const VERSION: &str = "authentication.k8s.io/v1";
     let mut out = Vec::new();

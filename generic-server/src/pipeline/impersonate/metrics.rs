@@ -7,13 +7,13 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exp
 
 use super::mode::Mode;
 
-/// Attempts, and the authorizer's answers that they took.
+/// Metrics for impersonation attempts and their authorization checks.
 pub(super) struct ImpersonationMetrics {
     attempts: Pair,
     authorizations: Pair,
 }
 
-/// How many, and how long they took.
+/// A counter and a duration histogram.
 struct Pair {
     total: IntCounterVec,
     duration: HistogramVec,
@@ -48,12 +48,12 @@ impl ImpersonationMetrics {
         }
     }
 
-    /// A request was allowed by this mode, or refused by all.
+    /// Records a request that was allowed by this mode or denied by all modes.
     pub(super) fn attempted(&self, mode: Option<Mode>, elapsed: Duration) {
         self.attempts.observe(mode.map_or("", Mode::name), mode.is_some(), elapsed);
     }
 
-    /// The authorizer has answered.
+    /// Records an authorizer decision.
     pub(super) fn authorized(&self, mode: Mode, allowed: bool, elapsed: Duration) {
         self.authorizations.observe(mode.name(), allowed, elapsed);
     }

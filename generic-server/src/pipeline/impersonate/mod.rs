@@ -1,10 +1,11 @@
 //! Impersonation filter. If authorized, the request continues as the impersonated user.
 //!
-//! Constrained impersonation (KEP-5284): several modes are tried in turn, the narrow ones first, the verb `impersonate`
-//! that allows everything last. A mode of the narrow kind asks twice: whether the user may be that somebody at all, and
-//! whether for this request. What is refused is reported as the first mode that fits put it, about the request itself.
+//! Constrained impersonation (KEP-5284) tries several modes in order: the constrained ones first, and the unrestricted
+//! `impersonate` verb last. A constrained mode makes two checks: whether the user may assume the identity at all, and
+//! whether they may for this request. A denial is reported with the first applicable mode's error about the request
+//! itself.
 //!
-//! Differs: nothing that was allowed is kept, as the authorizers answer from memory.
+//! Differs: allow decisions are not cached, since the authorizers work from memory.
 
 mod headers;
 mod metrics;
@@ -27,30 +28,30 @@ use crate::{metrics::PipelineStep, request::Request};
 
 /// The settings and state for authorizing impersonation.
 pub struct Impersonation {
-    /// Whether the narrow modes are tried (the gate ConstrainedImpersonation).
+    /// Whether the constrained modes are tried (the ConstrainedImpersonation gate).
     constrained: bool,
-    /// By which mode a user last impersonated: most keep to one, so it is tried first.
+    /// The mode that each user last used. Most stick to one, so it is tried first.
     last: Recent<Mode>,
     metrics: ImpersonationMetrics,
 }
 
 impl Impersonation {
-    /// Judges; counts in `registry`.
+    /// Creates the step and registers its metrics in `registry`.
     pub fn new(constrained: bool, registry: &prometheus::Registry) -> Self {
         Impersonation { constrained, last: Recent::default(), metrics: ImpersonationMetrics::new(registry) }
     }
 
-    /// The step as it is timed.
+    /// Returns the step's identifier for timing.
     pub(super) fn step(&self) -> PipelineStep {
         if self.constrained { PipelineStep::ConstrainedImpersonation } else { PipelineStep::Impersonation }
     }
 
-    /// What the step is called.
+    /// Returns the step's name.
     pub(super) fn name(&self) -> &'static str {
         if self.constrained { "constrainedimpersonation" } else { "impersonation" }
     }
 
-    /// Takes the impersonation headers out of the request and, if they are allowed, exchanges the user.
+    /// Removes the impersonation headers from the request and, if authorized, replaces its user.
     pub(super) async fn impersonate(&self, authorizer: &dyn Authorizer, request: &mut Request) -> Result<(), Status> {
         let form = if self.constrained { Form::Constrained } else { Form::Legacy };
         let Some(wanted) = headers::take(&mut request.headers, form)? else { return Ok(()) };

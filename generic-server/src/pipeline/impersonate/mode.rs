@@ -14,30 +14,30 @@ use super::metrics::ImpersonationMetrics;
 const AUTHENTICATION: &str = "authentication.k8s.io";
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 const NODE_KEYS: &str = "authentication.kubernetes.io/associated-node-keys";
-/// From so many groups or extra values on, it is first asked whether all of them are allowed.
+/// The number of groups or extra values at which a wildcard check is tried first.
 const MANY: usize = 4;
 
-/// A way to be allowed.
+/// A way to authorize impersonation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// A service account becomes the node that its token is bound to.
+    /// A service account impersonating the node its token is bound to.
     AssociatedNode,
     /// Any node.
     ArbitraryNode,
     /// A service account.
     ServiceAccount,
-    /// A user that is neither, with groups, uid and extra.
+    /// A user other than a node or service account, with groups, UID and extra.
     UserInfo,
-    /// Anybody, for every request.
+    /// Any user, for any request.
     Legacy,
 }
 
 impl Mode {
-    /// In the order in which they are tried.
+    /// All modes, in the order they are tried.
     pub(super) const ALL: [Mode; 5] =
         [Mode::AssociatedNode, Mode::ArbitraryNode, Mode::ServiceAccount, Mode::UserInfo, Mode::Legacy];
 
-    /// As verbs and metrics name it.
+    /// Returns the name used in verbs and metrics.
     pub(super) fn name(self) -> &'static str {
         match self {
             Mode::AssociatedNode => "associated-node",
@@ -48,7 +48,7 @@ impl Mode {
         }
     }
 
-    /// The verb that allows it, as events show it; empty for the one that allows everything.
+    /// Returns the authorizing verb as shown in audit events, or an empty string for the unrestricted mode.
     pub(super) fn constraint(self) -> &'static str {
         match self {
             Mode::AssociatedNode => "impersonate:associated-node",
@@ -59,7 +59,7 @@ impl Mode {
         }
     }
 
-    /// Whether somebody can be impersonated in this mode.
+    /// Returns whether this mode can impersonate the given user.
     pub(super) fn fits(self, wanted: &User, requestor: &User) -> bool {
         let name_alone = wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
         let (node, account) = (node_of_name(&wanted.name), service_account_of_name(&wanted.name));
@@ -81,7 +81,7 @@ impl Mode {
     }
 }
 
-/// Whether the user is a service account whose token is bound to the node.
+/// Returns whether the user is a service account whose token is bound to the node.
 fn is_on(user: &User, node: &str) -> bool {
     let bound = user.extra.iter().find(|(key, _)| key == NODE_NAME).map(|(_, values)| values.as_slice());
     service_account_of_name(&user.name).is_some() && matches!(bound, Some([name]) if name == node)
@@ -95,15 +95,15 @@ pub(super) struct Attempt<'a> {
     pub(super) requestor: &'a User,
     pub(super) info: &'a RequestInfo,
     pub(super) wanted: &'a User,
-    /// Whether the uid is judged after groups and extra, as it was before there were modes.
+    /// Whether the UID is checked after groups and extra, as it was before modes existed.
     pub(super) uid_last: bool,
 }
 
 impl Attempt<'_> {
-    /// The user that the request goes on as.
+    /// Authorizes the attempt and returns the user that the request continues as.
     ///
     /// # Errors
-    /// The first thing that is not allowed.
+    /// Reports the first denied check.
     pub(super) async fn check(&self) -> Result<User, Status> {
         if self.mode.is_constrained() {
             self.authorize(&self.on_request()).await?;
@@ -120,7 +120,7 @@ impl Attempt<'_> {
         Ok(self.actual_user())
     }
 
-    /// The request itself, as it is asked for by somebody who impersonates.
+    /// Returns the attributes for authorizing the request itself under impersonation.
     fn on_request(&self) -> RequestInfo {
         let verb = format!("impersonate-on:{}:{}", self.mode.name(), self.info.verb_name());
         RequestInfo { verb: Verb::Other, method: verb.into(), ..self.info.clone() }
@@ -130,7 +130,7 @@ impl Attempt<'_> {
         RequestInfo { name: name.into(), ..resource_info(&self.mode.verb(), GvrRef::new(group, "v1", resource)) }
     }
 
-    /// Users and groups stand in another API group in the narrow modes.
+    /// Returns the API group of users and groups, which differs in the constrained modes.
     fn group_of_names(&self) -> &'static str {
         if self.mode.is_constrained() { AUTHENTICATION } else { "" }
     }
@@ -142,7 +142,7 @@ impl Attempt<'_> {
             return RequestInfo { namespace: namespace.into(), ..attributes("serviceaccounts", name) };
         }
         match node_of_name(name).filter(|_| self.mode.is_constrained()) {
-            // It was seen to that the node is the requestor's own: what must be allowed is the same for all nodes.
+            // The node is already verified to be the requestor's own, so all nodes need the same permission.
             Some(_) if self.mode == Mode::AssociatedNode => attributes("nodes", "*"),
             Some(node) => attributes("nodes", node),
             None => attributes("users", name),
@@ -201,7 +201,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Boxed: what an authorizer needs is not to be part of the future of every request.
+    /// Calls the authorizer. Boxed to keep its state out of every request's future.
     fn authorize<'f>(&'f self, info: &'f RequestInfo) -> Pin<Box<dyn Future<Output = Result<(), Status>> + Send + 'f>> {
         Box::pin(async move {
             let started = Instant::now();
@@ -217,7 +217,7 @@ impl Attempt<'_> {
         refusal_of(info, self.requestor, reason)
     }
 
-    /// The user with the groups that go without saying.
+    /// Returns the user with its implied groups added.
     fn actual_user(&self) -> User {
         let mut user = self.wanted.clone();
         if self.mode.is_constrained() && node_of_name(&user.name).is_some() {
@@ -237,7 +237,7 @@ impl Attempt<'_> {
     }
 }
 
-/// The user as authorizers see it who becomes its own node: alike on all nodes.
+/// Returns the user that authorizers see when it impersonates its own node, which is identical on all nodes.
 fn without_node(user: &User) -> User {
     let mut keys: Vec<Str> = user.extra.iter().map(|(key, _)| key.clone()).collect();
     keys.sort();

@@ -7,12 +7,12 @@ use std::{
     sync::Mutex,
 };
 
-/// How many users each generation holds: together about as many as upstream remembers.
+/// The number of users per generation. Together they hold about as many as upstream caches.
 const GENERATION: usize = 5000;
 
-/// A bounded map from names to small values. When the young generation is full it becomes the old one, whose entries are
-/// forgotten unless they are asked for in the meantime. A name stands for its hash: of two names with one hash, one may
-/// get the other's value.
+/// A bounded map from names to small values. When the young generation fills up it becomes the old one, whose entries
+/// are evicted unless accessed in the meantime. Names are stored as hashes, so a collision may return another name's
+/// value.
 #[derive(Debug)]
 pub(super) struct Recent<V> {
     hasher: RandomState,

@@ -1,4 +1,4 @@
-//! Who may become whom, and what is said about it.
+//! Tests of who may impersonate whom, and the resulting messages.
 
 use std::sync::Mutex;
 
@@ -11,7 +11,7 @@ use auth::{Attributes, Decision};
 
 use super::*;
 
-/// Allows what it was told, and notes what it is asked: `verb resource[/subresource] [namespace/]name`.
+/// An authorizer with a fixed allow list that records each check as `verb resource[/subresource] [namespace/]name`.
 struct Allow {
     allowed: Vec<&'static str>,
     asked: Mutex<Vec<String>>,
@@ -69,7 +69,7 @@ fn impersonation(constrained: bool) -> Impersonation {
     Impersonation::new(constrained, &prometheus::Registry::new())
 }
 
-/// Alice, with what she is allowed, becomes somebody, in a mode and with groups.
+/// Asserts that Alice, given these permissions, impersonates a user with the expected mode and groups.
 async fn becomes(allowed: &[&'static str], wanted: User, mode: Mode, groups: &[&str]) {
     let (outcome, _) = attempt(&impersonation(true), allowed, &user("alice", &[]), &pods(), &wanted).await;
     let (found, actual) = outcome.expect("allowed");
@@ -114,7 +114,7 @@ async fn every_mode_needs_the_right_to_be_somebody_and_to_do_this_as_somebody() 
         &["system:nodes", authenticated],
     )
     .await;
-    // The verb that allows everything knows nothing of nodes.
+    // The unconstrained verb gives nodes no special treatment.
     becomes(&["impersonate users system:node:n1"], node, Mode::Legacy, &[authenticated]).await;
     becomes(
         &["impersonate users system:anonymous"],
@@ -171,7 +171,7 @@ async fn a_refusal_is_about_the_request_and_the_first_mode_that_fits() {
                    impersonating the system:masters group is not allowed";
     assert_eq!(refusal(&modes, &allowed, &pods(), &user("bob", &["system:masters"])).await, masters);
 
-    // Who came through by the old verb is told about that one from then on.
+    // A user once allowed by the legacy verb gets that verb's errors from then on.
     let everything = ["impersonate users bob"];
     let (outcome, _) = attempt(&modes, &everything, &user("alice", &[]), &pods(), &user("bob", &[])).await;
     assert_eq!(outcome.expect("allowed").0, Mode::Legacy);

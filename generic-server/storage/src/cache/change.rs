@@ -27,7 +27,7 @@ pub enum EventType {
 }
 
 impl EventType {
-    /// The word on the wire.
+    /// Returns the wire name.
     pub fn as_str(self) -> &'static str {
         match self {
             EventType::Added => "ADDED",
@@ -39,10 +39,10 @@ impl EventType {
 
 /// An object predicate for label and field selectors. Must be pure; called frequently.
 pub trait Filter: Send + Sync + 'static {
-    /// Whether the object is selected.
+    /// Returns whether the object is selected.
     fn matches(&self, object: &Object) -> bool;
 
-    /// What all selected objects have: an index may know who has it.
+    /// Returns terms that all selected objects satisfy, for index lookups.
     fn terms(&self) -> Vec<Term> {
         Vec::new()
     }
@@ -72,9 +72,9 @@ pub struct Change {
     pub(super) key: Arc<str>,
     pub(super) current: Option<CacheEntry>,
     pub(super) previous: Option<CacheEntry>,
-    /// The previous object with this change's revision: what DELETED shows.
+    /// The previous object at this change's revision, as sent in DELETED events.
     departed: OnceLock<Arc<Object>>,
-    /// Encoded watch frames, one for all watchers that want the same; `None` once the change is no longer hot.
+    /// Encoded watch frames, shared by watchers that use the same form. `None` once the change is no longer hot.
     frames: Mutex<Option<Frames>>,
 }
 
@@ -89,8 +89,8 @@ impl Change {
         Change { revision, at, key, current, previous, departed: OnceLock::new(), frames: Mutex::new(Some(Vec::new())) }
     }
 
-    /// How a watcher sees it whose selection is `selects`: entering is ADDED, leaving is DELETED with the last selected
-    /// state at the new revision. A value that cannot be decoded is nothing that can be selected.
+    /// Returns the event for a watcher that filters by `selects`. Entering the selection is ADDED; leaving it is
+    /// DELETED, with the last selected state at the new revision. Undecodable values are never selected.
     pub(super) fn seen_by(&self, selects: impl Fn(&Object) -> bool) -> Option<(EventType, Arc<Object>)> {
         let object =
             |entry: &Option<CacheEntry>| entry.as_ref().and_then(CacheEntry::object).filter(|o| selects(o)).cloned();
@@ -106,14 +106,15 @@ impl Change {
         self.departed.get_or_init(|| Arc::new(old.at_revision(self.revision))).clone()
     }
 
-    /// The watch frame in a form, encoded once for all watchers while the change is hot. Errors are not kept.
+    /// Returns the watch frame in a given form, encoded once for all watchers while the change is hot. Errors are not
+    /// cached.
     pub(super) fn frame<E>(
         &self,
         form: FormId,
         kind: EventType,
         encode: impl FnOnce() -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
-        // The lock is held while encoding: whoever comes meanwhile wants just that frame.
+        // Hold the lock while encoding, since concurrent callers want the same frame.
         let mut frames = self.frames.lock();
         let Some(frames) = &mut *frames else {
             drop(frames);
@@ -127,18 +128,18 @@ impl Change {
         Ok(frame)
     }
 
-    /// Drops the encoded frames: few watchers are so far behind, they encode anew.
+    /// Drops the encoded frames. The few watchers that are this far behind re-encode them.
     pub(super) fn cool(&self) {
         *self.frames.lock() = None;
     }
 
-    /// Bytes that only the window keeps alive: the previous object, and its copy that a DELETED shows.
+    /// Returns the bytes retained only by the window: the previous object and its copy for DELETED events.
     pub(super) fn weight(&self) -> usize {
         let copies = if self.current.is_some() { 1 } else { 2 };
         copies * self.previous.as_ref().map_or(0, CacheEntry::size)
     }
 
-    /// Bytes of a frame, roughly.
+    /// Returns the approximate frame size, in bytes.
     pub(super) fn frame_size(&self) -> usize {
         self.current.as_ref().or(self.previous.as_ref()).map_or(0, CacheEntry::size)
     }
@@ -147,16 +148,16 @@ impl Change {
 /// An event delivered to a watcher.
 #[derive(Clone)]
 pub enum WatchEvent {
-    /// Something about an object.
+    /// An event for an object.
     Object {
-        /// What.
+        /// The event type.
         kind: EventType,
-        /// The object to show; its revision is the event's resourceVersion.
+        /// The object to send. Its revision is the event's resourceVersion.
         object: Arc<Object>,
-        /// The change behind it, which shares encoded frames; `None` for the initial state.
+        /// The underlying change, which holds the shared frames, or `None` for the initial state.
         change: Option<Arc<Change>>,
     },
-    /// Nothing selected is outstanding up to this revision.
+    /// All selected changes up to this revision have been delivered.
     Bookmark {
         /// The revision.
         revision: Revision,
@@ -166,7 +167,7 @@ pub enum WatchEvent {
 }
 
 impl WatchEvent {
-    /// The event's resourceVersion.
+    /// Returns the event's resourceVersion.
     pub fn revision(&self) -> Revision {
         match self {
             WatchEvent::Object { object, .. } => object.revision(),
@@ -174,7 +175,7 @@ impl WatchEvent {
         }
     }
 
-    /// What a modified object was before.
+    /// Returns the previous state of a modified object.
     pub fn previous(&self) -> Option<&Arc<Object>> {
         match self {
             WatchEvent::Object { change: Some(change), .. } => change.previous.as_ref().and_then(CacheEntry::object),
@@ -182,8 +183,8 @@ impl WatchEvent {
         }
     }
 
-    /// The event as one sees it to whom the object was there `before`, or is `now`: for selections that no [`Filter`] can
-    /// make. `None` if it is none to him.
+    /// Adapts the event to whether the object was visible `before` and is visible `now`, for selections that a
+    /// [`Filter`] cannot express. Returns `None` if the watcher sees no event.
     pub fn entering_or_leaving(self, before: bool, now: bool) -> Option<WatchEvent> {
         let WatchEvent::Object { kind: EventType::Modified, object, change } = self else { return now.then_some(self) };
         let (kind, object) = match (before, now) {
@@ -199,8 +200,8 @@ impl WatchEvent {
         Some(WatchEvent::Object { kind, object, change })
     }
 
-    /// The JSON frame `{"type":…,"object":…}` and a newline, encoded once for all watchers. A bookmark's object is the
-    /// server's to make: `bookmark` is called for it with the revision and whether it ends the initial events.
+    /// Returns the JSON frame `{"type":…,"object":…}` plus a newline, encoded once for all watchers. The server builds
+    /// bookmark objects in `bookmark`, which receives the revision and whether it ends the initial events.
     pub fn json_frame(&self, bookmark: impl FnOnce(Revision, bool) -> Bytes) -> Bytes {
         match self {
             WatchEvent::Bookmark { revision, initial_events_end } => {
@@ -220,8 +221,8 @@ impl WatchEvent {
         }
     }
 
-    /// The frame in another form: `encode` is called with the type and the object unless another watcher's call has
-    /// left the frame; `None` for a bookmark.
+    /// Returns the frame in another form, or `None` for a bookmark. Calls `encode` with the type and object unless
+    /// another watcher has cached the frame.
     pub fn frame<E>(
         &self,
         form: FormId,

@@ -15,11 +15,11 @@ use super::{object::Object, sync::Mutex};
 pub struct FormId(pub u32);
 
 impl FormId {
-    /// The JSON that the cache holds anyway.
+    /// The JSON that the cache always holds.
     pub const JSON: FormId = FormId(0);
 }
 
-/// An object's other forms; costs two words until the first is made.
+/// An object's alternate forms. Takes two words until the first is built.
 #[derive(Default)]
 pub(super) struct Forms(OnceLock<Box<Made>>);
 
@@ -30,7 +30,7 @@ impl Forms {
         self.0.get()?.lock().iter().find(|(i, _)| *i == id).map(|(_, b)| b.clone())
     }
 
-    /// Keeps `bytes`, unless somebody was faster: then theirs are answered, so that all share one copy.
+    /// Caches `bytes`. If another caller won the race, returns its bytes so that all share one copy.
     fn keep(&self, id: FormId, bytes: Bytes) -> Result<Bytes, Bytes> {
         let mut forms = self.0.get_or_init(Default::default).lock();
         if let Some((_, theirs)) = forms.iter().find(|(i, _)| *i == id) {
@@ -49,7 +49,7 @@ impl Forms {
     }
 }
 
-/// What the forms of all objects of a cache may weigh together; the oldest make room.
+/// The memory budget for the forms of all objects in a cache. The oldest are evicted first.
 pub(super) struct FormBudget {
     limit: usize,
     kept: Mutex<Kept>,
@@ -66,7 +66,7 @@ impl FormBudget {
         FormBudget { limit, kept: Mutex::default() }
     }
 
-    /// The form `id` of `object`, made by `make` if it is not kept. Errors are not kept.
+    /// Returns form `id` of `object`, calling `make` on a cache miss. Errors are not cached.
     pub(super) fn form<E>(
         &self,
         object: &Arc<Object>,
@@ -77,7 +77,7 @@ impl FormBudget {
             return Ok(bytes);
         }
         let bytes = make(object)?;
-        // One form may not sweep out all the others.
+        // A single form must not evict all the others.
         if bytes.len() > self.limit / 4 {
             return Ok(bytes);
         }
@@ -109,7 +109,7 @@ impl FormBudget {
         }
     }
 
-    /// Bytes of forms kept (those of objects that are gone count until their turn comes).
+    /// Returns the size of the cached forms in bytes. Forms of dropped objects count until they are evicted.
     pub(super) fn bytes(&self) -> usize {
         self.kept.lock().bytes
     }

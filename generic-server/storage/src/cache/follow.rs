@@ -14,10 +14,10 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// An update delivered to a follower.
 #[derive(Clone, Debug)]
 pub enum Followed {
-    /// Everything anew: at the beginning, and after events were missed. What is not in it is gone. The snapshot is of
-    /// the whole resource, not selected.
+    /// The full state, sent initially and after missed events. Anything absent from it has been deleted. The snapshot
+    /// covers the whole resource, unfiltered.
     Reset(Snapshot),
-    /// A change since then (never a bookmark).
+    /// A subsequent change (never a bookmark).
     Event(WatchEvent),
 }
 
@@ -38,7 +38,7 @@ impl Cache {
 }
 
 impl Follower {
-    /// What is next; `None` when the cache has stopped. May be dropped while it waits, nothing is lost.
+    /// Returns the next update, or `None` once the cache has stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<Followed> {
         loop {
             let Some(watcher) = &mut self.watcher else {

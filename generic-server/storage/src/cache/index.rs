@@ -1,8 +1,8 @@
 //! Indexes objects by field or label value. The index is a persistent set of hashes and keys, so every snapshot has its
 //! own.
 //!
-//! A row is the hash of what it is about and the object's key: 24 bytes, whatever the value's length, and in key order
-//! within a value. That two values may share a hash is for the reader to see to, who has the object at hand.
+//! An index row is a term's hash plus the object's key: 24 bytes regardless of the value's length, in key order within
+//! a value. Hash collisions are left to the reader, which has the object available.
 
 use std::{
     hash::{BuildHasher, RandomState},
@@ -17,14 +17,14 @@ use super::object::Object;
 /// A selector's equality constraint, which an index may be able to resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Term {
-    /// Selectable field number so and so has this value.
+    /// The selectable field at this index has this value.
     Field(usize, Str),
     /// The label has this value.
     Label(Str, Str),
 }
 
 impl Term {
-    /// Whether an object has it.
+    /// Returns whether an object satisfies the term.
     pub fn holds(&self, object: &Object) -> bool {
         match self {
             Term::Field(field, value) => object.fields().get(*field) == Some(value.as_str()),
@@ -40,7 +40,7 @@ impl Term {
     }
 }
 
-/// Keys nobody outside can know: values that share a hash would be a way to slow reads down.
+/// A randomly keyed hasher, so that clients cannot slow down reads with collisions.
 static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 fn hash_of_field(field: usize, value: &str) -> u64 {
@@ -53,12 +53,12 @@ fn hash_of_label(key: &str, value: &str) -> u64 {
 
 type Row = (u64, Arc<str>);
 
-/// The rows of a resource's objects.
+/// The index rows of a resource's objects.
 #[derive(Clone, Default)]
 pub(super) struct Index(OrdSet<Row>);
 
 impl Index {
-    /// The index of these objects. Much quicker than to add them one by one, for the rows come in order.
+    /// Builds an index of these objects. Much faster than adding them one by one, because rows are inserted in order.
     pub(super) fn of<'a>(
         objects: impl Iterator<Item = &'a Arc<Object>>,
         hashes: impl Fn(&Object, &mut Vec<u64>),
@@ -80,7 +80,7 @@ impl Index {
         self.0.remove(&(hash, key.clone()));
     }
 
-    /// The keys of a term from `start` on, in order.
+    /// Returns a term's keys in order, beginning at `start`.
     pub(super) fn keys<'a>(&'a self, term: &Term, start: &str) -> impl Iterator<Item = &'a Arc<str>> + use<'a> {
         let hash = term.hash();
         let rows = self.0.range::<_, Row>((hash, start.into())..);
@@ -88,12 +88,12 @@ impl Index {
     }
 }
 
-/// The rows of an object's indexed fields.
+/// Appends the hashes of an object's indexed fields.
 pub(super) fn field_hashes(object: &Object, fields: &[usize], into: &mut Vec<u64>) {
     into.extend(fields.iter().filter_map(|field| Some(hash_of_field(*field, object.fields().get(*field)?))));
 }
 
-/// The rows of an object's labels.
+/// Appends the hashes of an object's labels.
 pub(super) fn label_hashes(object: &Object, into: &mut Vec<u64>) {
     into.extend(object.labels().iter().map(|(key, value)| hash_of_label(key, value)));
 }

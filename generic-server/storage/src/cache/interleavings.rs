@@ -49,7 +49,7 @@ enum End {
     Ended,
 }
 
-/// Reads, waiting as a watcher does, until `last` was told or there is nothing more to come.
+/// Reads and waits like a watcher until `last` is delivered or nothing more can arrive.
 fn follow(shared: &Shared, mut seat: Seat, last: Revision) -> (Vec<Revision>, End) {
     let mut told = Vec::new();
     let end = loop {
@@ -74,7 +74,8 @@ fn follow(shared: &Shared, mut seat: Seat, last: Revision) -> (Vec<Revision>, En
     (told, end)
 }
 
-/// A follower from the snapshot that is the latest when its thread runs; it must hear just what comes after.
+/// Spawns a follower that starts from the latest snapshot when its thread runs. It must receive exactly the later
+/// changes.
 fn follower(shared: &Arc<Shared>, scope: Scope, in_scope: &'static [Revision]) -> thread::JoinHandle<()> {
     let shared = shared.clone();
     thread::spawn(move || {
@@ -86,7 +87,7 @@ fn follower(shared: &Arc<Shared>, scope: Scope, in_scope: &'static [Revision]) -
     })
 }
 
-/// The task that wakes the many.
+/// Spawns the task that performs bulk wakeups.
 fn waking(shared: &Arc<Shared>) -> shuttle::future::JoinHandle<()> {
     let shared = shared.clone();
     shuttle::future::spawn(async move {
@@ -96,7 +97,7 @@ fn waking(shared: &Arc<Shared>) -> shuttle::future::JoinHandle<()> {
     })
 }
 
-/// At random, and with few but long preemptions, which is how wakeups get lost.
+/// Explores random schedules, and schedules with a few long preemptions, which expose lost wakeups.
 fn explore(test: fn()) {
     shuttle::check_random(test, 1000);
     shuttle::check_pct(test, 2000, 3);
@@ -192,7 +193,7 @@ fn a_new_list_ends_every_watcher() {
         });
         write(&feed, 11, "/r/a/x");
         shared.replace(Snapshot::new(20, Arc::new(Tree::new(&[], usize::MAX))));
-        // A feed that was replaced is no longer listened to.
+        // A replaced feed is ignored.
         write(&feed, 21, "/r/a/x");
         for follower in followers {
             assert_eq!(follower.join().expect("no follower fails"), End::Ended);

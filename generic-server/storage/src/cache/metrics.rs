@@ -8,17 +8,17 @@ use std::{
 /// The current counter and gauge values of one cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
-    /// Objects held.
+    /// The number of cached objects.
     pub objects: u64,
-    /// Bytes of their JSON.
+    /// The size of their JSON, in bytes.
     pub object_bytes: u64,
-    /// Bytes of other forms kept beside objects.
+    /// The size of cached alternate forms, in bytes.
     pub form_bytes: u64,
-    /// Up to which revision the cache is complete.
+    /// The revision up to which the cache is complete.
     pub revision: u64,
     /// Changes in the window.
     pub window_changes: u64,
-    /// Bytes of objects that only the window keeps.
+    /// The size of objects retained only by the window, in bytes.
     pub window_bytes: u64,
     /// Changes received from the store.
     pub changes: u64,
@@ -28,7 +28,7 @@ pub struct Metrics {
     pub lists: u64,
     /// Watches opened on the store.
     pub store_watches: u64,
-    /// Watchers now.
+    /// Active watchers.
     pub watchers: u64,
     /// Watchers that were too slow and fell out of the window.
     pub lagged: u64,
@@ -36,18 +36,17 @@ pub struct Metrics {
     pub wakeups: u64,
     /// Reads at a past revision that had to go to the store.
     pub store_reads: u64,
-    /// Objects that lists from the store have brought.
+    /// Objects returned by lists from the store.
     pub store_objects: u64,
-    /// Times that the store has told how far it is.
+    /// Progress notifications received from the store.
     pub bookmarks: u64,
-    /// Objects that watches began with.
+    /// Objects sent as initial watch events.
     pub initial_events: u64,
-    /// Reads of the latest state: those that failed and those that did not, and of each first those that the cache has
-    /// answered, then those for which the store was asked.
+    /// Reads of the latest state, indexed by outcome (failed, succeeded) and then by source (cache, store).
     pub latest_reads: [[u64; 2]; 2],
-    /// Lists of clients by [`FoundBy`], and the objects that were looked at for them.
+    /// Client lists and the objects they examined, indexed by [`FoundBy`].
     pub searches: [(u64, u64); 3],
-    /// The objects that these lists were answered with.
+    /// Objects returned by those lists.
     pub listed: u64,
     /// How long reads have waited for the cache to be fresh enough.
     pub waits: Waits,
@@ -56,25 +55,25 @@ pub struct Metrics {
 /// The lookup method used to serve a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FoundBy {
-    /// All were looked at.
+    /// A full scan.
     Walk,
-    /// By an index of a selectable field.
+    /// A selectable field index.
     Field,
-    /// By an index of a label.
+    /// A label index.
     Label,
 }
 
 /// A histogram of wait times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waits {
-    /// How many there were up to each of [`Waits::BOUNDS`] (and above the one before), and above all.
+    /// Non-cumulative counts for each of [`Waits::BOUNDS`], plus an overflow bucket.
     pub counts: [u64; 14],
-    /// All together.
+    /// The total wait time.
     pub sum: Duration,
 }
 
 impl Waits {
-    /// Seconds.
+    /// The buckets' upper bounds, in seconds.
     pub const BOUNDS: [f64; 13] = [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0];
 }
 
@@ -99,7 +98,7 @@ pub(super) struct Counters {
 }
 
 impl Counters {
-    /// A list of a client was answered.
+    /// Records a served client list.
     pub(super) fn found(&self, by: FoundBy, looked_at: usize, answered: usize) {
         let (lists, objects) = &self.searches[by as usize];
         lists.add(1);
@@ -107,19 +106,19 @@ impl Counters {
         self.listed.add(answered);
     }
 
-    /// A read found the cache as it is fresh enough, if that matters to it.
+    /// Records a read that did not have to wait, if it required freshness.
     pub(super) fn was_fresh(&self, it_matters: bool) {
         self.waits[0].add(usize::from(it_matters));
     }
 
-    /// A read has waited.
+    /// Records a read's wait time.
     pub(super) fn waited(&self, time: Duration) {
         let place = Waits::BOUNDS.iter().position(|bound| time.as_secs_f64() <= *bound);
         self.waits[place.unwrap_or(Waits::BOUNDS.len())].add(1);
         self.waited.add(usize::try_from(time.as_nanos()).unwrap_or(usize::MAX));
     }
 
-    /// All of them; what is no counter is zero.
+    /// Returns all counters. The other fields are zero.
     pub(super) fn read(&self) -> Metrics {
         Metrics {
             changes: self.changes.get(),

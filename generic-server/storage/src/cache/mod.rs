@@ -53,20 +53,20 @@ pub use window::WindowLimits;
 pub struct CacheOptions {
     /// Whether keys are `prefix`, namespace, `/`, name rather than `prefix`, name.
     pub namespaced: bool,
-    /// Which of the resource's selectable fields (positions in [`Decoded::fields`]) are indexed, such as spec.nodeName.
+    /// The indexed selectable fields, such as spec.nodeName, as positions in [`Decoded::fields`].
     pub indexed: Vec<usize>,
-    /// From how many objects on labels are indexed: a walk over fewer is quick, and the index costs some forty bytes for
-    /// each label of each object.
+    /// The object count at which labels are indexed. Scanning fewer is fast, and the index costs about forty bytes per
+    /// label per object.
     pub labels_from: usize,
     /// How much history is kept for watches.
     pub window: WindowLimits,
-    /// Keys in a page of the initial list.
+    /// The page size of the initial list, in keys.
     pub page: usize,
-    /// How long a read waits for a revision, as upstream's 3 s.
+    /// How long a read waits for a revision (upstream: 3 s).
     pub patience: Duration,
-    /// The time between two bookmarks of a watch (each is up to a quarter longer), as upstream's minute.
+    /// The bookmark interval, plus up to a quarter of jitter (upstream: one minute).
     pub bookmark_every: Duration,
-    /// Bytes that the other forms of all objects may take together.
+    /// The total budget for alternate forms of objects, in bytes.
     pub form_bytes: usize,
 }
 

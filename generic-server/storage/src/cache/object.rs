@@ -19,7 +19,7 @@ use crate::Revision;
 
 /// A decoder from stored bytes to served bytes. Implemented by the server, which handles schemas and encryption.
 ///
-/// Called on the store's own path (before a write is acknowledged), so it should be quick: scan, do not parse.
+/// Called on the store's write path, before acknowledgment, so it should be fast: scan rather than parse.
 pub trait Decode: Send + Sync + 'static {
     /// Decodes the value of `key` as written at `revision`.
     fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError>;
@@ -30,11 +30,11 @@ pub trait Decode: Send + Sync + 'static {
 pub struct Decoded {
     /// The JSON to send, resourceVersion included.
     pub bytes: Bytes,
-    /// Where in `bytes` the digits of metadata.resourceVersion stand (without the quotes).
+    /// The position of the metadata.resourceVersion digits in `bytes`, excluding the quotes.
     pub version_at: Range<usize>,
     /// metadata.labels.
     pub labels: Labels,
-    /// The values of the resource's selectable fields, in the order that the resource's table gives them.
+    /// The values of the resource's selectable fields, in table order.
     pub fields: Fields,
 }
 
@@ -60,16 +60,16 @@ pub struct Object {
     pub(super) forms: Forms,
 }
 
-/// How many numbers can be noted of an object.
+/// The number of values that can be memoized per object.
 const NOTES: usize = 2;
 
 impl Object {
-    /// Puts an object together. The name is the key's last segment; that before it is the namespace if `namespaced`.
+    /// Builds an object. The key's last segment is the name, preceded by the namespace if `namespaced`.
     pub(super) fn new(key: Arc<str>, revision: Revision, create: Revision, namespaced: bool, decoded: Decoded) -> Self {
         let name_at = key.rfind('/').map_or(0, |i| i + 1);
         let namespace_at =
             (namespaced && name_at > 1).then(|| key[..name_at - 1].rfind('/').map_or(0, |i| i + 1) as u32);
-        // A range outside the bytes is a fault of the decoder; then the version is just not replaced.
+        // An out-of-bounds range is a decoder bug. In that case the version is simply not replaced.
         let version = match decoded.bytes.get(decoded.version_at.clone()) {
             Some(_) => decoded.version_at,
             None => 0..0,
@@ -90,65 +90,65 @@ impl Object {
         }
     }
 
-    /// The store's key.
+    /// Returns the storage key.
     pub fn key(&self) -> &Arc<str> {
         &self.key
     }
 
-    /// metadata.name.
+    /// Returns metadata.name.
     pub fn name(&self) -> &str {
         &self.key[self.name_at as usize..]
     }
 
-    /// metadata.namespace; `None` for cluster-scoped resources.
+    /// Returns metadata.namespace, or `None` for cluster-scoped resources.
     pub fn namespace(&self) -> Option<&str> {
         self.namespace_at.map(|at| &self.key[at as usize..self.name_at as usize - 1])
     }
 
-    /// The revision that wrote it: its resourceVersion.
+    /// Returns the revision that wrote the object, which is its resourceVersion.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The revision that created the key.
+    /// Returns the revision that created the key.
     pub fn create_revision(&self) -> Revision {
         self.create_revision
     }
 
-    /// The JSON to send.
+    /// Returns the JSON to send.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// metadata.labels.
+    /// Returns metadata.labels.
     pub fn labels(&self) -> &Labels {
         &self.labels
     }
 
-    /// The values of the resource's selectable fields, in the order of the resource's table.
+    /// Returns the values of the resource's selectable fields, in table order.
     pub fn fields(&self) -> &Fields {
         &self.fields
     }
 
-    /// One selectable field; empty when the table has no such row.
+    /// Returns one selectable field, or an empty string if the index is out of range.
     pub fn field(&self, index: usize) -> &str {
         self.fields.get(index).unwrap_or_default()
     }
 
-    /// A number that was noted of the object (of two), such as the size of another encoding; 0 until then. An object does
-    /// not change, so what is once found out of it holds.
+    /// Returns one of two memoized numbers, such as the size in another encoding, or 0 if unset. Objects are immutable,
+    /// so it never goes stale.
     pub fn note(&self, which: usize) -> u32 {
         self.notes.get(which).map_or(0, |note| note.load(Relaxed))
     }
 
-    /// Notes a number.
+    /// Memoizes a number.
     pub fn set_note(&self, which: usize, number: u32) {
         if let Some(note) = self.notes.get(which) {
             note.store(number, Relaxed);
         }
     }
 
-    /// The same object with another resourceVersion: what a DELETED event shows.
+    /// Returns a copy with a different resourceVersion, for DELETED events.
     pub(super) fn at_revision(&self, revision: Revision) -> Object {
         let (start, end) = (self.version_at as usize, (self.version_at + self.version_len) as usize);
         let (bytes, version_len) = if start == end {
@@ -187,15 +187,15 @@ impl fmt::Debug for Object {
 /// A stored value that could not be decoded. It stays visible so that gets and lists can report the error.
 #[derive(Debug)]
 pub struct Broken {
-    /// The store's key.
+    /// The storage key.
     pub key: Arc<str>,
     /// The revision that wrote it.
     pub revision: Revision,
     /// The revision that created the key.
     pub create_revision: Revision,
-    /// What is wrong.
+    /// The decoding error.
     pub error: DecodeError,
-    /// It could not even be decrypted.
+    /// Whether the value could not even be decrypted.
     pub encrypted: bool,
 }
 
@@ -208,7 +208,7 @@ pub enum CacheEntry {
     Broken(Arc<Broken>),
 }
 
-/// Entries are equal that one write has left, seen in the same way.
+/// Entries are equal if they come from the same write and were decoded with the same outcome.
 impl PartialEq for CacheEntry {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
@@ -224,7 +224,7 @@ impl PartialEq for CacheEntry {
 }
 
 impl CacheEntry {
-    /// The store's key.
+    /// Returns the storage key.
     pub fn key(&self) -> &Arc<str> {
         match self {
             CacheEntry::Object(o) => &o.key,
@@ -232,7 +232,7 @@ impl CacheEntry {
         }
     }
 
-    /// The revision that wrote it.
+    /// Returns the revision that wrote the entry.
     pub fn revision(&self) -> Revision {
         match self {
             CacheEntry::Object(o) => o.revision,
@@ -240,7 +240,7 @@ impl CacheEntry {
         }
     }
 
-    /// The object, if it could be decoded.
+    /// Returns the object if it could be decoded.
     pub fn object(&self) -> Option<&Arc<Object>> {
         match self {
             CacheEntry::Object(o) => Some(o),
@@ -248,7 +248,7 @@ impl CacheEntry {
         }
     }
 
-    /// Bytes of JSON held.
+    /// Returns the size of the JSON, in bytes.
     pub(super) fn size(&self) -> usize {
         self.object().map_or(0, |o| o.bytes.len())
     }

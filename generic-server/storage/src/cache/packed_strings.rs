@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Strings, one after the other, each behind its length.
+/// A sequence of length-prefixed strings.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct PackedStrings(Box<[u8]>);
 
@@ -10,7 +10,7 @@ impl PackedStrings {
     fn collect<'a>(texts: impl Iterator<Item = &'a str>) -> Self {
         let mut bytes = Vec::new();
         for text in texts {
-            // Seven bits a byte, the lowest first; the top bit says that more follow.
+            // The length is a varint: seven bits per byte, lowest first, with the top bit marking continuation.
             let mut rest = text.len();
             while rest >= 0x80 {
                 bytes.push(0x80 | rest as u8);
@@ -64,7 +64,7 @@ fn text(bytes: &[u8]) -> &str {
 pub struct Labels(PackedStrings);
 
 impl Labels {
-    /// The value of a label.
+    /// Returns the value of a label.
     pub fn get(&self, key: &str) -> Option<&str> {
         let mut texts = self.0.iter();
         while let (Some(k), Some(value)) = (texts.next_bytes(), texts.next_bytes()) {
@@ -75,25 +75,25 @@ impl Labels {
         None
     }
 
-    /// All labels, by key.
+    /// Iterates over the labels in key order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let mut texts = self.0.iter();
         std::iter::from_fn(move || Some((texts.next()?, texts.next()?)))
     }
 
-    /// How many there are.
+    /// Returns the number of labels.
     pub fn len(&self) -> usize {
         self.iter().count()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no labels.
     pub fn is_empty(&self) -> bool {
         self.0.0.is_empty()
     }
 }
 
 impl<K: AsRef<str>, V: AsRef<str>> FromIterator<(K, V)> for Labels {
-    /// Of a key that comes twice the last value stays, as JSON readers have it.
+    /// Keeps the last value of a duplicate key, as JSON parsers do.
     fn from_iter<I: IntoIterator<Item = (K, V)>>(iter: I) -> Self {
         let mut all: Vec<_> = iter.into_iter().collect();
         all.reverse();
@@ -114,7 +114,7 @@ impl fmt::Debug for Labels {
 pub struct Fields(PackedStrings);
 
 impl Fields {
-    /// The value of field number `index`, if the table has such a row.
+    /// Returns the value of the field at `index`, if there is one.
     pub fn get(&self, index: usize) -> Option<&str> {
         let mut texts = self.0.iter();
         for _ in 0..index {
@@ -123,7 +123,7 @@ impl Fields {
         texts.next()
     }
 
-    /// All values.
+    /// Iterates over all values.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter()
     }

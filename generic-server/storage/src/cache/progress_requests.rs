@@ -9,10 +9,11 @@ use tokio::{sync::Mutex, time::Instant};
 
 use crate::{Error, Revision, Store};
 
-/// The least time between two requests for progress.
+/// The minimum interval between progress requests.
 const PROGRESS_BACKOFF: Duration = Duration::from_millis(10);
 
-/// At most one question of a kind is under way; an answer serves all who came before it was asked.
+/// A coalescer that keeps at most one request of each kind in flight. A response serves all callers that arrived before
+/// its request was sent.
 #[derive(Default)]
 pub(super) struct ProgressRequests {
     tickets: AtomicU64,
@@ -21,13 +22,13 @@ pub(super) struct ProgressRequests {
 }
 
 struct Answer {
-    /// The ticket drawn when the question went out.
+    /// The ticket drawn when the request was sent.
     asked: u64,
     revision: Revision,
 }
 
 impl ProgressRequests {
-    /// The store's revision at some moment after this call began.
+    /// Returns the store's revision at some point after this call began.
     pub(super) async fn revision(&self, store: &dyn Store) -> Result<Revision, Error> {
         let arrived = self.tickets.fetch_add(1, Ordering::SeqCst);
         let mut last = self.revision.lock().await;
@@ -40,7 +41,7 @@ impl ProgressRequests {
         Ok(revision)
     }
 
-    /// Asks for progress, unless somebody just has.
+    /// Requests progress, first backing off if another caller just did.
     pub(super) async fn progress(&self, store: &dyn Store, prefix: &str) {
         let mut last = self.progress.lock().await;
         if let Some(asked) = *last {
@@ -48,7 +49,7 @@ impl ProgressRequests {
         }
         *last = Some(Instant::now());
         if let Err(error) = store.request_progress(prefix).await {
-            // The reads that wait have their deadline; they report where the cache is.
+            // Waiting reads have their own deadline, and report the cache's revision.
             tracing::debug!(%error, "the store refused to tell its progress");
         }
     }

@@ -26,62 +26,62 @@ use super::{
 };
 use crate::{Error, KeyValue, Range, Revision, Store};
 
-/// Past snapshots kept for lists that continue.
+/// The number of past snapshots retained for paginated lists.
 const PAST_SNAPSHOTS: usize = 32;
-/// Of these, so many may be older than the window, and keep objects that nothing else keeps.
+/// How many of those may predate the window, and so retain objects that nothing else does.
 const OLD_SNAPSHOTS: usize = 4;
-/// So many changes are undone on a thread for such work.
+/// The number of changes above which they are undone on a blocking thread.
 const MANY_CHANGES: usize = 1000;
-/// A past snapshot that nobody asked for in this time is dropped.
+/// The idle time after which a past snapshot is dropped.
 const PAST_KEPT: Duration = Duration::from_secs(60);
-/// How often a waiting read asks the store for progress, as upstream.
+/// How often a waiting read requests progress from the store (same as upstream).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The revision requirement of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadAt {
-    /// Any (resourceVersion "0"): what there is, at once.
+    /// Whatever is cached, without waiting (resourceVersion "0").
     Any,
-    /// One at this revision or later.
+    /// The state at this revision or later.
     NotOlderThan(Revision),
-    /// The one at just this revision.
+    /// The state at exactly this revision.
     Exact(Revision),
-    /// One that has every write that was acknowledged before the read began (resourceVersion unset).
+    /// A state that includes every write acknowledged before the read began (resourceVersion unset).
     Latest,
 }
 
 /// An error serving a read or watch from the cache.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CacheError {
-    /// The revision is still to come: 504 Timeout, cause ResourceVersionTooLarge, retry after 1 s.
+    /// The revision is in the future: 504 Timeout, cause ResourceVersionTooLarge, retry after 1 s.
     #[error("Too large resource version: {asked}, current: {current}")]
     TooLarge {
-        /// What was asked for.
+        /// The requested revision.
         asked: Revision,
-        /// Where the cache is.
+        /// The cache's current revision.
         current: Revision,
     },
-    /// The revision is no longer there: 410 Expired.
+    /// The revision is no longer available: 410 Expired.
     #[error("too old resource version: {asked} ({oldest})")]
     Expired {
-        /// What was asked for.
+        /// The requested revision.
         asked: Revision,
-        /// The oldest that would do.
+        /// The oldest available revision.
         oldest: Revision,
     },
-    /// The first list is not there yet, or the cache is being filled anew: 429, retry after 1 s.
+    /// The initial list or a relist is in progress: 429, retry after 1 s.
     #[error("storage is (re)initializing")]
     NotReady,
     /// The resource is gone, or the server is stopping.
     #[error("the watch cache is stopped")]
     Stopped,
-    /// The store, which had to be asked, failed.
+    /// A required store request failed.
     #[error(transparent)]
     Store(Error),
 }
 
 impl CacheError {
-    /// What the failure of a read of the past means.
+    /// Converts the error of a historical read.
     fn of_past(error: Error, asked: Option<Revision>) -> CacheError {
         match error {
             Error::Compacted { oldest } => CacheError::Expired { asked: asked.unwrap_or(0), oldest },
@@ -99,7 +99,7 @@ pub struct Cache {
     asking: ProgressRequests,
     keeper: AbortHandle,
     past: Mutex<VecDeque<Past>>,
-    /// One read from the store at a time: it may hold a whole second state of the resource.
+    /// A limit of one store read at a time, since each may hold a full second copy of the resource.
     past_reads: Semaphore,
 }
 
@@ -109,8 +109,8 @@ struct Past {
 }
 
 impl Cache {
-    /// A cache of the keys that start with `prefix` (which ends in `/`). Returns at once; [`Cache::ready`] tells when it
-    /// serves. Must be called within a tokio runtime.
+    /// Starts a cache of the keys under `prefix` (which ends in `/`). Returns immediately; use [`Cache::ready`] to wait
+    /// until it serves. Must be called within a tokio runtime.
     pub fn start(store: Arc<dyn Store>, prefix: String, decode: Arc<dyn Decode>, options: CacheOptions) -> Arc<Cache> {
         let shared = Arc::new(Shared::new(prefix, decode, options));
         let keeper = tokio::spawn(reflector::run(store.clone(), shared.clone())).abort_handle();
@@ -124,12 +124,12 @@ impl Cache {
         })
     }
 
-    /// The prefix of its keys.
+    /// Returns the key prefix.
     pub fn prefix(&self) -> &str {
         &self.shared.prefix
     }
 
-    /// Waits until it can serve; fails if it was stopped.
+    /// Waits until the cache is ready. Fails if it was stopped.
     pub async fn ready(&self) -> Result<(), CacheError> {
         let mut phase = self.shared.phase.subscribe();
         match phase.wait_for(|p| *p != Phase::Starting).await.as_deref() {
@@ -138,7 +138,7 @@ impl Cache {
         }
     }
 
-    /// Waits until it can serve, for as long as a read does: it may still not.
+    /// Waits for readiness up to the read timeout. The cache may still not be ready afterward.
     pub async fn ready_in_time(&self) {
         let _ = tokio::time::timeout(self.shared.options.patience, self.ready()).await;
     }
@@ -147,30 +147,30 @@ impl Cache {
         *self.shared.phase.borrow()
     }
 
-    /// Whether it can serve reads and is fed.
+    /// Returns whether the cache can serve reads and is receiving updates.
     pub fn is_live(&self) -> bool {
         self.phase() == Phase::Live
     }
 
-    /// Ends the feed, all watchers, and reads to come.
+    /// Stops the feed and all watchers, and fails future reads.
     pub fn stop(&self) {
         self.keeper.abort();
         self.shared.stop();
     }
 
-    /// The latest snapshot, without any promise (empty before the cache is ready).
+    /// Returns the latest snapshot, with no freshness guarantee (empty until the cache is ready).
     pub fn latest(&self) -> Snapshot {
         self.peek_all().0
     }
 
-    /// Up to which revision the cache is complete.
+    /// Returns the revision up to which the cache is complete.
     pub fn revision(&self) -> Revision {
         let delivered = self.delivered();
         self.shared.revision().max(delivered.unwrap_or(0))
     }
 
-    /// A snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or not ready. If it is not
-    /// ready by then, the store itself is read: only watches need the cache.
+    /// Returns a snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or
+    /// not ready. If it is still not ready, reads from the store, since only watches require the cache.
     pub async fn read(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         let counters = &self.shared.counters;
         let mut from_store = false;
@@ -184,7 +184,7 @@ impl Cache {
         read
     }
 
-    /// [`Cache::read`] of what is not there at once; tells whether the store had to be asked.
+    /// Runs the slow path of [`Cache::read`], reporting whether it queried the store.
     async fn in_time(&self, at: ReadAt, from_store: &mut bool) -> Result<Snapshot, CacheError> {
         match self.read_slowly(at, from_store).await {
             Err(CacheError::NotReady) => {
@@ -195,7 +195,7 @@ impl Cache {
         }
     }
 
-    /// [`Cache::read`] of what the cache has, or will have in time.
+    /// Like [`Cache::read`], but only for state that the cache has or will have in time.
     pub(super) async fn read_cached(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         match self.at_once(at)? {
             Some(snapshot) => Ok(snapshot),
@@ -203,7 +203,7 @@ impl Cache {
         }
     }
 
-    /// [`Cache::read`] of what the cache has already.
+    /// Runs the fast path of [`Cache::read`], for state that is already cached.
     fn at_once(&self, at: ReadAt) -> Result<Option<Snapshot>, CacheError> {
         Ok(match (self.phase(), at) {
             (Phase::Stopped, _) => return Err(CacheError::Stopped),
@@ -214,13 +214,13 @@ impl Cache {
         })
     }
 
-    /// A list of a client was answered: how its objects were found, how many were looked at, and how many it has.
+    /// Records a served client list: the lookup method and the numbers of objects examined and returned.
     pub fn note_list(&self, by: FoundBy, looked_at: usize, answered: usize) {
         self.shared.counters.found(by, looked_at, answered);
     }
 
-    /// The entry of one key; see [`ReadAt`]. Where the cache may be behind, or is not there yet, it is what the store answers:
-    /// nobody waits until the cache has caught up.
+    /// Returns a key's entry; see [`ReadAt`]. If the cache may be behind or is not ready, queries the store instead of
+    /// waiting.
     pub async fn get(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {
         let least = match at {
             ReadAt::Latest if self.delivered().is_none() => 0,
@@ -250,7 +250,7 @@ impl Cache {
         }
     }
 
-    /// The entry of one key as it was at a revision: nothing else is read for it.
+    /// Returns a key's entry at a revision without reading other keys.
     async fn get_exact(&self, key: &str, at: Revision) -> Result<Option<CacheEntry>, CacheError> {
         if let Some(past) = self.past(at) {
             return Ok(past.get(key).cloned());
@@ -259,28 +259,28 @@ impl Cache {
         let read = tokio::time::timeout(self.shared.options.patience, self.store.range(range)).await;
         let found = read.unwrap_or_else(|_| Err(Error::Timeout(format!("reading {key}"))));
         let found = found.map_err(|error| CacheError::of_past(error, Some(at)))?;
-        // Other keys begin with this one, and come after it.
+        // Other keys with this prefix sort after the key itself.
         Ok(found.items.into_iter().next().filter(|found| *found.key == *key).map(|found| self.entry_of(found)))
     }
 
-    /// The revision of the state at a time; see [`Store::revision_at`].
+    /// Returns the revision that was current at a time; see [`Store::revision_at`].
     pub async fn revision_at(&self, time: SystemTime) -> Result<Revision, CacheError> {
         self.store.revision_at(time).await.map_err(|error| CacheError::of_past(error, None))
     }
 
-    /// The latest snapshot, and whether the store certainly has nothing else: a remote one may.
+    /// Returns the latest snapshot and whether it is known to be current. A remote store may be ahead.
     pub fn peek_all(&self) -> (Snapshot, bool) {
         let delivered = self.delivered();
         (self.known(delivered), delivered.is_some())
     }
 
-    /// The entry of one key as the cache has it, and whether the store certainly has no other.
+    /// Returns a key's cached entry and whether it is known to be current.
     pub fn peek(&self, key: &str) -> (Option<CacheEntry>, bool) {
         let (snapshot, is_latest) = self.peek_all();
         (snapshot.get(key).cloned(), is_latest)
     }
 
-    /// The entry of a key as the store has answered it: the cache's own if it is the same.
+    /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
         let latest = self.shared.latest();
         match latest.get(&kv.key) {
@@ -311,7 +311,7 @@ impl Cache {
                     Err(_) => return Err(CacheError::Store(Error::Timeout("reading the current revision".into()))),
                 };
                 match self.wait_for(revision, deadline).await {
-                    // The feed is late: the store itself has what the cache has not.
+                    // The feed is lagging, so read from the store directly.
                     Err(CacheError::TooLarge { .. }) => {
                         *from_store = true;
                         self.read_from_store(None).await
@@ -322,7 +322,7 @@ impl Cache {
         }
     }
 
-    /// What the store has while the cache is not ready. If it cannot say either, the client tries again.
+    /// Reads from the store while the cache is not ready. If that fails too, the client retries.
     async fn read_unready(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         let revision = match at {
             ReadAt::Exact(revision) => Some(revision),
@@ -364,26 +364,26 @@ impl Cache {
             }
             if self.store.delivered_revision().is_none() {
                 let asking = self.asking.progress(&*self.store, self.prefix());
-                // Without an answer the deadline decides.
+                // If the store does not respond, the deadline applies.
                 let _ = tokio::time::timeout_at(deadline, asking).await;
             }
             let _ = tokio::time::timeout_at(deadline.min(Instant::now() + PROGRESS_INTERVAL), fresh).await;
         }
     }
 
-    /// Up to which revision the store has fed us, if it can tell.
+    /// Returns the revision that the store has delivered to this cache, if known.
     pub(super) fn delivered(&self) -> Option<Revision> {
-        // Asked before the phase is looked at: what was delivered to a live feed then has arrived.
+        // Read this before the phase, so that anything delivered to a live feed has already arrived.
         let delivered = self.store.delivered_revision();
         delivered.filter(|_| self.is_live())
     }
 
-    /// The latest snapshot, complete up to `delivered`, which must have been asked for before.
+    /// Returns the latest snapshot, complete up to `delivered`, which must have been read first.
     fn known(&self, delivered: Option<Revision>) -> Snapshot {
         self.shared.latest().known_at(delivered.unwrap_or(0))
     }
 
-    /// The state at a revision that the cache has reached: the latest with the changes since undone, or what the store still has.
+    /// Returns the state at a revision that the cache has reached, by undoing later changes or reading from the store.
     async fn exact(&self, revision: Revision) -> Result<Snapshot, CacheError> {
         if let Some(past) = self.past(revision) {
             return Ok(past);
@@ -413,7 +413,7 @@ impl Cache {
         Ok(snapshot)
     }
 
-    /// The state at a revision, or as it is now, as the store has it.
+    /// Reads the state at a revision, or the current state, from the store.
     async fn read_from_store(&self, at: Option<Revision>) -> Result<Snapshot, CacheError> {
         let _turn = self.past_reads.acquire().await.map_err(|_| CacheError::Stopped)?;
         if let Some(past) = at.and_then(|revision| self.past(revision)) {
@@ -445,13 +445,13 @@ impl Cache {
         all.push_back(Past { snapshot, used: Instant::now() });
     }
 
-    /// A form of an object that is kept beside it, if it is.
+    /// Returns an alternate form of an object if it is cached.
     pub fn kept_form(&self, object: &Object, id: FormId) -> Option<Bytes> {
         object.forms.get(id)
     }
 
-    /// Another form of an object, such as protobuf or another version: made by `make` once, and kept beside the object
-    /// while there is room. Errors are not kept.
+    /// Returns an alternate form of an object, such as protobuf or another version. It is built once by `make` and
+    /// cached with the object while the budget allows. Errors are not cached.
     pub fn form<E>(
         &self,
         object: &Arc<Object>,
@@ -461,13 +461,13 @@ impl Cache {
         self.shared.forms.form(object, id, make)
     }
 
-    /// How many objects there are, and the bytes of their JSON.
+    /// Returns the number of objects and the size of their JSON in bytes.
     pub fn volume(&self) -> (u64, u64) {
         let latest = self.shared.latest();
         (latest.len() as u64, latest.tree().bytes() as u64)
     }
 
-    /// How many watchers a change of this object would reach.
+    /// Returns the number of watchers that a change to this object would reach.
     pub fn watchers_of(&self, key: &str) -> u64 {
         if self.shared.counters.watchers.get() == 0 {
             return 0;
@@ -476,7 +476,7 @@ impl Cache {
         self.shared.window.readers(key, latest.get(key)) as u64
     }
 
-    /// Its counters, now.
+    /// Returns the current metrics.
     pub fn metrics(&self) -> Metrics {
         let (latest, counters) = (self.shared.latest(), &self.shared.counters);
         let (window_changes, window_bytes, _) = self.shared.window.size(std::time::Instant::now());

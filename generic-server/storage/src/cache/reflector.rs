@@ -12,13 +12,13 @@ use crate::{Error, Range, Revision, Store};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// A watcher's time to send an event, roughly.
+/// The approximate time a watcher needs to send an event.
 const TIME_TO_SEND: Duration = Duration::from_micros(10);
-/// The longest time between two wakes.
+/// The maximum delay between wakeups.
 const MAX_WAKE_DELAY: Duration = Duration::from_millis(5);
-/// The shortest time between two looks at the window's oldest changes.
+/// The minimum interval between checks for expired changes in the window.
 const MIN_AGING: Duration = Duration::from_secs(1);
-/// A watch that lived so long was fine; the next pause is the shortest again.
+/// The lifetime after which a watch counts as healthy and the backoff resets.
 const FINE_AFTER: Duration = Duration::from_secs(30);
 
 /// Runs until it is aborted or the store is closed.
@@ -30,8 +30,8 @@ pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
     }
 }
 
-/// Wakes watchers where they are many. They are given the time that sending takes them before they are woken again, so
-/// that in a storm of changes each wake brings several; the first change of a quiet time is told at once.
+/// Wakes watchers in bulk. They get time to send before the next wakeup, so during a burst each wakeup delivers several
+/// changes. The first change after a quiet period is delivered immediately.
 async fn wake(shared: &Shared) {
     loop {
         let woken = u32::try_from(shared.wake_many().await).unwrap_or(u32::MAX);
@@ -39,13 +39,13 @@ async fn wake(shared: &Shared) {
     }
 }
 
-/// Gives back what the window holds of changes that are too old, while no new ones come that would push them out.
+/// Evicts expired changes from the window when no new ones arrive to push them out.
 async fn age(shared: &Arc<Shared>) {
     loop {
         tokio::time::sleep((shared.options.window.max_age / 2).max(MIN_AGING)).await;
         if shared.window.has_aged(std::time::Instant::now()) {
             let shared = shared.clone();
-            // They may be many. That a runtime at its end frees nothing more is no failure.
+            // There may be many to free. It is fine if a runtime that is shutting down skips this.
             let _ = spawn_blocking(move || shared.window.age(std::time::Instant::now())).await;
         }
     }
@@ -64,7 +64,7 @@ async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
             listed = false;
         }
         match error {
-            // The store says so itself, once for all caches.
+            // The store logs this itself, once for all caches.
             Error::Unavailable(_) | Error::Timeout(_) => {
                 tracing::debug!(prefix = shared.prefix, %error, "the watch cache has no feed and tries again");
             }
@@ -78,7 +78,7 @@ async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
     }
 }
 
-/// One list (unless what we have can be continued) and one watch, until it fails.
+/// Lists (unless the cached state can be resumed), then watches until the watch fails.
 async fn round(store: &dyn Store, shared: &Arc<Shared>, listed: &mut bool) -> Error {
     if !*listed {
         shared.counters.lists.add(1);

@@ -17,35 +17,35 @@ pub(super) struct Tree {
     /// The selectable fields that are indexed.
     fields: Arc<[usize]>,
     by_field: Index,
-    /// Only where there are many objects.
+    /// The label index, built only when there are many objects.
     by_label: Option<Index>,
-    /// From so many objects on.
+    /// The object count at which labels are indexed.
     labels_from: usize,
-    /// Entries that are no objects.
+    /// The number of undecodable entries.
     broken: usize,
     /// Bytes of JSON in `objects`.
     bytes: usize,
 }
 
 impl Tree {
-    /// An empty tree with an index by each of these selectable fields, and by labels from so many objects on.
+    /// Creates an empty tree that indexes these selectable fields, and labels once it has `labels_from` objects.
     pub(super) fn new(fields: &[usize], labels_from: usize) -> Self {
         Tree { fields: fields.into(), labels_from, ..Tree::default() }
     }
 
-    /// Sets what is at a key; answers what was there.
+    /// Sets a key's entry and returns the previous one.
     pub(super) fn set(&mut self, key: &Arc<str>, entry: Option<CacheEntry>) -> Option<CacheEntry> {
         let previous = self.put(key, entry.clone());
         self.reindex(key, previous.as_ref().and_then(CacheEntry::object), entry.as_ref().and_then(CacheEntry::object));
         previous
     }
 
-    /// [`Tree::set`] without the indexes, while a tree is filled: [`Tree::index`] makes them of all objects at once.
+    /// Like [`Tree::set`], but skips the indexes during a bulk load. [`Tree::index`] then builds them in one pass.
     pub(super) fn load(&mut self, entry: CacheEntry) {
         self.put(&entry.key().clone(), Some(entry));
     }
 
-    /// Makes the indexes.
+    /// Builds the indexes.
     pub(super) fn index(&mut self) {
         let fields = self.fields.clone();
         self.by_field = Index::of(self.all(), |object, into| index::field_hashes(object, &fields, into));
@@ -93,18 +93,18 @@ impl Tree {
         }
     }
 
-    /// The key as it is held already, so that an object's versions share one copy; else `key` itself.
+    /// Returns the existing copy of the key, so that an object's versions share it, or else `key` itself.
     pub(super) fn shared_key(&self, key: &Arc<str>) -> Arc<str> {
         self.objects.get_key_value(&**key).map_or(key, |(held, _)| held).clone()
     }
 
-    /// Bytes of JSON held.
+    /// Returns the size of the JSON held, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-/// Takes the rows that an object no longer has out of an index, and puts in those that are new.
+/// Removes an object's obsolete index rows and inserts its new ones.
 fn change(
     index: &mut Index,
     key: &Arc<str>,
@@ -134,7 +134,7 @@ impl Snapshot {
         Snapshot { revision, tree }
     }
 
-    /// Moves on to `revision`; the tree may be changed in place where nobody else holds it.
+    /// Advances to `revision`. The tree is modified in place unless it is shared.
     pub(super) fn advance(&mut self, revision: Revision) -> &mut Tree {
         self.revision = revision;
         Arc::make_mut(&mut self.tree)
@@ -144,34 +144,34 @@ impl Snapshot {
         &self.tree
     }
 
-    /// The same objects, known to be so at a later revision, too.
+    /// Marks the same objects as also valid at a later revision.
     pub(super) fn known_at(mut self, revision: Revision) -> Self {
         self.revision = self.revision.max(revision);
         self
     }
 
-    /// Whether both hold the same objects because they share them: cheap, and never wrong when it says yes.
+    /// Returns whether both snapshots share their objects. Cheap, with no false positives.
     pub fn shares(&self, other: &Snapshot) -> bool {
         Arc::ptr_eq(&self.tree, &other.tree)
     }
 
-    /// The revision: a list's resourceVersion.
+    /// Returns the revision, which is a list's resourceVersion.
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// Number of objects.
+    /// Returns the number of objects.
     pub fn len(&self) -> usize {
         self.tree.objects.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no objects.
     pub fn is_empty(&self) -> bool {
         self.tree.objects.is_empty()
     }
 
-    /// Hands over the entries by which `newer` differs, in key order: what was there, and what is there now. Costs what
-    /// differs where one state came of the other.
+    /// Visits the old and new entry of each key that differs in `newer`, in key order. If one state derives from the
+    /// other, the cost is proportional to the difference.
     pub fn changes(&self, newer: &Snapshot, mut each: impl FnMut(Option<&CacheEntry>, Option<&CacheEntry>)) {
         for difference in self.tree.objects.diff(&newer.tree.objects) {
             match difference {
@@ -182,13 +182,13 @@ impl Snapshot {
         }
     }
 
-    /// What is at a key.
+    /// Returns a key's entry.
     pub fn get(&self, key: &str) -> Option<&CacheEntry> {
         self.tree.objects.get(key)
     }
 
-    /// The entries whose keys start with `prefix`, in key order, from `start` (inclusive) if given. O(log n) to begin;
-    /// counting what is left looks at no key.
+    /// Iterates in key order over the entries under `prefix`, from `start` (inclusive) if given. Seeking is O(log n),
+    /// and counting the remainder examines no keys.
     pub fn range<'a>(&'a self, prefix: &str, start: Option<&str>) -> impl Iterator<Item = &'a CacheEntry> + use<'a> {
         let from = Bound::Included(start.map_or(prefix, |start| start.max(prefix)));
         let beyond = beyond(prefix);
@@ -196,8 +196,8 @@ impl Snapshot {
         self.tree.objects.range::<_, str>((from, upto)).map(|(_, entry)| entry)
     }
 
-    /// The objects whose selectable field number `field` has `value`, in key order, from the key `start` (inclusive) if
-    /// given, however many they are; `None` if that field is not indexed.
+    /// Iterates in key order over all objects whose selectable field at index `field` has `value`, from key `start`
+    /// (inclusive) if given. Returns `None` if the field is not indexed.
     pub fn by_field<'a>(
         &'a self,
         field: usize,
@@ -209,9 +209,9 @@ impl Snapshot {
         Some(keys.filter_map(|key| self.get(key)?.object()).filter(move |object| term.holds(object)))
     }
 
-    /// The objects, in key order, whose keys start with `prefix`, from the key `start` (inclusive) if given, and that have
-    /// one of `terms`, that which the fewest have: all that have all of them are among these. `None` if no index
-    /// answers, if so many have each that a walk over all is as quick, or if there are entries that only that would meet.
+    /// Returns the objects under `prefix` that match the most selective of `terms`, in key order, from key `start`
+    /// (inclusive) if given. They include all objects that match every term. Returns `None` if no index applies, if
+    /// every term matches so many that a full scan is as fast, or if some entries would be found only by a scan.
     pub fn by_terms(&self, terms: &[Term], prefix: &str, start: Option<&str>) -> Option<Vec<&Arc<Object>>> {
         if self.tree.broken > 0 {
             return None;
@@ -221,7 +221,7 @@ impl Snapshot {
             .iter()
             .filter_map(|term| Some((term, self.tree.index_of(term)?.keys(term, from), Vec::new())))
             .collect();
-        // All in step: the first one that ends is the shortest.
+        // Advance in lockstep: the first iterator to end is the shortest.
         for _ in 0..=(self.len() / WORTH_A_WALK).max(FEW) {
             for (term, keys, found) in &mut walks {
                 match keys.next().filter(|key| key.starts_with(prefix)) {
@@ -237,16 +237,17 @@ impl Snapshot {
     }
 }
 
-/// An index that finds more than this part of all objects saves nothing: each is looked up on its own.
+/// The divisor giving the fraction of all objects above which an index saves nothing, since each match is looked up
+/// separately.
 const WORTH_A_WALK: usize = 8;
-/// So many are looked up in any case.
+/// The number of matches that are always worth looking up.
 const FEW: usize = 1024;
 
-/// The least text that is greater than all that start with `prefix`; `None` if there is none.
+/// Returns the smallest string greater than all that start with `prefix`, or `None` if there is none.
 fn beyond(prefix: &str) -> Option<String> {
     let mut beyond = prefix.to_owned();
     while let Some(last) = beyond.pop() {
-        // The character after it: the range knows of the gap that surrogates leave.
+        // Use a range to get the next character, since it skips the surrogate gap.
         if let Some(next) = (last..=char::MAX).nth(1) {
             beyond.push(next);
             return Some(beyond);
@@ -266,7 +267,7 @@ mod tests {
     use super::*;
     use crate::cache::Decoded;
 
-    /// An object on a node, with the labels `app`, which is the node's name, and `tier`.
+    /// Builds an object on a node, with the labels `app` (the node's name) and `tier`.
     fn object(key: &str, node: &str) -> CacheEntry {
         let labels = [("app", node), ("tier", "web")].into_iter().collect();
         let fields = [node].into_iter().collect();

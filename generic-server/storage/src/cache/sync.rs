@@ -9,7 +9,7 @@ use imp::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 #[cfg(feature = "shuttle")]
 use shuttle::sync as imp;
 
-/// A mutex that a panic elsewhere does not poison: what it guards is consistent between any two statements.
+/// A non-poisoning mutex. The guarded data is consistent between any two statements.
 #[derive(Debug, Default)]
 pub(super) struct Mutex<T>(imp::Mutex<T>);
 
@@ -23,7 +23,7 @@ impl<T> Mutex<T> {
     }
 }
 
-/// A readers-writer lock that a panic elsewhere does not poison.
+/// A non-poisoning reader-writer lock.
 #[derive(Debug, Default)]
 pub(super) struct RwLock<T>(imp::RwLock<T>);
 

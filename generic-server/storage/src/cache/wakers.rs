@@ -6,12 +6,11 @@ use super::sync::{AtomicUsize, Mutex, Ordering};
 
 /// A list of waiting tasks.
 ///
-/// Nobody is forgotten if a waiter registers first and then looks once more at what it waits for, and who changes that
-/// wakes afterwards.
+/// No wakeup is lost as long as waiters register before rechecking their condition, and writers wake after changing it.
 #[derive(Default)]
 pub(super) struct WaitList {
     slots: Mutex<Slots>,
-    /// Slots with a waker; a hint that saves the lock when nobody waits.
+    /// The number of slots with a waker, used to skip the lock when there are none.
     waiting: AtomicUsize,
 }
 
@@ -22,7 +21,7 @@ struct Slots {
 }
 
 impl WaitList {
-    /// A slot for a new waiter.
+    /// Allocates a slot for a new waiter.
     pub(super) fn join(&self) -> usize {
         let mut slots = self.slots.lock();
         slots.free.pop().unwrap_or_else(|| {
@@ -31,7 +30,7 @@ impl WaitList {
         })
     }
 
-    /// Gives a slot back.
+    /// Releases a slot.
     pub(super) fn leave(&self, slot: usize) {
         let mut slots = self.slots.lock();
         if slots.wakers[slot].take().is_some() {
@@ -52,12 +51,12 @@ impl WaitList {
         }
     }
 
-    /// How many wait.
+    /// Returns the number of waiters.
     pub(super) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::SeqCst)
     }
 
-    /// Wakes all that wait; answers how many.
+    /// Wakes all waiters and returns their number.
     pub(super) fn wake(&self) -> usize {
         if self.waiting() == 0 {
             return 0;

@@ -24,19 +24,19 @@ use super::{
 };
 use crate::Revision;
 
-/// Changes or entries taken at once.
+/// The number of changes or entries per batch.
 const BATCH: usize = 64;
-/// Batches without anything selected before others get their turn.
+/// The number of batches without a match before yielding.
 const TURN: usize = 16;
-/// A watch from now that finds the cache filled anew meanwhile starts over so many times.
+/// How many times a watch from the current state retries after a concurrent relist.
 const RETRIES: u32 = 3;
-/// The last bookmark goes out so long before the end, as upstream.
+/// How long before the deadline the last bookmark is sent (same as upstream).
 const BEFORE_THE_END: Duration = Duration::from_secs(2);
 
 /// The part of a resource that a watch covers. Changes outside the scope do not wake the watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// All of it.
+    /// The whole resource.
     All,
     /// One namespace.
     Namespace(Str),
@@ -47,7 +47,7 @@ pub enum Scope {
         /// Its name.
         name: Str,
     },
-    /// Objects whose selectable field number `field` has this value. Worth it if the field is indexed.
+    /// Objects whose selectable field at index `field` has this value. Useful if the field is indexed.
     Field {
         /// Position in [`super::Decoded::fields`].
         field: usize,
@@ -59,36 +59,38 @@ pub enum Scope {
 /// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// With the changes after this revision.
+    /// Starts with the changes after this revision.
     After(Revision),
-    /// With the changes after now (sendInitialEvents=false without a resourceVersion).
+    /// Starts with future changes (sendInitialEvents=false without a resourceVersion).
     Now,
-    /// With all selected objects as ADDED in key order, as a read at this would find them, then the changes since.
+    /// Starts with ADDED events, in key order, for all selected objects that this read would return, followed by later
+    /// changes.
     Initial(ReadAt),
 }
 
 /// Options for a watch.
 #[derive(Clone)]
 pub struct WatchOptions {
-    /// Which part of the resource.
+    /// The part of the resource to watch.
     pub scope: Scope,
-    /// Which objects in it; the scope need not be checked again.
+    /// The filter for objects in the scope. It need not recheck the scope.
     pub filter: Arc<dyn Filter>,
     /// Whether to send bookmarks.
     pub bookmarks: bool,
     /// Whether a bookmark marks the end of the initial events (watch-list).
     pub initial_events_end: bool,
-    /// When the watch ends by itself.
+    /// The watch timeout.
     pub timeout: Option<Duration>,
 }
 
 /// The reason a watch ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchEnd {
-    /// It was too slow and fell out of the window (upstream closes the connection; the next watch may be 410).
+    /// The watcher was too slow and fell out of the window (upstream closes the connection; the next watch may get a
+    /// 410).
     #[error("too slow: the next event is no longer there")]
     Lagged,
-    /// The cache had to be filled anew (upstream closes the connection; a watch from before then is 410).
+    /// The cache had to relist (upstream closes the connection; a watch from an earlier revision gets a 410).
     #[error("the watch cache was filled anew")]
     Relisted,
     /// The resource is gone or the server is stopping.
@@ -98,35 +100,35 @@ pub enum WatchEnd {
 
 /// A stream of events. It ends with `None` after its timeout, or after one error.
 ///
-/// Costs a few hundred bytes while it waits: events are shared, and read only when asked for.
+/// An idle watcher costs a few hundred bytes, since events are shared and read on demand.
 pub struct Watcher {
     cache: Arc<Cache>,
     filter: Arc<dyn Filter>,
     seat: Seat,
-    /// Changes up to here are not to be told (again).
+    /// The revision up to which changes are skipped or already delivered.
     after: Revision,
     initial: Option<Box<Initial>>,
     batch: VecDeque<Arc<Change>>,
     bookmarks: bool,
     bookmark_due: bool,
     deadline: Option<Instant>,
-    /// Sleeps until the next bookmark or the deadline; `None` if neither is wanted.
+    /// The timer for the next bookmark or the deadline, or `None` if there is neither.
     timer: Option<Pin<Box<Sleep>>>,
     ended: bool,
 }
 
-/// The initial state that is still to be told.
+/// The initial state that remains to be sent.
 struct Initial {
     snapshot: Snapshot,
     entries: VecDeque<Arc<Object>>,
-    /// From which key on the snapshot has not been looked at; `None`: all of it has.
+    /// The key at which to resume scanning the snapshot, or `None` when done.
     from: Option<String>,
     end_bookmark: bool,
 }
 
 impl Cache {
-    /// Opens a watch. Fails with [`CacheError::Expired`] if history since [`Start::After`] is gone; a revision still to
-    /// come is no error, the watch is silent until then.
+    /// Opens a watch. Fails with [`CacheError::Expired`] if history since [`Start::After`] is gone. A future revision
+    /// is not an error; the watch is silent until it is reached.
     pub async fn watch(self: &Arc<Self>, start: Start, options: WatchOptions) -> Result<Watcher, CacheError> {
         let scope = self.window_scope(options.scope);
         let (snapshot, after, seat) = self.take_seat(start, scope).await?;
@@ -172,7 +174,7 @@ impl Cache {
             match self.shared.window.join(scope.clone(), after) {
                 Ok(seat) => return Ok((snapshot, after, seat)),
                 Err(Revision::MAX) => return Err(CacheError::Stopped),
-                // The cache was filled anew after the read, which then is done again.
+                // The cache relisted after the read, so retry.
                 Err(_) if !matches!(start, Start::After(_)) && tries < RETRIES => tries += 1,
                 Err(oldest) => return Err(CacheError::Expired { asked: after, oldest }),
             }
@@ -194,7 +196,7 @@ impl Cache {
 }
 
 impl Watcher {
-    /// The next event; `None` at the end.
+    /// Returns the next event, or `None` at the end.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, WatchEnd>> {
         std::future::poll_fn(|cx| self.poll_event(cx)).await
     }
@@ -229,12 +231,12 @@ impl Watcher {
                 }
             }
         }
-        // Much that is not selected: let others run, then go on.
+        // Yield to other tasks after a long run without matches.
         cx.waker().wake_by_ref();
         Poll::Pending
     }
 
-    /// The next of the initial events. Takes one batch of entries at most: `None` does not mean there are no more.
+    /// Returns the next initial event. Scans at most one batch, so `None` does not mean there are no more.
     fn next_initial(&mut self) -> Option<WatchEvent> {
         let initial = self.initial.as_mut()?;
         if initial.entries.is_empty() {
@@ -253,14 +255,14 @@ impl Watcher {
         bookmark
     }
 
-    /// How the change looks to this watch.
+    /// Converts a change to this watch's event, if any.
     fn event(&mut self, change: Arc<Change>) -> Option<WatchEvent> {
         if change.revision <= self.after {
             return None;
         }
         self.after = change.revision;
         let (kind, object) = match &self.seat.log.scope {
-            // The log has both what enters the field's value and what leaves it.
+            // The log includes changes both to and from the field value.
             window::Scope::Field(field, value) => change
                 .seen_by(|object| object.fields().get(*field) == Some(value.as_str()) && self.filter.matches(object)),
             _ => change.seen_by(|object| self.filter.matches(object)),
@@ -269,7 +271,7 @@ impl Watcher {
     }
 
     fn read_more(&mut self, cx: &mut Context<'_>) -> More {
-        // What is complete now; a log read after this that has no more has told all of it.
+        // Read the revision first: if the log then has nothing more, everything up to it was delivered.
         let complete = self.bookmark_due.then(|| self.cache.revision());
         match self.seat.read(BATCH, &mut self.batch) {
             Found::Read(0) => {}
@@ -297,7 +299,7 @@ impl Watcher {
         }
     }
 
-    /// Whether the deadline has passed; notes that a bookmark is due.
+    /// Returns whether the deadline has passed, and flags a bookmark when one is due.
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> bool {
         while let Some(timer) = &mut self.timer {
             if timer.as_mut().poll(cx).is_pending() {
@@ -316,7 +318,7 @@ impl Watcher {
         let now = Instant::now();
         let bookmark = self.bookmarks.then(|| {
             let every = self.cache.shared.options.bookmark_every;
-            // Spread, so that watches opened together do not stay in step.
+            // Add jitter so that watches opened together do not stay synchronized.
             let spread = every.mul_f64((RandomState::new().hash_one(now) % 1024) as f64 / 4096.0);
             let last = self.deadline.and_then(|d| d.checked_sub(BEFORE_THE_END)).filter(|last| *last > now);
             last.map_or(now + every + spread, |last| last.min(now + every + spread))
@@ -329,7 +331,7 @@ impl Watcher {
     }
 }
 
-/// What reading on brought.
+/// The result of reading more changes.
 enum More {
     Changes,
     Event(WatchEvent),
@@ -338,7 +340,7 @@ enum More {
 }
 
 impl Initial {
-    /// Takes all selected objects, if an index knows them.
+    /// Loads all selected objects from an index, if one applies.
     fn take_indexed(&mut self, scope: &window::Scope, filter: &dyn Filter) -> bool {
         let mut terms = filter.terms();
         let prefix = match scope {
@@ -381,7 +383,7 @@ impl Initial {
     }
 }
 
-/// Takes the selected of the next batch of objects; answers the last key if there may be more.
+/// Collects the selected objects of the next batch. Returns the last key if there may be more.
 fn take<'a>(
     objects: impl Iterator<Item = (&'a Arc<str>, Option<&'a Arc<Object>>)>,
     filter: &dyn Filter,

@@ -1,8 +1,8 @@
 //! The window: recent changes in order, shared by all watchers.
 //!
-//! A watcher holds a position, not a queue. Those that watch one key, one namespace or one value of an indexed field read
-//! from a side log of just these changes, so that other changes neither wake them nor make them fall behind. A side log
-//! exists while somebody reads it.
+//! A watcher holds a position, not a queue. Watchers of one key, namespace or indexed field value read a side log of
+//! only those changes, so other changes neither wake them nor make them fall behind. A side log exists only while it
+//! has readers.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -21,19 +21,19 @@ use super::{
 };
 use crate::Revision;
 
-/// So many of the newest changes keep their encoded frames …
+/// The number of recent changes that keep their encoded frames.
 const HOT: usize = 256;
-/// … as long as the frames do not take more bytes than this (in one form).
+/// The size limit for those frames, in bytes per form.
 const HOT_BYTES: usize = 4 << 20;
 
 /// Limits on the history that the window retains.
 #[derive(Clone, Copy, Debug)]
 pub struct WindowLimits {
-    /// Always so many changes, however old (but never more than `max_bytes` of them, save the last).
+    /// The number of changes kept regardless of age (still subject to `max_bytes`, except for the last).
     pub min_changes: usize,
-    /// Never more changes.
+    /// The maximum number of changes.
     pub max_changes: usize,
-    /// Never more bytes of objects that only the window keeps alive.
+    /// The maximum size of objects retained only by the window, in bytes.
     pub max_bytes: usize,
     /// Changes beyond `min_changes` are dropped at this age.
     pub max_age: Duration,
@@ -62,7 +62,7 @@ pub(super) enum Scope {
 }
 
 impl Scope {
-    /// Whether an entry belongs to it.
+    /// Returns whether an entry is in this scope.
     pub(super) fn admits(&self, key: &str, entry: Option<&CacheEntry>) -> bool {
         match self {
             Scope::All => true,
@@ -79,40 +79,40 @@ impl Scope {
     }
 }
 
-/// The key up to and with its last `/`.
+/// Returns the key up to and including its last `/`.
 fn parent_of(key: &str) -> &str {
     &key[..key.rfind('/').map_or(0, |i| i + 1)]
 }
 
-/// Changes of one scope, and who waits for more.
+/// The changes of one scope and the tasks waiting for more.
 pub(super) struct Log {
     pub(super) scope: Scope,
     changes: RwLock<Changes>,
     pub(super) waiters: WaitList,
-    /// Watchers that read it; changed only under the window's lock.
+    /// The number of watchers reading this log. Modified only under the window's lock.
     users: AtomicUsize,
 }
 
-/// Positions start here, so that a log can also be completed at its beginning.
+/// The initial position, high enough that a log can be backfilled.
 const FIRST_POSITION: u64 = 1 << 48;
 
 struct Changes {
     list: VecDeque<Arc<Change>>,
-    /// The position of the first in `list`.
+    /// The position of the first change in `list`.
     first: u64,
-    /// All changes after this revision are here, as far as the window has them.
+    /// The revision after which this log has every change still in the window.
     since: Revision,
-    /// Nothing more will come: the window was started anew.
+    /// Whether a window reset has ended this log.
     ended: bool,
 }
 
-/// What a watcher finds at its position.
+/// The result of reading at a watcher's position.
 pub(super) enum Found {
-    /// So many changes were read (0: wait).
+    /// The number of changes read. 0 means the watcher must wait.
     Read(usize),
     /// The position has fallen out of the window.
     Behind,
-    /// The window was started anew.
+    /// The window was reset.
     Ended,
 }
 
@@ -122,7 +122,7 @@ impl Log {
         Log { scope, changes: RwLock::new(changes), waiters: WaitList::default(), users: AtomicUsize::new(0) }
     }
 
-    /// Reads up to `limit` changes from `position` on, which moves along.
+    /// Reads up to `limit` changes from `position` and advances it.
     fn read(&self, position: &mut u64, limit: usize, into: &mut VecDeque<Arc<Change>>) -> Found {
         let changes = self.changes.read();
         if *position < changes.first {
@@ -136,16 +136,16 @@ impl Log {
         if read == 0 && changes.ended { Found::Ended } else { Found::Read(read) }
     }
 
-    /// The position of the first change after `revision`.
+    /// Returns the position of the first change after `revision`.
     fn position_after(&self, revision: Revision) -> u64 {
         let changes = self.changes.read();
         changes.first + changes.list.partition_point(|c| c.revision <= revision) as u64
     }
 
-    /// Completes a side log with what `main` has after `revision`.
+    /// Backfills a side log with the changes in `main` after `revision`.
     fn complete(&self, main: &Changes, revision: Revision) {
         let mut changes = self.changes.write();
-        // What comes after the newest is appended when it comes.
+        // Later changes are appended as they arrive.
         let revision = main.list.back().map_or(main.since, |newest| newest.revision).min(revision);
         if revision >= changes.since {
             return;
@@ -180,17 +180,17 @@ impl Log {
     }
 }
 
-/// The logs that exist now.
+/// The currently active logs.
 struct Logs {
     main: Arc<Log>,
     by_parent: HashMap<Arc<str>, Arc<Log>>,
     by_key: HashMap<Arc<str>, Arc<Log>>,
     by_field: HashMap<usize, HashMap<Str, Arc<Log>>>,
-    /// All changes after this revision are here.
+    /// The revision after which all changes are retained.
     floor: Revision,
-    /// [`Change::weight`] of all in `main`.
+    /// The total [`Change::weight`] of `main`.
     weight: usize,
-    /// How many of the newest keep their frames, and how large these are.
+    /// The number of recent changes that keep their frames, and the size of those frames.
     hot: usize,
     hot_bytes: usize,
 }
@@ -252,7 +252,7 @@ impl Logs {
         std::iter::once(&self.main).chain(self.by_parent.values()).chain(self.by_key.values()).chain(fields)
     }
 
-    /// The side logs that a change belongs to; one may come twice in a row.
+    /// Visits the side logs that a change belongs to. A log may be visited twice in a row.
     fn each_side_log(&self, change: &Change, mut visit: impl FnMut(&Arc<Log>)) {
         self.by_parent.get(parent_of(&change.key)).into_iter().for_each(&mut visit);
         self.by_key.get(&change.key).into_iter().for_each(&mut visit);
@@ -275,7 +275,7 @@ impl Seat {
         self.log.read(&mut self.position, limit, into)
     }
 
-    /// Reads; if there is nothing the task is woken at the next change.
+    /// Reads changes. If there are none, the task is woken by the next one.
     pub(super) fn read_or_wait(
         &mut self,
         limit: usize,
@@ -283,7 +283,7 @@ impl Seat {
         cx: &mut Context<'_>,
     ) -> Found {
         self.log.waiters.register(self.slot, cx.waker());
-        // After registering: what came before it woke nobody.
+        // Read after registering, since earlier changes did not wake this task.
         self.read(limit, into)
     }
 }
@@ -294,7 +294,7 @@ pub(super) struct Window {
     limits: WindowLimits,
 }
 
-/// A reader's place in a log. Give it back with [`Window::leave`].
+/// A reader's position in a log. Release it with [`Window::leave`].
 pub(super) struct Seat {
     pub(super) log: Arc<Log>,
     position: u64,
@@ -306,8 +306,8 @@ impl Window {
         Window { logs: RwLock::new(Logs::new(floor)), limits }
     }
 
-    /// Appends changes, oldest first, and drops what is too old or too much. Answers the logs that have news; wake their
-    /// waiters once readers may see it.
+    /// Appends changes, oldest first, and evicts those over the age or size limits. Returns the updated logs; wake
+    /// their waiters once the changes are visible to readers.
     pub(super) fn append(&self, changes: &[Arc<Change>]) -> Vec<Arc<Log>> {
         let mut news = Vec::new();
         let mut guard = self.logs.write();
@@ -338,19 +338,19 @@ impl Window {
         }
         let dropped = changes.last().map(|newest| self.drop_excess(logs, newest.at));
         drop(guard);
-        // Freed where nobody waits for the lock.
+        // Free these outside the lock.
         drop(dropped);
         news
     }
 
-    /// Whether [`Self::age`] would drop something.
+    /// Returns whether [`Self::age`] would evict anything.
     pub(super) fn has_aged(&self, now: Instant) -> bool {
         let logs = self.logs.read();
         let main = logs.main.changes.read();
         self.excess(&main.list, logs.weight, now).is_some()
     }
 
-    /// Drops what is too old by now, though nothing new has come.
+    /// Evicts expired changes even though no new ones have arrived.
     pub(super) fn age(&self, now: Instant) {
         let mut logs = self.logs.write();
         let dropped = self.drop_excess(&mut logs, now);
@@ -362,7 +362,7 @@ impl Window {
         drop(dropped);
     }
 
-    /// Takes out what is too old or too much.
+    /// Removes changes over the age or size limits.
     fn drop_excess(&self, logs: &mut Logs, now: Instant) -> Vec<Arc<Change>> {
         let mut dropped = Vec::new();
         {
@@ -388,18 +388,18 @@ impl Window {
         dropped
     }
 
-    /// The revision of the oldest change if it has to go.
+    /// Returns the revision of the oldest change if it must be evicted.
     fn excess(&self, list: &VecDeque<Arc<Change>>, weight: usize, now: Instant) -> Option<Revision> {
         let (oldest, newest) = (list.front()?, list.back()?);
         let aged = || now.saturating_duration_since(oldest.at) > self.limits.max_age;
         let too_many = list.len() > self.limits.max_changes
             || (weight > self.limits.max_bytes && list.len() > 1)
             || (list.len() > self.limits.min_changes && aged());
-        // What the newest revision did stays together.
+        // Keep the changes of the newest revision together.
         (too_many && oldest.revision < newest.revision).then_some(oldest.revision)
     }
 
-    /// A seat after `revision` in the log of `scope`; fails with the floor if history since then is gone.
+    /// Returns a seat after `revision` in the log for `scope`. Fails with the floor if that history is gone.
     pub(super) fn join(&self, scope: Scope, revision: Revision) -> Result<Seat, Revision> {
         let mut logs = self.logs.write();
         if revision < logs.floor {
@@ -421,7 +421,7 @@ impl Window {
         Ok(Seat { log, position, slot })
     }
 
-    /// Gives a seat back; the last reader of a side log takes it along.
+    /// Releases a seat. A side log is removed when its last reader leaves.
     pub(super) fn leave(&self, seat: &Seat) {
         seat.log.waiters.leave(seat.slot);
         let mut logs = self.logs.write();
@@ -432,7 +432,7 @@ impl Window {
         }
     }
 
-    /// How many readers a change of this entry would reach.
+    /// Returns the number of readers that a change to this entry would reach.
     pub(super) fn readers(&self, key: &str, entry: Option<&CacheEntry>) -> usize {
         let logs = self.logs.read();
         let users = |log: Option<&Arc<Log>>| log.map_or(0, |log| log.users.load(Ordering::Relaxed));
@@ -446,7 +446,7 @@ impl Window {
             + fields.sum::<usize>()
     }
 
-    /// Starts anew after `floor`: all readers find their log ended. Wake the answered logs.
+    /// Restarts the window after `floor`, ending all logs. The caller must wake the returned logs.
     pub(super) fn reset(&self, floor: Revision) -> Vec<Arc<Log>> {
         let mut logs = self.logs.write();
         let old = std::mem::replace(&mut *logs, Logs::new(floor));
@@ -454,12 +454,12 @@ impl Window {
         old.all().cloned().collect()
     }
 
-    /// All changes after this revision are in the window.
+    /// Returns the revision after which all changes are in the window.
     pub(super) fn floor(&self) -> Revision {
         self.logs.read().floor
     }
 
-    /// The changes after `after` up to `upto`, newest first; `None` if some are gone.
+    /// Returns the changes after `after` up to `upto`, newest first, or `None` if some were evicted.
     pub(super) fn backwards(&self, after: Revision, upto: Revision) -> Option<Vec<Arc<Change>>> {
         let logs = self.logs.read();
         if after < logs.floor {
@@ -470,7 +470,7 @@ impl Window {
         Some(newest_first.skip_while(|c| c.revision > upto).take_while(|c| c.revision > after).cloned().collect())
     }
 
-    /// Changes and bytes held, and the age of the oldest.
+    /// Returns the number of changes, the bytes retained, and the age of the oldest change.
     pub(super) fn size(&self, now: Instant) -> (usize, usize, Duration) {
         let logs = self.logs.read();
         let main = logs.main.changes.read();
@@ -478,7 +478,7 @@ impl Window {
         (main.list.len(), logs.weight, age)
     }
 
-    /// How many logs there are.
+    /// Returns the number of logs.
     #[cfg(all(test, not(feature = "shuttle")))]
     pub(super) fn logs(&self) -> usize {
         self.logs.read().all().count()

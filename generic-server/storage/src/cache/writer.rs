@@ -21,41 +21,41 @@ use super::{
 };
 use crate::{Error, Event, KeyValue, Revision, Sink};
 
-/// So many tasks are woken on the store's own thread.
+/// The maximum number of tasks woken on the store's own thread.
 const FEW: usize = if cfg!(feature = "shuttle") { 1 } else { 16 };
 
-/// Where a cache stands with its store.
+/// The state of a cache's connection to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The first list is not there yet.
+    /// The initial list has not completed.
     Starting,
     /// Fed by a watch.
     Live,
-    /// There is a snapshot, but nothing feeds it.
+    /// A snapshot exists, but receives no updates.
     Detached,
-    /// Nothing more will come.
+    /// Permanently stopped.
     Stopped,
 }
 
-/// What the cache's parts share.
+/// State shared by the cache's components.
 pub(super) struct Shared {
     pub(super) prefix: String,
     pub(super) decode: Arc<dyn Decode>,
     pub(super) options: CacheOptions,
-    /// The latest snapshot. Who sees its revision finds its changes in the window.
+    /// The latest snapshot. Its changes are in the window by the time its revision is visible.
     latest: RwLock<Snapshot>,
-    /// Its revision.
+    /// The latest snapshot's revision.
     revision: AtomicU64,
     pub(super) window: Window,
-    /// Told when `latest` has moved; only reads that wait for a revision listen.
+    /// Notified when `latest` advances. Only reads waiting for a revision listen.
     pub(super) fresh: Notify,
     pub(super) phase: watch::Sender<Phase>,
     pub(super) forms: FormBudget,
     pub(super) counters: Counters,
-    /// Logs with news for many.
+    /// Updated logs awaiting a bulk wakeup.
     to_wake: Mutex<Vec<Arc<Log>>>,
     many: Notify,
-    /// Held while publishing. The number tells the feed in charge from those that were replaced.
+    /// The lock held while publishing. The number distinguishes the current feed from replaced ones.
     writer: Mutex<u64>,
 }
 
@@ -79,7 +79,7 @@ impl Shared {
         }
     }
 
-    /// Puts a newly listed state in place and ends all watchers: they cannot know what happened in between.
+    /// Installs a newly listed state and ends all watchers, since they cannot know what happened in between.
     pub(super) fn replace(&self, snapshot: Snapshot) {
         let mut feed = self.writer.lock();
         if *self.phase.borrow() == Phase::Stopped {
@@ -91,7 +91,7 @@ impl Shared {
         self.wake(ended);
     }
 
-    /// A feed for a new watch on the store; earlier ones are ignored from now on.
+    /// Creates a feed for a new store watch. Earlier feeds are ignored from now on.
     pub(super) fn feed(self: &Arc<Self>) -> Arc<Feed> {
         let mut feed = self.writer.lock();
         *feed += 1;
@@ -103,12 +103,12 @@ impl Shared {
         let mut feed = self.writer.lock();
         *feed += 1;
         self.phase.send_replace(Phase::Stopped);
-        // Nobody wakes the many any more.
+        // The bulk wakeup task no longer runs.
         self.wake_now(&self.window.reset(Revision::MAX));
         self.wake_now(&std::mem::take(&mut *self.to_wake.lock()));
     }
 
-    /// Decodes a stored value; what cannot be decoded becomes an entry that says so.
+    /// Decodes a stored value. An undecodable value becomes a broken entry.
     pub(super) fn entry(
         &self,
         key: Arc<str>,
@@ -131,12 +131,12 @@ impl Shared {
         }
     }
 
-    /// [`Shared::entry`] of a key as a range read found it.
+    /// Calls [`Shared::entry`] for a result of a range read.
     pub(super) fn entry_of(&self, kv: KeyValue) -> CacheEntry {
         self.entry(kv.key, &kv.value, kv.mod_revision, kv.create_revision)
     }
 
-    /// Moves to another phase; a stopped cache stays so.
+    /// Moves to another phase, unless the cache is stopped.
     pub(super) fn enter(&self, next: Phase) {
         self.phase.send_if_modified(|phase| {
             let moves = !matches!(phase, Phase::Stopped);
@@ -147,18 +147,18 @@ impl Shared {
         });
     }
 
-    /// The latest snapshot.
+    /// Returns the latest snapshot.
     pub(super) fn latest(&self) -> Snapshot {
         self.latest.read().clone()
     }
 
-    /// The latest snapshot's revision; quicker than [`Shared::latest`], and leaves the writer alone with its tree.
+    /// Returns the latest snapshot's revision. Faster than [`Shared::latest`], and does not share the writer's tree.
     pub(super) fn revision(&self) -> Revision {
         self.revision.load(Ordering::SeqCst)
     }
 
     fn apply(&self, events: &[Event]) {
-        // A feed that starts where a list ended may repeat what the list had.
+        // A feed that starts where a list ended may repeat changes already in the list.
         let known = self.revision();
         let events = &events[events.partition_point(|event| event.revision <= known)..];
         let Some(newest) = events.last().map(|event| event.revision) else { return };
@@ -166,7 +166,7 @@ impl Shared {
         let now = Instant::now();
         let (mut changes, mut lost) = (Vec::with_capacity(events.len()), false);
         let mut latest = self.latest.write();
-        // In place, unless somebody still reads the tree: then what is touched is copied.
+        // Update in place, or copy on write if a reader still holds the tree.
         let tree = latest.advance(newest);
         for (event, (key, current)) in events.iter().zip(entries) {
             let previous = tree.set(&key, current.clone());
@@ -175,7 +175,7 @@ impl Shared {
                 changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
             }
         }
-        // Nobody can be shown what is gone that could not be read: whoever knew it from before must list anew.
+        // Deleting an unreadable object cannot produce an event, so watchers that knew it must relist.
         let news = if lost { self.window.reset(newest) } else { self.window.append(&changes) };
         self.revision.store(newest, Ordering::SeqCst);
         drop(latest);
@@ -184,7 +184,7 @@ impl Shared {
         self.wake(news);
     }
 
-    /// The entries that the events leave, each with its key as it is held already, so that versions share one copy.
+    /// Decodes the events into entries, reusing existing keys so that versions share one copy.
     fn decode_all(&self, events: &[Event]) -> Vec<(Arc<str>, Option<CacheEntry>)> {
         let keys: Vec<Arc<str>> = {
             let latest = self.latest.read();
@@ -206,7 +206,8 @@ impl Shared {
         self.fresh.notify_waiters();
     }
 
-    /// Wakes who waits for these logs: a few at once, many by [`Shared::wake_many`], for the store is waiting.
+    /// Wakes the waiters of these logs: inline if there are few, otherwise through [`Shared::wake_many`], because the
+    /// store is blocked.
     fn wake(&self, logs: Vec<Arc<Log>>) {
         let waiting: usize = logs.iter().map(|log| log.waiters.waiting()).sum();
         if waiting <= FEW {
@@ -223,7 +224,7 @@ impl Shared {
         self.many.notify_one();
     }
 
-    /// Waits until there is news for many and wakes them, apart from the store's thread; answers how many.
+    /// Waits for a bulk wakeup and performs it off the store's thread. Returns the number of tasks woken.
     pub(super) async fn wake_many(&self) -> usize {
         self.many.notified().await;
         let logs = std::mem::take(&mut *self.to_wake.lock());
@@ -237,7 +238,7 @@ impl Shared {
     }
 }
 
-/// What one watch on the store feeds.
+/// The sink of one store watch.
 pub(super) struct Feed {
     number: u64,
     shared: Arc<Shared>,
@@ -245,7 +246,7 @@ pub(super) struct Feed {
 }
 
 impl Feed {
-    /// Waits until the watch has ended, and tells why.
+    /// Waits until the watch ends and returns the reason.
     pub(super) async fn closed(&self) -> Error {
         let mut closed = self.closed.subscribe();
         let error = closed.wait_for(Option::is_some).await.map(|error| error.clone());

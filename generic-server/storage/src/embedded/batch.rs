@@ -13,41 +13,41 @@ use super::{
 };
 use crate::{Error, Event, Expect, Revision};
 
-/// A write as its caller asks for it.
+/// A write request.
 pub(crate) struct Write {
     pub(crate) key: Arc<str>,
     pub(crate) change: Change,
     pub(crate) answer: oneshot::Sender<Result<Revision, Error>>,
 }
 
-/// Writes that belong together: each a key with a value and its checksum, or with nothing, which deletes it.
+/// An atomic group of writes. Each is a key with a value and checksum, or with `None` to delete it.
 pub(crate) type Writes = Vec<(Arc<str>, Option<(Bytes, u32)>)>;
 
-/// What a write does.
+/// A write operation.
 pub(crate) enum Change {
-    /// Sets a value, and then further ones, each at the next revision.
+    /// Sets a value and then any further ones, at consecutive revisions.
     Put { value: Bytes, sum: u32, then: Vec<(Bytes, u32)>, expect: Expect, ttl: Option<Duration> },
     /// Deletes the key.
     Delete { expected: Revision },
-    /// Writes these keys, whatever is there, each at the next revision: `None` deletes one.
+    /// Writes these keys unconditionally at consecutive revisions. `None` deletes a key.
     All(Writes),
 }
 
-/// A write that is going to happen.
+/// An accepted write that is not yet committed.
 pub(crate) struct Planned {
     pub(crate) revision: Revision,
     pub(crate) entry: Entry,
-    /// `None`: nobody waits, since the key expires or the write goes with the one before it.
+    /// The reply channel, or `None` for an expiry or a write grouped with the previous one.
     pub(crate) answer: Option<oneshot::Sender<Result<Revision, Error>>>,
 }
 
-/// A write that does not find what it expects, and what is there.
+/// A write whose precondition failed, with the key's current state.
 pub(crate) struct Refused {
     pub(crate) current: Option<IndexedKey>,
     pub(crate) answer: oneshot::Sender<Result<Revision, Error>>,
 }
 
-/// A batch.
+/// A batch of accepted and rejected writes.
 #[derive(Default)]
 pub(crate) struct Batch {
     pub(crate) planned: Vec<Planned>,
@@ -55,7 +55,7 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// Decides writes in the order they came, each seeing what those before it do.
+    /// Evaluates writes in arrival order, each seeing the effects of earlier ones.
     pub(crate) fn decide(&mut self, index: &Index, now: u64, expired: &[IndexedKey], writes: Vec<Write>) {
         let mut revision = index.revision;
         let mut seen: HashMap<Arc<str>, Option<IndexedKey>> = HashMap::new();
@@ -110,8 +110,8 @@ impl Batch {
         }
     }
 
-    /// Plans writes that expect nothing, at the revisions after `revision` and at the time `now`; returns the last one. Deletes of keys that are
-    /// not there count as well, so that the caller knows which revision each write has.
+    /// Plans unconditional writes at the revisions after `revision` and at time `now`, and returns the last revision.
+    /// Deletes of missing keys also take one, so the caller knows each write's revision.
     pub(crate) fn plan_all(
         &mut self,
         index: &Index,
@@ -137,11 +137,11 @@ impl Batch {
         revision
     }
 
-    /// What the writes that happen mean to watches.
+    /// Returns the watch events for the accepted writes.
     pub(crate) fn events(&self, past: &mut Past<'_>) -> Vec<Event> {
         let event = |planned: &Planned| {
             let entry = &planned.entry;
-            // A damaged value can be overwritten and deleted.
+            // A corrupt value can still be overwritten or deleted.
             let previous = past.previous(entry).unwrap_or_else(|error| {
                 tracing::error!(%error, key = %entry.key, "the value that a write replaces cannot be read");
                 None

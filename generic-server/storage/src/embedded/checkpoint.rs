@@ -1,7 +1,7 @@
 //! Checkpoints: applies journaled writes to the database in bulk, on a dedicated thread.
 //!
-//! One durable commit takes in the entries that are pending, and drops what compaction has forgotten. Writes go on
-//! meanwhile; they wait only when both of the journal's segments are full of what the database does not yet have.
+//! One durable commit stores the pending entries and drops compacted ones. Writes continue meanwhile, and block only
+//! when both journal segments are full of data not yet in the database.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -27,35 +27,35 @@ use super::{
 };
 use crate::{Error, Revision};
 
-/// A checkpoint is due, at the latest, when this much was written to the journal: so the database has what is in one segment before the
-/// other is full.
+/// The number of journal bytes that forces a checkpoint, so that one segment reaches the database before the other
+/// fills up.
 const DUE_BYTES: usize = SEGMENT / 2;
-/// The most old records dropped at once; and while the index is locked for it.
+/// The maximum number of old records dropped at once, and per acquisition of the index lock.
 const MAX_DROPPED: usize = 8192;
 const DROPPED_AT_ONCE: usize = 256;
-/// How long to leave a database alone that failed.
+/// The backoff after a database failure.
 const BACKOFF: Duration = Duration::from_millis(100);
-/// After so many panics in a row the store ends, for it cannot be healed from within.
+/// The number of consecutive panics after which the store stops, since it cannot recover by itself.
 const MAX_PANICS: u32 = 5;
-/// How often a commit of unknown outcome is tried.
+/// The maximum number of attempts for a commit with an unknown outcome.
 const MAX_ATTEMPTS: u32 = 50;
 
-/// What is to go into the database.
+/// The changes to commit to the database.
 pub(crate) struct Checkpoint {
     pub(crate) entries: Entries,
     /// Revisions to be dropped.
     pub(crate) dropped: Vec<Revision>,
-    /// It has all revisions up to this one then.
+    /// The revision up to which the database is complete afterward.
     pub(crate) upto: Revision,
     pub(crate) oldest: Revision,
     pub(crate) floor: Revision,
 }
 
 impl Checkpoint {
-    /// Stores it durably. Returns how many bytes of records and values were dropped. May be done twice.
+    /// Commits the checkpoint durably. Returns the bytes of records and values dropped. Idempotent.
     pub(crate) fn store(&self, database: &Database) -> Result<u64, Error> {
         let mut write = database.begin_write().map_err(failed)?;
-        // So that opening the store after a crash needs no walk through the file.
+        // This avoids a full file scan when opening the store after a crash.
         write.set_quick_repair(true);
         write.set_durability(Durability::Immediate).map_err(failed)?;
         let mut freed = 0;
@@ -88,10 +88,10 @@ impl Checkpoint {
         Ok(freed)
     }
 
-    /// Stores it in the open database, and forgets it in memory. After a failure the database is opened anew: it takes
-    /// no more otherwise.
+    /// Commits the checkpoint to the open database and drops it from memory. Reopens the database after a failure,
+    /// since it would otherwise reject further writes.
     fn settle(self, shared: &Shared) -> Result<u64, Error> {
-        // The journal is written over once the database has what it holds: this database, also after a loss of power.
+        // The journal is overwritten once checkpointed, so this file must still be the database after a power loss.
         shared.folder.sync()?;
         if shared.engine().is_none() {
             shared.reopen()?;
@@ -103,7 +103,7 @@ impl Checkpoint {
         };
         match stored {
             Ok(freed) => {
-                // Freed outside of the lock.
+                // Free these outside the lock.
                 let entries = shared.pending_mut().settled();
                 shared.set_applied(self.upto);
                 drop((entries, self.entries));
@@ -111,7 +111,7 @@ impl Checkpoint {
             }
             Err(error) => {
                 tracing::error!(%error, "the database could not take what the journal holds; it is opened anew");
-                // Tells why it fails by itself.
+                // This reports its own failures.
                 let _ = shared.reopen();
                 Err(error)
             }
@@ -132,7 +132,7 @@ fn insert_value(
 }
 
 enum Task {
-    /// To bring it into the database, and then to tell those who want the database as it is then.
+    /// Commits the checkpoint, then notifies those waiting for a frozen view of the database.
     Settle(Checkpoint, Vec<Freeze>),
     Adopt(Copied),
 }
@@ -161,38 +161,38 @@ impl Task {
         }
     }
 
-    /// Acts; after a panic the database is opened anew, for what it was at is not known.
+    /// Runs the task. Reopens the database after a panic, since its state is unknown.
     fn act_safely(self, shared: &Shared) -> Done {
         catch_unwind(AssertUnwindSafe(|| self.act(shared))).unwrap_or_else(|panic| {
             let why = panic_text(&*panic).unwrap_or("of an unknown kind");
             let error = Error::Unavailable(format!("the thread that writes the database panicked: {why}"));
             tracing::error!(%error, "the database is opened anew");
-            // It tells why it fails by itself, and is tried again before the next checkpoint.
+            // This reports its own failures and is retried before the next checkpoint.
             let _ = sound(DATABASE, || shared.reopen());
             Done::Panicked(error)
         })
     }
 }
 
-/// The thread, as the writer has it.
+/// The writer's handle to the checkpoint thread.
 pub(crate) struct Checkpoints {
     tasks: Option<mpsc::Sender<Task>>,
     done: mpsc::Receiver<Done>,
     thread: Option<JoinHandle<()>>,
     busy: bool,
-    /// How long after a write one is due; and when the next is.
+    /// The delay from a write to its checkpoint, and when the next one is due.
     after: Duration,
     due_at: Option<Instant>,
-    /// The database failed: leave it alone until then.
+    /// The end of the backoff after a database failure.
     retry_at: Option<Instant>,
-    /// Records that memory has forgotten and the database has not; and whether the task at hand drops them.
+    /// Records dropped from memory but not from the database, and whether the current task drops them.
     unswept: Vec<Revision>,
     sweeping: bool,
-    /// A copy is being made; nothing may be dropped meanwhile, or the copy would keep it.
+    /// Whether a copy is in progress. Nothing may be dropped meanwhile, or the copy would keep it.
     copying: bool,
     /// A finished copy.
     copied: Option<Copied>,
-    /// How many tasks in a row have panicked.
+    /// The number of consecutive tasks that panicked.
     panics: u32,
 }
 
@@ -203,7 +203,7 @@ impl Checkpoints {
         let (shared, after) = (shared.clone(), shared.options.checkpoint_after);
         let work = move || {
             for task in taken {
-                // The writer may have ended, and then nobody waits.
+                // The writer may have exited, leaving no receiver.
                 let _ = tell.send(task.act_safely(&shared));
                 let _ = shared.queue.push_now(Request::Checked);
             }
@@ -226,29 +226,29 @@ impl Checkpoints {
         })
     }
 
-    /// A copy is being made.
+    /// Marks a copy as in progress.
     pub(crate) fn copy_begins(&mut self) {
         self.copying = true;
     }
 
-    /// A copy was made (to be adopted next), or not.
+    /// Records the end of a copy. A successful one is adopted next.
     pub(crate) fn copy_ended(&mut self, copied: Option<Copied>) {
         self.copying = copied.is_some();
         self.copied = copied;
     }
 
-    /// Something was written: it is due in a while.
+    /// Schedules a checkpoint after a write.
     pub(crate) fn expect(&mut self) {
         if self.due_at.is_none() {
             self.due_at = Some(Instant::now() + self.after);
         }
     }
 
-    /// Ends the thread, which finishes what it is at.
+    /// Stops the thread once it finishes its current task.
     pub(crate) fn end(&mut self) {
         drop(self.tasks.take());
         if let Some(thread) = self.thread.take() {
-            // If it panicked, that was told.
+            // Any panic has already been reported.
             let _ = thread.join();
         }
     }
@@ -260,7 +260,7 @@ impl Checkpoints {
     fn take(&mut self, done: Done) -> Result<u64, Error> {
         self.busy = false;
         if !matches!(done, Done::Settled(_)) {
-            // If a copy was what it was at, the next one is made anew.
+            // If the task was adopting a copy, the next copy starts from scratch.
             self.copying = self.copied.is_some();
         }
         self.panics = if let Done::Panicked(_) = done { self.panics + 1 } else { 0 };
@@ -280,33 +280,33 @@ impl Checkpoints {
         taken
     }
 
-    /// Why the store cannot go on.
+    /// Returns the fatal error, if the store cannot continue.
     pub(crate) fn fatal(&self) -> Option<Error> {
         (self.panics >= MAX_PANICS).then(|| Error::Unavailable("the database panics again and again".into()))
     }
 
-    /// Whether it is at work, or a copy is being made.
+    /// Returns whether neither a task nor a copy is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         !self.busy && !self.copying
     }
 
-    /// When it next wants to be looked at; `garbage`: memory has something to drop.
+    /// Returns when work is next due. `garbage` is whether memory has records to drop.
     pub(crate) fn next(&self, garbage: bool) -> Option<Instant> {
         if self.busy {
             return None;
         }
         let sweep = (garbage || !self.unswept.is_empty()) && !self.copying;
         let now = (self.copied.is_some() || sweep).then(Instant::now);
-        // What failed is tried again, not before its time.
+        // Retry a failure only after the backoff.
         now.or(self.due_at).map(|due| self.retry_at.map_or(due, |retry| due.max(retry)))
     }
 }
 
 impl Writer {
-    /// Starts what the database is due, and takes note of what has become of the last.
+    /// Starts any database task that is due, and handles the result of the last one.
     pub(crate) fn check_database(&mut self) {
         if let Ok(done) = self.checkpoints.done.try_recv() {
-            // A failure is told by the store's health, and it is tried again.
+            // A failure is reported through the store's health and retried.
             let _ = self.note(done);
         }
         let garbage = self.shared.index().has_garbage();
@@ -325,7 +325,7 @@ impl Writer {
         }
     }
 
-    /// Brings all that was answered into the database, and waits for it.
+    /// Checkpoints all acknowledged writes and waits for completion.
     pub(crate) fn settle_all(&mut self) -> Result<(), Error> {
         while self.checkpoints.busy || self.shared.applied() < self.shared.index().revision {
             self.wait_for_checkpoint()?;
@@ -333,7 +333,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Like [`Self::settle_all`], and leaves nothing to be done at the next start.
+    /// Like [`Self::settle_all`], but also leaves no work for the next startup.
     pub(crate) fn settle_last(&mut self) -> Result<(), Error> {
         self.settle_all()?;
         if self.checkpoints.due_at.is_some() || !self.checkpoints.unswept.is_empty() || self.shared.options.relaxed {
@@ -342,7 +342,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Waits until the database has taken in something; not while it is left alone after a failure.
+    /// Waits for one checkpoint. Fails instead during the backoff after a failure.
     pub(crate) fn wait_for_checkpoint(&mut self) -> Result<(), Error> {
         if !self.checkpoints.busy {
             if self.checkpoints.retry_at.is_some_and(|at| at > Instant::now()) {
@@ -355,10 +355,10 @@ impl Writer {
         self.note(done)
     }
 
-    /// Brings entries into the database that are not in the journal, all or none of them, once all before them is there.
+    /// Atomically commits entries that bypass the journal, once all earlier ones are in the database.
     ///
-    /// A commit of which it is not known whether it was done is done again until it is known; if that cannot be found out
-    /// the store ends, for either answer could be wrong.
+    /// A commit with an unknown outcome is retried until the outcome is known. Failing that, the store stops, since
+    /// either response could be wrong.
     pub(crate) fn commit_whole(&mut self, entries: Entries) -> Result<(), Error> {
         let upto = entries.get_max().map_or(0, |(last, _)| *last);
         let oldest = self.shared.index().oldest;

@@ -4,10 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use rustix::time::{ClockId, clock_gettime};
 
-/// Milliseconds that only rise: the wall clock as it was at start, moved on by the time since the machine was started, which
-/// goes on while it sleeps. A wall clock that jumps while the store is open changes nothing; one that was set back between
-/// two runs neither keeps keys for longer than their TTL nor makes time stand still, because the clock starts no earlier
-/// than the newest stored write.
+/// A monotonic millisecond clock: the wall clock at startup, advanced by the system's uptime, which includes suspend.
+/// Wall clock jumps have no effect while the store is open. Setting the wall clock back between runs neither keeps keys
+/// beyond their TTL nor freezes time, because this clock starts no earlier than the newest stored write.
 #[derive(Debug)]
 pub(crate) struct Clock {
     start: u64,
@@ -16,7 +15,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// A clock that starts at `wall`, but not before `newest` (ms).
+    /// Creates a clock that starts at `wall`, but not before `newest` (ms).
     pub(crate) fn new(wall: SystemTime, newest: u64) -> Clock {
         Clock::with(uptime, wall, newest)
     }
@@ -26,18 +25,18 @@ impl Clock {
         Clock { start: wall.max(newest), started: uptime(), uptime }
     }
 
-    /// Now, in ms.
+    /// Returns the current time, in ms.
     pub(crate) fn now(&self) -> u64 {
         self.start + (self.uptime)().saturating_sub(self.started).as_millis() as u64
     }
 
-    /// How long until `deadline`.
+    /// Returns the time remaining until `deadline`.
     pub(crate) fn until(&self, deadline: u64) -> Duration {
         Duration::from_millis(deadline.saturating_sub(self.now()))
     }
 }
 
-/// How long ago the machine was started, with the time that it has slept.
+/// Returns the time since boot, including suspend.
 fn uptime() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
     Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec.try_into().unwrap_or(0))
@@ -63,7 +62,7 @@ mod tests {
 
     #[test]
     fn uptime_is_the_kernels_which_counts_sleep() {
-        // The first number of /proc/uptime is the clock of boot time (proc(5)), rounded down to hundredths.
+        // The first number in /proc/uptime is the boot-time clock (proc(5)), rounded down to hundredths.
         let told = || {
             let text = std::fs::read_to_string("/proc/uptime").unwrap();
             Duration::from_secs_f64(text.split_once(' ').unwrap().0.parse().unwrap())

@@ -26,7 +26,7 @@ use crate::{Error, Revision};
 
 /// The database file's name.
 pub(crate) const DATABASE: &str = "store.redb";
-/// A copy of the database that is being made; worthless after a crash.
+/// The file name of an in-progress database copy, which is useless after a crash.
 pub(crate) const COPY: &str = "store.redb.new";
 const FORMAT: &str = "FORMAT";
 const LOCK: &str = "LOCK";
@@ -34,39 +34,39 @@ const FORMAT_HEAD: &str = "kube-apiserver store, format ";
 /// The revision of an empty store, as in etcd.
 const FIRST: Revision = 1;
 
-/// A data folder that this process has for itself.
+/// A data directory held exclusively by this process.
 pub(crate) struct Folder {
     pub(crate) dir: PathBuf,
     pub(crate) files: Arc<dyn FileSystem>,
-    /// Which file has the database's name may be lost with the power: see [`Self::sync`].
+    /// Whether a power loss could undo a rename of the database file; see [`Self::sync`].
     unsynced: AtomicBool,
-    /// What was written to the database and may not be on the disk.
+    /// Database writes that may not be on disk yet.
     unsynced_database: Mutex<Arc<Unsynced>>,
-    /// Held as long as the folder is in use.
+    /// The lock held while the directory is in use.
     lock: Mutex<Option<File>>,
 }
 
-/// The numbers about a store as a whole.
+/// Store-wide metadata.
 pub(crate) struct State {
     /// The oldest revision that can be read.
     pub(crate) oldest: Revision,
-    /// Revisions up to this one may have been given out.
+    /// The highest revision that may have been issued.
     pub(crate) floor: Revision,
-    /// The tables have all revisions up to this one.
+    /// The revision up to which the tables are complete.
     pub(crate) applied: Revision,
-    /// The number that the journal's frames carry, if there is a journal.
+    /// The store ID in the journal's frames, if there is a journal.
     pub(crate) journal: Option<u64>,
 }
 
-/// What a database holds, as far as memory needs it.
+/// The in-memory state loaded from a database.
 pub(crate) struct Loaded {
     pub(crate) index: Index,
-    /// The newest write whose time is known, by the store's clock (ms).
+    /// The newest known write time, by the store's clock (ms).
     pub(crate) newest: u64,
     pub(crate) state: State,
 }
 
-/// A folder's files, open.
+/// The open files of a data directory.
 pub(crate) struct Opened {
     pub(crate) database: Database,
     pub(crate) loaded: Loaded,
@@ -74,7 +74,7 @@ pub(crate) struct Opened {
 }
 
 impl Folder {
-    /// Takes the folder, making it if it is not there. Fails with [`Error::Locked`] or [`Error::NewerFormat`].
+    /// Locks the directory, creating it if needed. Fails with [`Error::Locked`] or [`Error::NewerFormat`].
     pub(crate) fn take(dir: &Path, files: Arc<dyn FileSystem>) -> Result<Folder, Error> {
         let tell = |error: io::Error| io_failed(&error, &dir.display().to_string());
         files::make_dirs(&*files, dir)?;
@@ -90,23 +90,23 @@ impl Folder {
         Ok(Folder { dir: dir.into(), files, unsynced, unsynced_database: Mutex::default(), lock })
     }
 
-    /// Lets others have the folder.
+    /// Unlocks the directory.
     pub(crate) fn release(&self) {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 
-    /// Whether it holds a store, or once did.
+    /// Returns whether the directory holds a store, or once did.
     pub(crate) fn is_used(&self) -> Result<bool, Error> {
         Ok(self.size(DATABASE)?.unwrap_or(0) > 0 || self.read_format()?.is_some())
     }
 
-    /// Opens the folder's files; makes them in a new folder only, so that a lost file is not taken for an empty store.
-    /// What an older version made gets a journal.
+    /// Opens the directory's files. Creates them only in a new directory, so that a lost file is not mistaken for an
+    /// empty store. Adds a journal to stores from older versions.
     pub(crate) fn open(&self, cache: usize) -> Result<Opened, Error> {
         let path = self.dir.join(DATABASE);
         let format = self.read_format()?;
         let size = self.size(DATABASE)?;
-        // A copy is made anew before it is used.
+        // A copy is always recreated before use.
         let _ = self.files.remove(&self.dir.join(COPY));
         let _ = self.files.remove(&self.dir.join(KEPT));
         if size.unwrap_or(0) == 0 {
@@ -132,7 +132,7 @@ impl Folder {
         Ok(Opened { database, loaded, journal })
     }
 
-    /// Makes a journal for a database that has none; returns its number.
+    /// Creates a journal for a database that has none, and returns its ID.
     pub(crate) fn add_journal(&self, database: &Database, revision: Revision) -> Result<u64, Error> {
         journal::make(&self.dir, &*self.files)?;
         let mut number = [0; 8];
@@ -151,26 +151,26 @@ impl Folder {
         Ok(number)
     }
 
-    /// Puts a finished database file in the place of the current one. It is the database then, but a loss of power brings
-    /// the one before back until [`Self::sync`] has succeeded. After an error either of them may have the name.
+    /// Replaces the database with a finished file. Until [`Self::sync`] succeeds, a power loss restores the previous
+    /// one. After an error, either file may have the name.
     pub(crate) fn put_in_place(&self, new: &Path) -> Result<(), Error> {
         self.unsynced.store(true, Ordering::Release);
         let renamed = self.files.rename(new, &self.dir.join(DATABASE));
         renamed.map_err(|error| io_failed(&error, &new.display().to_string()))
     }
 
-    /// What was written to the database and may not be on the disk.
+    /// Returns the database writes that may not be on disk yet.
     pub(crate) fn unsynced_database(&self) -> Arc<Unsynced> {
         self.unsynced_database.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Another file is the database.
+    /// Switches write tracking to a new database file.
     pub(crate) fn set_unsynced_database(&self, unsynced: Arc<Unsynced>) {
         *self.unsynced_database.lock().unwrap_or_else(PoisonError::into_inner) = unsynced;
     }
 
-    /// Makes sure that a loss of power changes nothing about which file is the database. Nothing may be dropped that only
-    /// this one has before that.
+    /// Ensures that a power loss cannot change which file is the database. Until then, nothing may be dropped that only
+    /// this file would still have.
     pub(crate) fn sync(&self) -> Result<(), Error> {
         if self.unsynced.load(Ordering::Acquire) {
             let synced = self.files.sync_dir(&self.dir);
@@ -185,7 +185,7 @@ impl Folder {
         self.files.len(&path).map_err(|error| io_failed(&error, &path.display().to_string()))
     }
 
-    /// The folder's format; `None` if it has not been in use. Refuses formats that are newer than this version.
+    /// Returns the directory's format, or `None` if it was never used. Rejects formats newer than this version.
     fn read_format(&self) -> Result<Option<u32>, Error> {
         let path = self.dir.join(FORMAT);
         let read = files::read(&*self.files, &path).map_err(|error| io_failed(&error, &path.display().to_string()))?;
@@ -204,7 +204,7 @@ impl Folder {
     }
 }
 
-/// Makes an empty store in a new file.
+/// Creates an empty store in a new file.
 pub(crate) fn create_database(files: &dyn FileSystem, path: &Path, cache: usize) -> Result<Database, Error> {
     let database = make_database(files, path, cache)?;
     let mut write = database.begin_write().map_err(failed)?;
@@ -228,7 +228,7 @@ fn check_version(found: u64) -> Result<(), Error> {
     }
 }
 
-/// Reads the numbers about a store.
+/// Reads the store-wide metadata.
 pub(crate) fn read_state(read: &ReadTransaction) -> Result<State, Error> {
     sound("table state", || {
         let state = read.open_table(STATE).map_err(failed)?;
@@ -243,7 +243,7 @@ pub(crate) fn read_state(read: &ReadTransaction) -> Result<State, Error> {
     })
 }
 
-/// Reads what memory needs: the state and the log, whose every record is checked on the way.
+/// Loads the state and the log into memory, verifying every record.
 pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
     let read = database.begin_read().map_err(failed)?;
     let state = read_state(&read)?;
@@ -254,7 +254,7 @@ pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
         for entry in log.iter().map_err(|error| in_table("log", error))? {
             let (revision, bytes) = entry.map_err(|error| in_table("log", error))?;
             let record = Record::decode(revision.value(), bytes.value())?;
-            // The checksum does not tell all revisions apart.
+            // The checksum does not distinguish all revisions.
             let newest = if loaded.state.journal.is_some() { loaded.state.applied } else { Revision::MAX };
             if revision.value() <= last || revision.value() > newest {
                 return Err(Error::Corrupt(format!("table log: the record of revision {last} or the next is damaged")));
@@ -272,14 +272,14 @@ pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
 }
 
 impl Loaded {
-    /// Takes in the next revision.
+    /// Applies the next revision.
     pub(crate) fn take(&mut self, revision: Revision, record: &Record<'_>, key: Arc<str>) {
         self.newest = self.newest.max(record.written).max(record.lifetime.map_or(0, |lifetime| lifetime.written));
         self.index.apply(revision, record, key);
     }
 }
 
-/// Tells a failure to read a table, naming it.
+/// Converts a table read error, adding the table's name.
 pub(crate) fn in_table(table: &str, error: impl Into<redb::Error>) -> Error {
     match failed(error) {
         Error::Corrupt(message) => Error::Corrupt(format!("table {table}: {message}")),

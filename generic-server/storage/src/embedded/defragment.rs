@@ -23,16 +23,16 @@ use crate::{Error, Revision};
 
 /// Records copied in one transaction.
 const CHUNK: usize = 1000;
-/// How many revisions behind a copy may be for the writer to do the rest.
+/// The maximum lag, in revisions, at which the writer finishes a copy.
 const CLOSE: Revision = 500;
-/// A file is copied when it takes more than this many times what it holds, and this many bytes more.
+/// A file is copied when its size exceeds this multiple of its contents plus a fixed number of bytes.
 const WASTE: u64 = 3;
 const WASTE_BYTES: u64 = 32 << 20;
 
 /// A finished copy.
 pub(crate) struct Copied {
     path: PathBuf,
-    /// It has all revisions up to this one.
+    /// The revision up to which the copy is complete.
     upto: Revision,
 }
 
@@ -58,8 +58,8 @@ fn copy_state(read: &ReadTransaction, copy: &Database) -> Result<(), Error> {
     write.commit().map_err(failed)
 }
 
-/// Copies the records after a revision, each checked, as long as there is room; returns the last one copied (or what was
-/// given).
+/// Verifies and copies the records after a revision while disk space lasts. Returns the last revision copied, or the
+/// given one if there were none.
 fn copy_after(
     read: &ReadTransaction,
     copy: &Database,
@@ -97,7 +97,7 @@ fn copy_after(
     Ok(upto)
 }
 
-/// Makes a copy of the database that is only a little behind.
+/// Copies the database until the copy has nearly caught up.
 fn copy_closely(shared: &Shared) -> Result<Copied, Error> {
     let Folder { dir, files, .. } = &shared.folder;
     let path = dir.join(COPY);
@@ -115,10 +115,10 @@ fn copy_closely(shared: &Shared) -> Result<Copied, Error> {
 }
 
 impl Copied {
-    /// Brings the copy up to date and puts it in the database's place. Nothing else may write to the database meanwhile.
+    /// Brings the copy up to date and replaces the database with it. Nothing else may write to the database meanwhile.
     ///
-    /// An error says that the database is not well: it could not be opened again, or which file it is may be lost with the
-    /// power. That the copy could not be used is none.
+    /// An error means the database is unhealthy: it could not be reopened, or the rename may not survive a power loss.
+    /// An unusable copy is not an error.
     pub(crate) fn adopt(self, shared: &Shared) -> Result<(), Error> {
         match self.take_over(shared) {
             Ok(()) => shared.troubles.clear(Part::Copy),
@@ -147,7 +147,7 @@ fn give_up(shared: &Shared, error: &Error) {
     let _ = shared.folder.files.remove(&shared.folder.dir.join(COPY));
 }
 
-/// Makes a copy on a thread of its own, whose panic is an error like any other.
+/// Copies the database on its dedicated thread, converting a panic to an error.
 fn copy_safely(shared: &Shared) -> Result<Copied, Error> {
     catch_unwind(AssertUnwindSafe(|| copy_closely(shared))).unwrap_or_else(|panic| {
         let why = panic_text(&*panic).unwrap_or("of an unknown kind");
@@ -158,7 +158,7 @@ fn copy_safely(shared: &Shared) -> Result<Copied, Error> {
 }
 
 impl Writer {
-    /// Starts to copy the database if its file takes much more room than what it holds, and there is room for both.
+    /// Starts copying the database if its file is much larger than its contents and there is space for both.
     pub(crate) fn start_copy_if_wasteful(&mut self) {
         let stored = self.shared.index().stored;
         if !self.checkpoints.is_idle() || disk_space::on_disk(&self.shared) < WASTE * stored + WASTE_BYTES {
@@ -166,7 +166,7 @@ impl Writer {
         }
         let Folder { dir, files, .. } = &self.shared.folder;
         if let Err(error) = disk_space::check_copy(&**files, dir, stored) {
-            // Told once, until there is room again.
+            // Log only once until space is available again.
             if !std::mem::replace(&mut self.cramped, true) {
                 tracing::warn!(%error, "room in the database file cannot be given back for want of room for a copy");
             }
@@ -176,7 +176,7 @@ impl Writer {
         self.start_copy();
     }
 
-    /// Starts the copy that somebody has asked for, once nothing else is at work on the database.
+    /// Starts a requested copy once the database is idle.
     pub(crate) fn defragment_if_asked(&mut self) {
         if self.defragmenting.is_empty() || !self.checkpoints.is_idle() {
             return;
@@ -189,10 +189,10 @@ impl Writer {
         }
     }
 
-    /// Tells those who have asked for a copy what has become of it.
+    /// Sends the outcome to the callers that requested a copy.
     pub(crate) fn defragmented(&mut self, outcome: &Result<(), Error>) {
         for answer in self.defragmenting.drain(..) {
-            // Whoever asked may be gone.
+            // The caller may be gone.
             let _ = answer.send(outcome.clone());
         }
     }
@@ -200,7 +200,7 @@ impl Writer {
     fn start_copy(&mut self) {
         let shared = self.shared.clone();
         let copier = std::thread::Builder::new().name("storage-copy".into()).spawn(move || {
-            // A store that has stopped takes no copy.
+            // A stopped store does not adopt the copy.
             let _ = shared.queue.push_now(Request::Adopt(copy_safely(&shared)));
         });
         match copier {
@@ -212,7 +212,7 @@ impl Writer {
         }
     }
 
-    /// Goes on in a copy, as soon as the database is not written to.
+    /// Switches to a copy as soon as the database is not being written.
     pub(crate) fn adopt(&mut self, copied: Result<Copied, Error>) {
         if let Err(error) = &copied {
             give_up(&self.shared, error);
@@ -235,7 +235,7 @@ mod tests {
     };
     use crate::{Expect, Range, Store};
 
-    /// Puts a copy in the database's place, as the checkpoint's thread does.
+    /// Replaces the database with a copy, as the checkpoint thread does.
     fn adopt(shared: &Shared) {
         copy_closely(shared).expect("a copy").adopt(shared).expect("adopted");
     }
@@ -245,7 +245,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let store = Embedded::open(dir.path(), EmbeddedOptions::default()).expect("open");
         store.put("/a", Bytes::from_static(b"1"), Expect::Absent, None).await.expect("written");
-        // After a start the database has what the journal had.
+        // A restart moves the journal's contents into the database.
         store.close().await;
         drop(store);
         let store = Embedded::open(dir.path(), EmbeddedOptions::default()).expect("open");

@@ -14,12 +14,12 @@ use redb::{Database, StorageBackend};
 use super::{files::FileSystem, frozen::Frozen};
 use crate::Error;
 
-/// What was written to a database's file since its last sync.
+/// The ranges of a database file written since its last sync.
 ///
-/// After a sync that failed the operating system takes what it could not write for written: reads show it, and no later sync
-/// brings it to the disk. So it is written once more before the file is used again.
+/// After a failed sync, the operating system treats the unwritten data as clean: reads return it, but no later sync
+/// persists it. It is therefore rewritten before the file is used again.
 ///
-/// Who reads the file as it was at some moment is told of each write beforehand.
+/// Readers of a frozen view of the file are notified before each write.
 #[derive(Default)]
 pub(crate) struct Unsynced {
     ranges: Mutex<Vec<Range<u64>>>,
@@ -37,12 +37,12 @@ impl Unsynced {
         self.ranges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// From now on what is overwritten is kept for this reader, as long as it is there.
+    /// Preserves overwritten data for this reader until it is dropped.
     pub(crate) fn freeze(&self, frozen: &Arc<Frozen>) {
         self.frozen.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(frozen));
     }
 
-    /// A part of the file is going to be overwritten or cut off.
+    /// Notifies readers that a range is about to be overwritten or truncated.
     fn changes(&self, range: &Range<u64>) {
         let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
         frozen.retain(|frozen| frozen.upgrade().inspect(|frozen| frozen.keep(range.clone())).is_some());
@@ -52,13 +52,13 @@ impl Unsynced {
         self.ranges().push(range);
     }
 
-    /// Takes over what was written to a file that may be this one.
+    /// Takes over the unsynced ranges of a file that may be this one.
     pub(crate) fn add(&self, other: &Unsynced) {
         let more = std::mem::take(&mut *other.ranges());
         self.ranges().extend(more);
     }
 
-    /// Brings to the disk what reads of the file show.
+    /// Persists the data that reads of the file return.
     fn mend(&self, file: &dyn StorageBackend) -> io::Result<()> {
         let ranges = self.ranges().clone();
         if ranges.is_empty() {
@@ -78,7 +78,7 @@ impl Unsynced {
     }
 }
 
-/// Bytes mended at once.
+/// The number of bytes rewritten at a time.
 const MEND: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -99,7 +99,7 @@ impl StorageBackend for Tracked {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // What is written meanwhile may or may not be synced.
+        // Concurrent writes may or may not be synced.
         let before = self.1.ranges().len();
         self.0.sync_data()?;
         let mut ranges = self.1.ranges();
@@ -120,7 +120,7 @@ impl StorageBackend for Tracked {
     }
 }
 
-/// Opens a database file that is there, once what was written to it and not synced is on the disk.
+/// Opens an existing database file after persisting its unsynced writes.
 pub(crate) fn open_database(
     files: &dyn FileSystem,
     path: &Path,
@@ -135,7 +135,7 @@ pub(crate) fn open_database(
     start_engine(path, cache, unsynced, open)
 }
 
-/// Makes an empty database in a new file.
+/// Creates an empty database in a new file.
 pub(crate) fn make_database(files: &dyn FileSystem, path: &Path, cache: usize) -> Result<Database, Error> {
     start_engine(path, cache, &Arc::default(), || files.create(path))
 }
@@ -149,7 +149,7 @@ fn start_engine(
     let file = open().map_err(|error| io_failed(&error, &format!("cannot open {}", path.display())))?;
     let backend = Tracked(file, unsynced.clone());
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    // The engine trusts a file that was closed well, and may panic on one that was altered since.
+    // The engine trusts a cleanly closed file, and may panic if it was modified since.
     sound(&name, || redb::Builder::new().set_cache_size(cache).create_with_backend(backend).map_err(failed)).map_err(
         |error| match error {
             Error::Corrupt(message) if !message.starts_with(&name) => Error::Corrupt(format!("{name}: {message}")),
@@ -158,8 +158,8 @@ fn start_engine(
     )
 }
 
-/// Closes a database. What the engine cannot write then it does not need: a panic here is no other failure than the one
-/// for which the database is given up, or is told when the file is opened next.
+/// Closes a database. The engine does not need what it fails to write here: a panic either repeats the failure that
+/// caused the close, or is reported when the file is next opened.
 pub(crate) fn close(database: Option<Database>) {
     let closed = sound("store.redb", || {
         drop(database);
@@ -170,19 +170,19 @@ pub(crate) fn close(database: Option<Database>) {
     }
 }
 
-/// Runs an action on stored data; a panic of the engine in it means that `what` is damaged.
+/// Runs an action on stored data, treating an engine panic as corruption of `what`.
 pub(crate) fn sound<T>(what: &str, act: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         Err(Error::Corrupt(format!("{what}: {}", panic_text(&*panic).unwrap_or("the engine could not read it"))))
     })
 }
 
-/// What a panic says.
+/// Returns a panic's message.
 pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> Option<&str> {
     panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied())
 }
 
-/// Tells the engine's failure.
+/// Converts an engine error.
 pub(crate) fn failed(error: impl Into<redb::Error>) -> Error {
     match error.into() {
         redb::Error::Io(error) => io_failed(&error, "store.redb"),
@@ -196,7 +196,7 @@ pub(crate) fn failed(error: impl Into<redb::Error>) -> Error {
     }
 }
 
-/// Tells an I/O failure.
+/// Converts an I/O error.
 pub(crate) fn io_failed(error: &io::Error, what: &str) -> Error {
     use io::ErrorKind::{FileTooLarge, InvalidData, QuotaExceeded, StorageFull, UnexpectedEof};
     match error.kind() {

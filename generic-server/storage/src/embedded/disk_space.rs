@@ -5,18 +5,17 @@ use std::path::Path;
 use super::{Shared, files::FileSystem};
 use crate::Error;
 
-/// What a commit needs beside its values: pages on the paths to them, and the engine's own records.
+/// A commit's overhead in bytes: the pages on the paths to its values, and the engine's own records.
 const COMMIT: u64 = 1 << 20;
-/// What a copy leaves for writes.
+/// The space that a copy leaves free for writes, in bytes.
 const RESERVE: u64 = 8 << 20;
-/// How much disk a byte of a value may take while it is written.
+/// The disk space that each byte of a value may need while being written.
 const FACTOR: u64 = 3;
 
-/// Refuses with [`Error::NoSpace`] when there is hardly room for `bytes` more of values, beside what the journal holds
-/// for the database already.
+/// Fails with [`Error::NoSpace`] if space is too low for `bytes` more of values on top of the journal's pending data.
 pub(crate) fn check(shared: &Shared, bytes: u64) -> Result<(), Error> {
     let needed = COMMIT + FACTOR * (bytes + shared.memtable().bytes());
-    // A file system that cannot tell its free room is taken to have some: the write itself shows.
+    // If the file system cannot report free space, assume there is some and let the write find out.
     let Ok(free) = shared.folder.files.free(&shared.folder.dir) else { return Ok(()) };
     if free >= needed {
         return Ok(());
@@ -28,18 +27,18 @@ pub(crate) fn check(shared: &Shared, bytes: u64) -> Result<(), Error> {
     Err(Error::NoSpace(format!("{} has {free} bytes left, a write needs {needed}", shared.folder.dir.display())))
 }
 
-/// Bytes that the database file takes on the disk.
+/// Returns the database file's disk usage, in bytes.
 pub(crate) fn on_disk(shared: &Shared) -> u64 {
     shared.folder.files.used(&shared.database_path()).unwrap_or(0)
 }
 
-/// Refuses with [`Error::NoSpace`] when a new file of this size would leave hardly any room for writes.
+/// Fails with [`Error::NoSpace`] if a new file of this size would leave too little space for writes.
 pub(crate) fn check_file(files: &dyn FileSystem, dir: &Path, size: u64) -> Result<(), Error> {
     check_left(files, dir, RESERVE + size)
 }
 
-/// Refuses with [`Error::NoSpace`] when so many more bytes of records and values in a new file would leave hardly any room
-/// for writes.
+/// Fails with [`Error::NoSpace`] if this many more bytes of records and values in a new file would leave too little
+/// space for writes.
 pub(crate) fn check_copy(files: &dyn FileSystem, dir: &Path, bytes: u64) -> Result<(), Error> {
     // Pages are not full, and the engine grows a file in large steps.
     check_left(files, dir, RESERVE + bytes.saturating_mul(2))

@@ -15,38 +15,38 @@ use crate::Error;
 
 /// The file operations that a store performs.
 ///
-/// A name that [`Self::create`], [`Self::rename`], [`Self::remove`] or [`Self::make_dir`] has changed survives a power loss
-/// once [`Self::sync_dir`] has succeeded on its folder, and not before.
+/// A directory entry changed by [`Self::create`], [`Self::rename`], [`Self::remove`] or [`Self::make_dir`] survives a
+/// power loss only after [`Self::sync_dir`] succeeds on its directory.
 pub trait FileSystem: Send + Sync + 'static {
-    /// Opens a file that is there.
+    /// Opens an existing file.
     fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
 
-    /// Makes an empty file, for its owner alone. Nothing stays of one that had the name.
+    /// Creates an empty, owner-only file, fully replacing any existing one.
     fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
 
-    /// A file's size in bytes; `None` if there is no such file.
+    /// Returns a file's size in bytes, or `None` if it does not exist.
     fn len(&self, path: &Path) -> io::Result<Option<u64>>;
 
-    /// Gives a file another name, from one that has it.
+    /// Renames a file, replacing any existing target.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Makes a new file of another's content, for its owner alone, that shares its blocks until one of them is written to;
-    /// `false`, and no file, where the file system cannot do that.
+    /// Creates an owner-only, copy-on-write clone of a file. Returns `false` and leaves no file if the file system does
+    /// not support that.
     fn share(&self, from: &Path, to: &Path) -> io::Result<bool>;
 
-    /// Removes a file. One that is not there is removed already.
+    /// Removes a file. Succeeds if it does not exist.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes a folder, for its owner alone, unless it is there; whether it did.
+    /// Creates an owner-only directory unless it exists. Returns whether it was created.
     fn make_dir(&self, dir: &Path) -> io::Result<bool>;
 
-    /// Makes a folder's names durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Bytes that a file takes on the disk.
+    /// Returns a file's disk usage, in bytes.
     fn used(&self, path: &Path) -> io::Result<u64>;
 
-    /// Bytes that are free on a folder's disk.
+    /// Returns the free space on a directory's disk, in bytes.
     fn free(&self, dir: &Path) -> io::Result<u64>;
 }
 
@@ -80,7 +80,7 @@ impl FileSystem for LocalFiles {
     fn share(&self, from: &Path, to: &Path) -> io::Result<bool> {
         let (shown, mut options) = (File::open(from)?, OpenOptions::new());
         let made = options.write(true).create(true).truncate(true).mode(0o600).open(to)?;
-        // Why it cannot share them does not matter: the content is copied then.
+        // The cause of a failure is irrelevant, since the fallback is to copy.
         if rustix::fs::ioctl_ficlone(&made, &shown).is_ok() {
             return Ok(true);
         }
@@ -117,7 +117,7 @@ impl FileSystem for LocalFiles {
     }
 }
 
-/// A plain file. The folder's lock keeps other processes out, so it needs none of its own.
+/// A plain file. The directory lock excludes other processes, so it needs no lock of its own.
 #[derive(Debug)]
 struct LocalFile(File);
 
@@ -219,17 +219,17 @@ impl StorageBackend for UnsyncedFile {
     }
 }
 
-/// The folder that a path is in.
+/// Returns a path's parent directory.
 pub(crate) fn parent(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Opens a file that is none of the folder's, to read it.
+/// Opens a file that is not part of the data directory, read-only.
 pub(crate) fn open_to_read(path: &Path) -> io::Result<Box<dyn StorageBackend>> {
     Ok(Box::new(LocalFile(File::open(path)?)))
 }
 
-/// Makes a folder and those above it, as far as they are not there, so that they survive a power loss.
+/// Durably creates a directory and any missing parents.
 pub(crate) fn make_dirs(files: &dyn FileSystem, dir: &Path) -> Result<(), Error> {
     let tell = |error: io::Error| io_failed(&error, &dir.display().to_string());
     let made = match files.make_dir(dir) {
@@ -240,14 +240,14 @@ pub(crate) fn make_dirs(files: &dyn FileSystem, dir: &Path) -> Result<(), Error>
         made => made.map_err(tell)?,
     };
     match files.sync_dir(parent(dir)) {
-        // It may be an earlier start that made it and could not make it durable, so this is tried at every start. But a
-        // folder above that is not for this user to read was not made by it.
+        // An earlier run may have created the directory without syncing it, so try on every startup. A parent that this
+        // user cannot read was not created by it, however.
         Err(error) if made || error.kind() != io::ErrorKind::PermissionDenied => Err(tell(error)),
         _ => Ok(()),
     }
 }
 
-/// Replaces a small file: after a crash it has the old content or the new one.
+/// Atomically replaces a small file, so a crash leaves either the old or the new content.
 pub(crate) fn replace(files: &dyn FileSystem, path: &Path, content: &[u8]) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");
@@ -259,7 +259,7 @@ pub(crate) fn replace(files: &dyn FileSystem, path: &Path, content: &[u8]) -> io
     files.sync_dir(parent(path))
 }
 
-/// A small file's content; `None` if there is no such file.
+/// Reads a small file. Returns `None` if it does not exist.
 pub(crate) fn read(files: &dyn FileSystem, path: &Path) -> io::Result<Option<Vec<u8>>> {
     let Some(len) = files.len(path)? else { return Ok(None) };
     let mut content = vec![0; usize::try_from(len).map_err(io::Error::other)?];

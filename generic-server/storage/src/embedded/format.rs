@@ -1,42 +1,41 @@
 //! The store's tables and records on disk.
 //!
-//! History is two append-only tables keyed by revision, so that a write touches only their right edges: `log` says what
-//! each revision did, `values` holds the value it wrote. The index from keys to revisions lives in memory and is
-//! rebuilt from `log` at start. Both carry checksums: damage is found when a record is read. What the tables do not yet
-//! have is in the journal (see [`super::frame`]).
+//! History is two append-only tables keyed by revision, so a write touches only their right edges: `log` records what
+//! each revision did, and `values` holds the value it wrote. The index from keys to revisions lives in memory and is
+//! rebuilt from `log` at startup. Both tables carry checksums, so corruption is detected on read. Data not yet in the
+//! tables is in the journal (see [`super::frame`]).
 
 use redb::TableDefinition;
 
 use crate::{Error, Revision};
 
-/// The format this version writes, and the newest that it reads. Format 1 had no journal; in format 2 records did not say
-/// when they were written.
+/// The format this version writes, and the newest it reads. Format 1 had no journal; format 2 had no record timestamps.
 pub(crate) const VERSION: u32 = 3;
 
 /// Revision → record (see [`Record`]).
 pub(crate) const LOG: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("log");
 /// Revision → the value written at it, and its checksum.
 pub(crate) const VALUES: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("values");
-/// Numbers about the store as a whole, by the names below.
+/// Store-wide metadata, under the keys below.
 pub(crate) const STATE: TableDefinition<'static, &'static str, u64> = TableDefinition::new("state");
 
 /// In [`STATE`]: the format's version.
 pub(crate) const STATE_FORMAT: &str = "format";
 /// In [`STATE`]: the oldest revision that can be read.
 pub(crate) const STATE_OLDEST: &str = "oldest";
-/// In [`STATE`]: revisions up to this one may have been given out, though the log does not show them.
+/// In [`STATE`]: the highest revision that may have been issued, even if the log does not show it.
 pub(crate) const STATE_FLOOR: &str = "floor";
 
-/// In [`STATE`]: the tables have all revisions up to this one.
+/// In [`STATE`]: the revision up to which the tables are complete.
 pub(crate) const STATE_APPLIED: &str = "applied";
-/// In [`STATE`]: the number that the journal's frames carry; not there until the store has a journal.
+/// In [`STATE`]: the store ID in the journal's frames. Absent until the store has a journal.
 pub(crate) const STATE_JOURNAL: &str = "journal";
 
 const DELETE: u8 = 1;
 const TTL: u8 = 2;
 const WRITTEN: u8 = 4;
 const HEAD: usize = 1 + 8 + 8 + 4;
-/// Bytes of a checksum.
+/// The size of a checksum, in bytes.
 pub(crate) const SUM: usize = 4;
 
 /// When a key expires.
@@ -44,27 +43,27 @@ pub(crate) const SUM: usize = 4;
 pub(crate) struct Lifetime {
     /// The store's clock when the key was written, in ms.
     pub(crate) written: u64,
-    /// How long it lives from then, in ms.
+    /// The time to live from that write, in ms.
     pub(crate) ttl: u64,
 }
 
 impl Lifetime {
-    /// The store's clock, in ms, when the key expires.
+    /// Returns the expiry time by the store's clock, in ms.
     pub(crate) fn deadline(&self) -> u64 {
         self.written.saturating_add(self.ttl)
     }
 }
 
-/// What one revision did.
+/// The log record of one revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Record<'a> {
     pub(crate) key: &'a str,
     pub(crate) delete: bool,
     pub(crate) create_revision: Revision,
-    /// The revision that wrote the key before; 0 if none did.
+    /// The revision of the key's previous write, or 0 if none.
     pub(crate) previous: Revision,
     pub(crate) value_len: u32,
-    /// The store's clock when it was written, in ms; 0: not known, since an older version wrote it.
+    /// The write time by the store's clock, in ms, or 0 if unknown because an older version wrote it.
     pub(crate) written: u64,
     pub(crate) lifetime: Option<Lifetime>,
 }
@@ -90,7 +89,7 @@ impl<'a> Record<'a> {
         out.extend_from_slice(&sum.to_le_bytes());
     }
 
-    /// Bytes that the record and its value take in the tables.
+    /// Returns the size of the record and its value in the tables, in bytes.
     pub(crate) fn stored(&self) -> u64 {
         let times = if self.written != 0 { 8 } else { 0 } + if self.lifetime.is_some() { 16 } else { 0 };
         let value = if self.delete { 0 } else { self.value_len as usize + SUM };
@@ -133,12 +132,12 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A value's checksum, apart from its place.
+/// Computes a value's checksum, independent of its revision.
 pub(crate) fn value_sum(value: &[u8]) -> u32 {
     crc32fast::hash(value)
 }
 
-/// Writes a value and its checksum into `out`, which has room for exactly these.
+/// Writes a value and its checksum into `out`, which must fit them exactly.
 pub(crate) fn encode_value(revision: Revision, value: &[u8], sum: u32, out: &mut [u8]) {
     let (body, tail) = out.split_at_mut(value.len());
     body.copy_from_slice(value);
@@ -160,7 +159,7 @@ fn record_sum(revision: Revision, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Ties a checksum to its revision, so that a record or value in another's place is seen.
+/// Ties a checksum to its revision, so that a misplaced record or value is detected.
 fn fold(revision: Revision) -> u32 {
     revision as u32 ^ (revision >> 32) as u32
 }

@@ -1,9 +1,9 @@
 //! Frames: the journal's encoding of a batch of writes.
 //!
-//! A frame begins on a block's edge and fills its last block with zeros, so that no write touches a block that holds what
-//! was answered. It carries the store's own random number (no value that a client stores can pass for a frame, nor one of
-//! another store), its segment's number, and up to which revision all before it was on the disk when it was written:
-//! so damage in the middle is told from a last frame that was cut.
+//! A frame is block-aligned and zero-padded, so no write touches a block that holds acknowledged data. It carries the
+//! store's random ID (so neither a client's value nor another store's frame can pass for one), its segment number, and
+//! the revision that was durable when it was written. This distinguishes corruption in the middle from a torn final
+//! frame.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::{format::Record, memtable::Entry};
 use crate::Revision;
 
-/// Frames begin at multiples of this: what disks and file systems write as one.
+/// The frame alignment: the unit in which disks and file systems write.
 pub(crate) const BLOCK: usize = 4096;
 
 const MAGIC: u32 = 0x4a62_756b;
@@ -20,27 +20,27 @@ const MAGIC: u32 = 0x4a62_756b;
 const SUMMED: usize = 8;
 const HEAD: usize = 56;
 
-/// What a frame says of itself.
+/// A frame header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// The store's number.
+    /// The store ID.
     pub(crate) store: u64,
-    /// The segment's number: rising, in the order in which segments were begun.
+    /// The segment number, which increases with each segment started.
     pub(crate) segment: u64,
     /// The revision of its first entry; the others follow without a gap.
     pub(crate) first: Revision,
-    /// All frames up to this revision were on the disk before this one was written.
+    /// The revision up to which all frames were durable before this one was written.
     pub(crate) durable: Revision,
-    /// Revisions up to this one may have been given out.
+    /// The highest revision that may have been issued.
     pub(crate) floor: Revision,
 }
 
-/// A frame that was read.
+/// A decoded frame.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) head: Head,
     pub(crate) entries: Vec<Entry>,
-    /// Its length with what fills its last block.
+    /// The length including padding, in bytes.
     pub(crate) size: usize,
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn encode<'a>(head: &Head, entries: impl Iterator<Item = &'a Entry>, 
     out.resize(out.len().next_multiple_of(BLOCK), 0);
 }
 
-/// Puts a finished frame into another segment.
+/// Reassigns an encoded frame to another segment.
 pub(crate) fn set_segment(frame: &mut [u8], segment: u64) {
     frame[24..32].copy_from_slice(&segment.to_le_bytes());
     seal(frame);
@@ -83,12 +83,12 @@ fn seal(frame: &mut [u8]) {
     frame[4..8].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// Reads the head of the frame at the start of `bytes`; `None` if there is no whole one of this store.
+/// Decodes the header of the frame at the start of `bytes`. Returns `None` unless it is an intact frame of this store.
 pub(crate) fn decode_head(store: u64, bytes: &[u8]) -> Option<Head> {
     Some(parse_head(store, bytes)?.0)
 }
 
-/// Reads the frame at the start of `bytes`; `None` if there is no whole one of this store.
+/// Decodes the frame at the start of `bytes`. Returns `None` unless it is an intact frame of this store.
 pub(crate) fn decode(store: u64, bytes: &Bytes) -> Option<Frame> {
     let (head, count, len) = parse_head(store, bytes)?;
     let mut at = HEAD;
@@ -111,7 +111,7 @@ pub(crate) fn decode(store: u64, bytes: &Bytes) -> Option<Frame> {
     Some(Frame { head, entries, size: len.next_multiple_of(BLOCK) })
 }
 
-/// The head of a frame whose checksum holds, its entries' number, and its length.
+/// Returns the header, entry count and length of a frame with a valid checksum.
 fn parse_head(store: u64, bytes: &[u8]) -> Option<(Head, usize, usize)> {
     let u64_at = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
     if u32_at(bytes, 0)? != MAGIC || u64_at(16)? != store {
@@ -135,7 +135,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::embedded::format::{Lifetime, value_sum};
 
-    /// An entry that sets or deletes a key.
+    /// Builds an entry that sets or deletes a key.
     pub(crate) fn entry(key: &str, value: Option<&str>) -> Entry {
         let value = value.map(|value| (Bytes::from(value.to_owned()), value_sum(value.as_bytes())));
         Entry { key: key.into(), value, create_revision: 7, previous: 3, written: 2, lifetime: None }

@@ -1,8 +1,8 @@
 //! A point-in-time view of the database file during writes. Data is saved before it is overwritten.
 //!
-//! Nothing is copied but blocks that are overwritten before they were read. They go into a file that has no name any more,
-//! so a reader that takes its time costs room on the disk and no memory. What a reader does can never fail a write: if a
-//! block cannot be kept, the reader is told.
+//! Only blocks that are overwritten before being read are copied. They go to an unlinked file, so a slow reader costs
+//! disk space rather than memory. A reader can never fail a write: if a block cannot be preserved, the reader gets the
+//! error.
 
 use std::{
     collections::BTreeMap,
@@ -17,24 +17,24 @@ use redb::StorageBackend;
 use super::files::FileSystem;
 use crate::Error;
 
-/// What is kept at once; the engine's pages are such blocks or several.
+/// The unit of preservation, in bytes. Engine pages span one or more such blocks.
 const BLOCK: u64 = 4096;
 
-/// See the module.
+/// A point-in-time view of a file; see the module documentation.
 pub(crate) struct Frozen {
     file: Box<dyn StorageBackend>,
     len: u64,
     files: Arc<dyn FileSystem>,
-    /// Where the file of blocks that are kept is made.
+    /// The path of the spill file for preserved blocks.
     spill: PathBuf,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// All before this byte was read.
+    /// The byte offset up to which the file has been read.
     read: u64,
-    /// Where each block is that was kept, by its number, as a number of a block in the file of them.
+    /// A map from each preserved block's number to its block number in the spill file.
     kept: BTreeMap<u64, u64>,
     blocks: u64,
     room: Option<Box<dyn StorageBackend>>,
@@ -42,13 +42,14 @@ struct State {
 }
 
 impl Frozen {
-    /// A file as it is now. Nobody may write to it until the writers know of this ([`super::disk::Unsynced::freeze`]).
+    /// Freezes a file's current state. It must not be written until the writers know of this view
+    /// ([`super::disk::Unsynced::freeze`]).
     pub(crate) fn new(file: Box<dyn StorageBackend>, files: Arc<dyn FileSystem>, spill: PathBuf) -> io::Result<Frozen> {
         let len = file.len()?;
         Ok(Frozen { file, len, files, spill, state: Mutex::default() })
     }
 
-    /// The file's length then, in bytes.
+    /// Returns the file's length when it was frozen, in bytes.
     pub(crate) fn len(&self) -> u64 {
         self.len
     }
@@ -57,7 +58,7 @@ impl Frozen {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Keeps what is in this part of the file, which is going to be overwritten or cut off.
+    /// Preserves a range that is about to be overwritten or truncated.
     pub(crate) fn keep(&self, range: Range<u64>) {
         let mut state = self.state();
         if state.failed.is_some() {
@@ -84,7 +85,7 @@ impl Frozen {
             Some(room) => room,
             None => {
                 let room = self.files.create(&self.spill)?;
-                // An open file stays when its name is gone.
+                // An open file remains usable after it is unlinked.
                 self.files.remove(&self.spill)?;
                 state.room.insert(room)
             }
@@ -95,7 +96,7 @@ impl Frozen {
         Ok(())
     }
 
-    /// The next bytes, at most so many (a multiple of 4096); none at the end.
+    /// Reads up to `most` more bytes (a multiple of 4096). Returns an empty buffer at the end.
     pub(crate) fn read(&self, most: usize) -> Result<Vec<u8>, Error> {
         let mut state = self.state();
         if let Some(why) = &state.failed {
@@ -104,7 +105,7 @@ impl Frozen {
         let (start, end) = (state.read, self.len.min(state.read + most as u64));
         let mut content = vec![0; (end - start) as usize];
         let told = |error: io::Error| super::disk::io_failed(&error, "the database as it was");
-        // What was cut off meanwhile was kept.
+        // Anything truncated in the meantime was preserved.
         let there = self.file.len().map_err(told)?.clamp(start, end) - start;
         self.file.read(start, &mut content[..there as usize]).map_err(told)?;
         if let Some(room) = &state.room {

@@ -10,7 +10,7 @@ use std::{
 use super::format::Record;
 use crate::{Error, Revision};
 
-/// Where a key's value is.
+/// The location of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexedKey {
     pub(crate) key: Arc<str>,
@@ -18,7 +18,7 @@ pub(crate) struct IndexedKey {
     pub(crate) create_revision: Revision,
 }
 
-/// One version of a key. Deleted: `create_revision` is 0.
+/// One version of a key. `create_revision` is 0 for a deletion.
 #[derive(Clone, Copy, Debug)]
 struct Version {
     revision: Revision,
@@ -33,21 +33,21 @@ impl Version {
 
 struct Versions {
     last: Version,
-    /// The versions before, oldest first, as far as compaction has not dropped them.
+    /// Earlier versions that have not been compacted, oldest first.
     older: Vec<Version>,
 }
 
-/// A record that nobody can ask for once the store is compacted to `due` or beyond.
+/// A record that becomes unreachable once the store is compacted to `due` or beyond.
 struct Garbage {
     due: Revision,
     revision: Revision,
     key: Arc<str>,
 }
 
-/// See the module.
+/// The in-memory key index; see the module documentation.
 pub(crate) struct Index {
     keys: BTreeMap<Arc<str>, Versions>,
-    /// In rising order of `due`, since successors come in the order of revisions.
+    /// Garbage in ascending order of `due`, since successors arrive in revision order.
     garbage: VecDeque<Garbage>,
     deadlines: BinaryHeap<Reverse<(u64, Revision, Arc<str>)>>,
     /// The newest revision.
@@ -70,7 +70,7 @@ impl Index {
         }
     }
 
-    /// Takes in the next revision. `key` is the record's key, shared with whoever has it already.
+    /// Applies the next revision. `key` is the shared copy of the record's key.
     pub(crate) fn apply(&mut self, revision: Revision, record: &Record<'_>, key: Arc<str>) {
         self.revision = revision;
         self.stored += record.stored();
@@ -89,24 +89,24 @@ impl Index {
             }
         }
         if record.delete {
-            // A delete is itself of no use once its revision cannot be watched any more.
+            // The tombstone itself is garbage once its revision can no longer be watched.
             self.garbage.push_back(Garbage { due: revision + 1, revision, key });
         }
     }
 
-    /// The key as it is now.
+    /// Returns the key's current version.
     pub(crate) fn latest(&self, key: &str) -> Option<IndexedKey> {
         let (key, versions) = self.keys.get_key_value(key)?;
         versions.last.exists().then(|| versions.last.found(key))
     }
 
-    /// The shared form of a key that the index knows.
+    /// Returns the shared copy of an indexed key.
     pub(crate) fn key(&self, key: &str) -> Option<Arc<str>> {
         self.keys.get_key_value(key).map(|(key, _)| key.clone())
     }
 
-    /// The keys with `prefix`, from `start` on, as they were at `at`; with a limit other than 0 at most so many, and how
-    /// many more there are.
+    /// Returns the keys with `prefix` from `start` as of revision `at`, up to a nonzero limit, and the number
+    /// remaining.
     pub(crate) fn range(&self, prefix: &str, start: &str, limit: usize, at: Revision) -> (Vec<IndexedKey>, usize) {
         let (mut found, mut remaining) = (Vec::new(), 0);
         let from = if start > prefix { start } else { prefix };
@@ -124,23 +124,23 @@ impl Index {
         (found, remaining)
     }
 
-    /// The key as it was at a revision.
+    /// Returns the key's version at a revision.
     pub(crate) fn at(&self, key: &str, at: Revision) -> Option<IndexedKey> {
         let (key, versions) = self.keys.get_key_value(key)?;
         versions.at(at).filter(Version::exists).map(|version| version.found(key))
     }
 
-    /// The revision that last wrote or deleted a key, up to this one.
+    /// Returns the last revision at or before `at` that wrote or deleted a key.
     pub(crate) fn last_write(&self, key: &str, at: Revision) -> Option<Revision> {
         self.keys.get(key)?.at(at).map(|version| version.revision)
     }
 
-    /// All keys as they are now.
+    /// Returns all current keys.
     pub(crate) fn all(&self) -> Vec<IndexedKey> {
         self.range("", "", 0, self.revision).0
     }
 
-    /// How many keys with `prefix` there are.
+    /// Returns the number of keys with `prefix`.
     pub(crate) fn count(&self, prefix: &str) -> usize {
         self.keys
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
@@ -149,7 +149,7 @@ impl Index {
             .count()
     }
 
-    /// Whether a revision can be read: [`Error::FutureRevision`] or [`Error::Compacted`] if not.
+    /// Checks that a revision is readable. Fails with [`Error::FutureRevision`] or [`Error::Compacted`].
     pub(crate) fn check_readable(&self, at: Revision) -> Result<(), Error> {
         if at > self.revision {
             return Err(Error::FutureRevision { asked: at, current: self.revision });
@@ -160,13 +160,13 @@ impl Index {
         Ok(())
     }
 
-    /// Whether anything is there to drop.
+    /// Returns whether there are records to drop.
     pub(crate) fn has_garbage(&self) -> bool {
         self.garbage.front().is_some_and(|garbage| garbage.due <= self.oldest)
     }
 
-    /// Forgets up to `most` records that nobody can ask for any more and that a revision up to `upto` made useless, and
-    /// names their revisions, to be dropped on disk (some may be named twice).
+    /// Removes up to `most` unreachable records that were made obsolete by revisions up to `upto`. Returns their
+    /// revisions for removal from disk, possibly with duplicates.
     pub(crate) fn drop_garbage(&mut self, most: usize, upto: Revision) -> Vec<Revision> {
         let (mut dropped, last) = (Vec::new(), self.oldest.min(upto));
         while dropped.len() < most {
@@ -175,7 +175,7 @@ impl Index {
                 if versions.last.revision == garbage.revision {
                     self.keys.remove(&*garbage.key);
                 } else if versions.older.first().is_some_and(|oldest| oldest.revision <= garbage.revision) {
-                    // All that this compaction drops of the key at once: a hot key has many.
+                    // Drop all of the key's compacted versions at once, since a hot key has many.
                     let keep = versions.older.partition_point(|version| version.revision <= garbage.revision);
                     versions.older.drain(..keep);
                     let (kept, room) = (versions.older.len(), versions.older.capacity());
@@ -192,7 +192,7 @@ impl Index {
         dropped
     }
 
-    /// When, by the store's clock, the next key expires.
+    /// Returns the next expiry time, by the store's clock.
     pub(crate) fn next_deadline(&self) -> Option<u64> {
         self.deadlines.peek().map(|Reverse((deadline, _, _))| *deadline)
     }
@@ -206,7 +206,7 @@ impl Index {
                 break;
             }
             let Some(Reverse((_, revision, key))) = self.deadlines.pop() else { break };
-            // A later write has set the deadline anew, or lifted it.
+            // A later write may have reset or cleared the deadline.
             if let Some(found) = self.latest(&key).filter(|found| found.revision == revision) {
                 expired.push(found);
             }
@@ -217,13 +217,13 @@ impl Index {
         expired
     }
 
-    /// Puts keys back that were taken and could not be deleted, to be tried again at `at`.
+    /// Requeues expired keys that could not be deleted, for a retry at `at`.
     pub(crate) fn put_back(&mut self, expired: Vec<IndexedKey>, at: u64) {
         self.deadlines.extend(expired.into_iter().map(|found| Reverse((at, found.revision, found.key))));
     }
 }
 
-/// Whether so much more room than is used should be given back: what a storm of writes took is not kept for ever.
+/// Returns whether excess capacity should be released, so that a write burst does not hold memory forever.
 fn is_roomy(used: usize, room: usize) -> bool {
     room > 64 && room / 4 > used
 }

@@ -1,8 +1,8 @@
 //! The journal: two fixed-size files. Appending a batch takes one write and one sync.
 //!
-//! A write is answered once its frame is on the disk here; the database gets it later, with many others. The files are
-//! segments that take turns: when one is full, and the database has all that the other holds, writing goes on at the
-//! start of the other. Their blocks are written once in advance, so that a sync has no file system's records to write.
+//! A write is acknowledged once its frame is durable here; it reaches the database later, in a batch. The files are
+//! alternating segments: when one is full and the other is fully checkpointed, writing continues at the start of the
+//! other. Their blocks are written once in advance, so a sync need not write file system metadata.
 
 use std::{io, path::Path};
 
@@ -18,28 +18,28 @@ use super::{
 };
 use crate::{Error, Revision};
 
-/// The files' names.
+/// The segment file names.
 pub(crate) const SEGMENTS: [&str; 2] = ["store.journal.0", "store.journal.1"];
-/// Bytes of each. The longest frame fits easily: see the writer's bounds of a batch.
+/// The segment size in bytes. The largest frame fits easily; see the writer's batch limits.
 pub(crate) const SEGMENT: usize = 4 << 20;
 
 /// The journal, open for writing.
 pub(crate) struct Journal {
     segments: [Segment; 2],
-    /// The one that is written to.
+    /// The index of the segment being written.
     active: usize,
-    /// Its number.
+    /// The active segment's number.
     number: u64,
-    /// Where its next frame begins.
+    /// The offset of the next frame.
     offset: usize,
-    /// The store's number.
+    /// The store ID.
     store: u64,
-    /// A frame, before it is written.
+    /// The buffer for the next frame.
     frame: Vec<u8>,
-    /// The newest revision written, and the newest of which it is sure that it is on the disk.
+    /// The newest revision written, and the newest known to be durable.
     written: Revision,
     durable: Revision,
-    /// Bytes written since it was last asked.
+    /// Bytes written since the counter was last reset.
     since: usize,
 }
 
@@ -49,7 +49,7 @@ struct Segment {
     last: Revision,
 }
 
-/// Makes the files anew, with nothing in them.
+/// Creates empty segment files, replacing any existing ones.
 pub(crate) fn make(dir: &Path, files: &dyn FileSystem) -> Result<(), Error> {
     for name in SEGMENTS {
         let path = dir.join(name);
@@ -65,7 +65,7 @@ pub(crate) fn make(dir: &Path, files: &dyn FileSystem) -> Result<(), Error> {
     files.sync_dir(dir).map_err(|error| io_failed(&error, &dir.display().to_string()))
 }
 
-/// A journal's files as they are found.
+/// A journal's files as found on disk.
 pub(crate) struct Files {
     files: [Box<dyn StorageBackend>; 2],
     contents: [Bytes; 2],
@@ -73,7 +73,7 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Opens and reads the files. Fails with [`Error::Corrupt`] if one is missing or was cut.
+    /// Opens and reads the files. Fails with [`Error::Corrupt`] if one is missing or truncated.
     pub(crate) fn open(dir: &Path, files: &dyn FileSystem, store: u64) -> Result<Files, Error> {
         let read = |name: &str| {
             let path = dir.join(name);
@@ -94,18 +94,18 @@ impl Files {
         Ok(Files { files: [first, second], contents: [one, two], store })
     }
 
-    /// The number that the frames of this store carry.
+    /// Returns the store ID that the frames carry.
     pub(crate) fn store(&self) -> u64 {
         self.store
     }
 
-    /// The files' contents, in the order of their names.
+    /// Returns the files' contents, in name order.
     pub(crate) fn contents(&self) -> &[Bytes; 2] {
         &self.contents
     }
 
-    /// A journal that begins with an empty segment after that of number `segment`. All that the files hold must be in the
-    /// database, up to `revision`.
+    /// Starts a journal with an empty segment numbered after `segment`. Everything in the files, up to `revision`, must
+    /// already be in the database.
     pub(crate) fn into_journal(self, segment: u64, revision: Revision) -> Journal {
         let [first, second] = self.files.map(|file| Segment { file, last: 0 });
         Journal {
@@ -123,14 +123,14 @@ impl Files {
 }
 
 impl Journal {
-    /// Makes the next frame. The entries' revisions follow `first` without a gap.
+    /// Encodes the next frame. The entries have consecutive revisions starting at `first`.
     pub(crate) fn encode<'a>(&mut self, first: Revision, floor: Revision, entries: impl Iterator<Item = &'a Entry>) {
         let head = Head { store: self.store, segment: self.number, first, durable: self.durable, floor };
         frame::encode(&head, entries, &mut self.frame);
     }
 
-    /// Whether there is room for the frame, when the database has all up to `applied`. May take it to the other segment.
-    /// After an error nothing may be written before [`Self::renew`].
+    /// Returns whether the frame fits, given that the database is complete up to `applied`. May switch segments. After
+    /// an error, nothing may be written before [`Self::renew`].
     pub(crate) fn make_room(&mut self, applied: Revision) -> Result<bool, Error> {
         if self.offset + self.frame.len() <= SEGMENT {
             return Ok(true);
@@ -147,10 +147,11 @@ impl Journal {
         Ok(true)
     }
 
-    /// Writes the frame, which is on the disk after a sync. After an error nothing may be written before [`Self::renew`].
+    /// Writes the frame, which becomes durable after a sync. After an error, nothing may be written before
+    /// [`Self::renew`].
     pub(crate) fn write(&mut self, last: Revision) -> Result<(), Error> {
         let segment = &mut self.segments[self.active];
-        // Even if it fails: it may be there.
+        // Set this first, since even a failed write may reach the disk.
         segment.last = last;
         segment.file.write(self.offset as u64, &self.frame).map_err(|error| self.failed(&error))?;
         self.offset += self.frame.len();
@@ -159,30 +160,30 @@ impl Journal {
         Ok(())
     }
 
-    /// Brings what was written to the disk. After an error nothing may be written before [`Self::renew`].
+    /// Syncs written frames to disk. After an error, nothing may be written before [`Self::renew`].
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         self.segments[self.active].file.sync_data().map_err(|error| self.failed(&error))?;
         self.durable = self.written;
         Ok(())
     }
 
-    /// Whether something was written that is not yet surely on the disk.
+    /// Returns whether there are unsynced writes.
     pub(crate) fn is_dirty(&self) -> bool {
         self.written > self.durable
     }
 
-    /// Bytes written since [`Self::forget_written`].
+    /// Returns the bytes written since [`Self::forget_written`].
     pub(crate) fn written_bytes(&self) -> usize {
         self.since
     }
 
-    /// Counts anew.
+    /// Resets the count of bytes written.
     pub(crate) fn forget_written(&mut self) {
         self.since = 0;
     }
 
-    /// Goes on after a failure in the other segment, once the database has all up to `revision`, the newest one that was
-    /// answered. What a failed write may have left counts no more: the segment begins with a frame that says so.
+    /// Resumes in the other segment after a failure, once the database is complete up to `revision`, the newest
+    /// acknowledged one. The segment starts with a frame that invalidates anything left by the failed write.
     pub(crate) fn renew(&mut self, revision: Revision, floor: Revision) -> Result<(), Error> {
         self.segments.iter_mut().for_each(|segment| segment.last = 0);
         self.begin(1 - self.active);
@@ -203,7 +204,7 @@ impl Journal {
     }
 }
 
-/// The frames of a segment from its start on, as far as they are whole and of one number; and where they end.
+/// Returns a segment's leading frames that are intact and share one segment number, and their end offset.
 pub(crate) fn walk(store: u64, content: &Bytes) -> (Vec<Frame>, usize) {
     let (mut frames, mut at) = (Vec::<Frame>::new(), 0);
     while at < content.len() {
@@ -217,7 +218,7 @@ pub(crate) fn walk(store: u64, content: &Bytes) -> (Vec<Frame>, usize) {
     (frames, at)
 }
 
-/// The heads of all whole frames in a segment, whatever their number, and where they are.
+/// Returns the offsets and headers of all intact frames in a segment, regardless of segment number.
 pub(crate) fn heads(store: u64, content: &Bytes) -> impl Iterator<Item = (usize, Head)> {
     let blocks = (0..content.len()).step_by(BLOCK);
     blocks.filter_map(move |at| frame::decode_head(store, &content[at..]).map(|head| (at, head)))

@@ -8,16 +8,16 @@ use imbl::OrdMap;
 use super::format::{Lifetime, Record};
 use crate::Revision;
 
-/// What one revision did.
+/// The change made by one revision.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) key: Arc<str>,
-    /// The value and its checksum; `None`: a delete.
+    /// The value and its checksum, or `None` for a delete.
     pub(crate) value: Option<(Bytes, u32)>,
     pub(crate) create_revision: Revision,
     /// The revision that it replaces, 0 if none.
     pub(crate) previous: Revision,
-    /// The store's clock when it was written, in ms; 0: not known.
+    /// The write time by the store's clock, in ms, or 0 if unknown.
     pub(crate) written: u64,
     pub(crate) lifetime: Option<Lifetime>,
 }
@@ -25,19 +25,19 @@ pub(crate) struct Entry {
 /// Entries by revision.
 pub(crate) type Entries = OrdMap<Revision, Entry>;
 
-/// All entries that the database does not yet have. A clone costs nothing and stays as it is.
+/// All entries not yet in the database. Clones are cheap and unaffected by later changes.
 #[derive(Clone, Default)]
 pub(crate) struct Memtable {
-    /// On their way into the database.
+    /// Entries being checkpointed.
     settling: Entries,
-    /// Later ones.
+    /// Newer entries.
     fresh: Entries,
-    /// Bytes that each of the two takes in the database's tables.
+    /// The size of each set in the database's tables, in bytes.
     bytes: [u64; 2],
 }
 
 impl Entry {
-    /// The record in the log.
+    /// Returns the entry's log record.
     pub(crate) fn record(&self) -> Record<'_> {
         Record {
             key: &self.key,
@@ -61,18 +61,18 @@ impl Memtable {
         self.fresh.get(&revision).or_else(|| self.settling.get(&revision))
     }
 
-    /// Bytes that the entries will take in the database's tables.
+    /// Returns the size that the entries will have in the database's tables, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.iter().sum()
     }
 
-    /// The entries after a revision, in order.
+    /// Iterates in order over the entries after a revision.
     pub(crate) fn after(&self, revision: Revision) -> impl Iterator<Item = (Revision, &Entry)> {
         let settling = self.settling.range(revision + 1..);
         settling.chain(self.fresh.range(revision + 1..)).map(|(revision, entry)| (*revision, entry))
     }
 
-    /// The entries that are to go into the database next: those that failed to, or else all.
+    /// Returns the entries to checkpoint next: those of a failed attempt, or else all.
     pub(crate) fn settle(&mut self) -> Entries {
         if self.settling.is_empty() {
             self.settling = std::mem::take(&mut self.fresh);
@@ -81,7 +81,7 @@ impl Memtable {
         self.settling.clone()
     }
 
-    /// The database has what was on its way. Returns it, to be freed where nobody waits.
+    /// Removes the checkpointed entries and returns them, so they can be freed without blocking others.
     pub(crate) fn settled(&mut self) -> Entries {
         self.bytes[0] = 0;
         std::mem::take(&mut self.settling)

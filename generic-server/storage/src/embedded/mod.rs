@@ -1,8 +1,8 @@
 //! The embedded durable store: a journal, history in a redb file, an index in memory, one writer with group commit.
 //!
-//! A write is queued; the writer thread takes all that wait, decides them in order, puts them into the journal with one
-//! write and one sync, feeds the watches' sinks, and answers. Another thread brings what the journal holds into the
-//! database, many writes in one commit. Reads wait for neither.
+//! Writes are queued. The writer thread takes all waiting writes, evaluates them in order, appends them to the journal
+//! with one write and one sync, feeds the watch sinks, and replies. Another thread checkpoints the journal into the
+//! database, many writes per commit. Reads wait for neither.
 
 mod batch;
 mod checkpoint;
@@ -71,27 +71,27 @@ use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, 
 /// Settings of an embedded store.
 #[derive(Clone)]
 pub struct EmbeddedOptions {
-    /// Answers writes before they are on the disk: a crash loses up to a tenth of a second of them. Off: an answered
-    /// write survives power loss.
+    /// Whether to acknowledge writes before they are durable, so a crash loses up to a tenth of a second of them. If
+    /// off, acknowledged writes survive power loss.
     pub relaxed: bool,
-    /// How often history is compacted to where it was an interval ago; zero: never by itself.
+    /// How often history is compacted to the revision of one interval ago. Zero disables automatic compaction.
     pub compaction_interval: Duration,
-    /// How long after a write the database gets what the journal holds, unless there is so much that it gets it sooner.
+    /// The delay from a write to its checkpoint, unless the write volume triggers one sooner.
     pub checkpoint_after: Duration,
-    /// Bytes of the engine's own page cache. The watch cache answers reads, so it is small.
+    /// The size of the engine's page cache, in bytes. It is small because the watch cache serves reads.
     pub cache: usize,
-    /// How often to look whether the file wastes so much room that it should be given back.
+    /// How often to check whether the file wastes enough space to be defragmented.
     pub copy_check: Duration,
-    /// The wall clock's reading at start; `None`: now. (Tests set clocks that jump.)
+    /// The wall clock time at startup, or `None` for now. Tests use it to simulate clock jumps.
     pub wall_clock: Option<SystemTime>,
-    /// For at least how long history is kept: reads of the past can ask for any moment since then. Zero: as long as
-    /// `compaction_interval` says.
+    /// The minimum history retention; historical reads can request any time within it. If zero, `compaction_interval`
+    /// determines retention.
     pub history: Duration,
-    /// What a store begins as whose folder holds none yet: a snapshot, which stays as it is. Where the file system can do that
-    /// both share their blocks, and this takes little longer than to read the snapshot's log. A folder that holds a store
-    /// is opened as it is.
+    /// A snapshot that initializes the store if the directory has none. The snapshot is not modified. If the file
+    /// system supports it, the two share blocks, and this takes little longer than reading the snapshot's log. An
+    /// existing store is opened as is.
     pub from_snapshot: Option<PathBuf>,
-    /// What the store's files are on. (Tests put disks that fail.)
+    /// The file system holding the store. Tests use it to inject disk failures.
     pub files: Arc<dyn FileSystem>,
 }
 
@@ -126,31 +126,31 @@ pub struct Embedded {
     shared: Arc<Shared>,
 }
 
-/// What the writer, the readers and the callers share.
+/// State shared by the writer, readers and callers.
 struct Shared {
     options: EmbeddedOptions,
     folder: Folder,
     index: RwLock<Index>,
-    /// What was answered, or soon is, and the database does not yet have.
+    /// Writes that are acknowledged, or about to be, but not yet in the database.
     memtable: RwLock<Memtable>,
-    /// The database has all up to this revision.
+    /// The revision up to which the database is complete.
     applied: AtomicU64,
-    /// `None` after a failure, until it is open again, and in the end.
+    /// The database, or `None` between a failure and reopening, and after shutdown.
     engine: RwLock<Option<Database>>,
     queue: Queue<Request>,
-    /// All sinks have been fed up to this revision.
+    /// The revision delivered to all sinks.
     delivered: AtomicU64,
-    /// How often another database has taken the engine's place.
+    /// The number of times the database has been replaced.
     replaced: AtomicU64,
     clock: Clock,
-    /// What is wrong at present.
+    /// The current failures.
     troubles: Troubles,
-    /// Why the store has ended by itself.
+    /// The fatal error that stopped the store.
     ended: watch::Sender<Option<Error>>,
 }
 
 impl Embedded {
-    /// Opens the store in a folder, which it makes if need be, and has for itself until it is closed.
+    /// Opens the store in a directory, creating it if needed and holding it exclusively until closed.
     ///
     /// Fails with [`Error::Locked`], [`Error::NewerFormat`], [`Error::NewerSnapshot`], [`Error::Corrupt`] (naming the table), [`Error::NoSpace`] or
     /// [`Error::Unavailable`].
@@ -197,7 +197,7 @@ impl Embedded {
     async fn write(&self, key: &str, change: Change) -> Result<Revision, Error> {
         let (answer, answered) = oneshot::channel();
         self.shared.queue.push(Request::Write(Write { key: key.into(), change, answer })).await?;
-        // The writer answers all it takes; if it is gone without, what it did is unknown.
+        // The writer replies to every request it takes. If it exits without replying, the outcome is unknown.
         answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
     }
 }
@@ -259,8 +259,7 @@ impl Shared {
         }
     }
 
-    /// Reads, and again from the start if another database has taken the engine's place meanwhile: that closes the one that
-    /// was read.
+    /// Runs a read, restarting it if the database was replaced meanwhile, which closes the old one.
     fn reading<T>(&self, mut read: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
         loop {
             let before = self.replaced.load(Ordering::Acquire);
@@ -271,7 +270,7 @@ impl Shared {
         }
     }
 
-    /// Refuses when the store is closed.
+    /// Fails if the store is closed.
     fn open(&self) -> Result<(), Error> {
         match self.queue.is_closed() {
             true => Err(Error::Closed),
@@ -287,7 +286,7 @@ impl Shared {
         self.delivered.store(revision, Ordering::Release);
     }
 
-    /// Why it cannot be read or written at present.
+    /// Returns the error that currently prevents reads or writes.
     fn trouble(&self) -> Error {
         self.troubles.worst().map_or(Error::Closed, |(_, error)| error)
     }
@@ -296,7 +295,7 @@ impl Shared {
         self.folder.dir.join(DATABASE)
     }
 
-    /// Opens the engine anew. Reads wait meanwhile.
+    /// Reopens the engine, blocking reads meanwhile.
     fn reopen(&self) -> Result<(), Error> {
         self.reopen_into(&mut self.engine_mut())
     }
@@ -326,9 +325,9 @@ impl Shared {
         }
     }
 
-    /// Goes on in a copy of the database, whose file takes the current one's place: until [`Folder::sync`] has succeeded not
-    /// for good. After an error it goes on in the file that has the name, whichever that is: both have all up to the last
-    /// checkpoint.
+    /// Switches to a copy of the database, whose file replaces the current one. This is not durable until
+    /// [`Folder::sync`] succeeds. After an error, continues with whichever file has the name, since both are complete
+    /// up to the last checkpoint.
     fn replace(&self, copy: Database, unsynced: Arc<Unsynced>, path: &Path) -> Result<(), Error> {
         let mut engine = self.engine_mut();
         match self.folder.put_in_place(path) {
@@ -347,7 +346,7 @@ impl Shared {
         }
     }
 
-    /// Closes the engine and lets others have the folder.
+    /// Closes the engine and unlocks the directory.
     fn release(&self) {
         self.troubles.set_first(Part::Store, Error::Closed);
         close(self.engine_mut().take());
@@ -387,7 +386,7 @@ impl Store for Embedded {
     }
 
     async fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
-        // One page, mostly in memory: cheaper here than on another thread.
+        // This reads one page, usually cached, which is cheaper inline than on another thread.
         self.shared.get(key)
     }
 
@@ -442,7 +441,7 @@ impl Store for Embedded {
     async fn health(&self) -> Result<(), Error> {
         match self.shared.troubles.worst() {
             None => Ok(()),
-            // Room may have come back, though nobody has written since.
+            // Space may have been freed even though nothing was written since.
             Some((Part::Room, _)) => disk_space::check(&self.shared, limits::MAX_VALUE as u64),
             Some((_, error)) => Err(error),
         }
@@ -462,7 +461,7 @@ impl Store for Embedded {
     async fn close(&self) {
         let (answer, answered) = oneshot::channel();
         if self.shared.queue.push_now(Request::Stop(answer)).is_ok() {
-            // An error says that the writer has ended, too.
+            // An error also means that the writer has exited.
             let _ = answered.await;
         }
     }

@@ -1,7 +1,7 @@
 //! Primitives for layers with their own data model: atomic multi-key writes and log reads by revision.
 //!
-//! Such a layer has the store for itself and decides alone, so its writes expect nothing. Each write has a revision of its
-//! own; that they belong together shows in a crash, after which all of them are there or none.
+//! Such a layer owns the store exclusively and makes its own decisions, so its writes are unconditional. Each write has
+//! its own revision, but a group is atomic: after a crash, all or none of its writes are present.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{Error, Event, Revision};
 
-/// What a write takes in a frame beside its key and value, at most.
+/// The maximum overhead of a write in a frame, beyond its key and value, in bytes.
 const RECORD: usize = 64;
 
-/// Bytes that writes take in a frame.
+/// Returns the size of the writes in a frame, in bytes.
 pub(crate) fn size(writes: &Writes) -> usize {
     writes.iter().map(|(key, value)| RECORD + key.len() + value.as_ref().map_or(0, |(value, _)| value.len())).sum()
 }
@@ -32,13 +32,13 @@ pub(crate) fn size(writes: &Writes) -> usize {
 pub struct LogPart {
     /// The changes, in order.
     pub events: Vec<Event>,
-    /// The last revision looked at; `None`: there is nothing more.
+    /// The last revision examined, or `None` if there are no more.
     pub last: Option<Revision>,
 }
 
 impl Embedded {
-    /// Writes several keys, all or none, at revisions that follow each other; `None` deletes a key, whether it is there or
-    /// not. Returns the first revision. Keys may be of any length, and values too, as long as there is memory for them.
+    /// Atomically writes several keys at consecutive revisions, and returns the first. `None` deletes a key, whether or
+    /// not it exists. Key and value sizes are limited only by memory.
     pub async fn write_all(&self, writes: Vec<(Arc<str>, Option<Bytes>)>) -> Result<Revision, Error> {
         let summed = |value: Bytes| {
             let sum = format::value_sum(&value);
@@ -55,8 +55,8 @@ impl Embedded {
         answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
     }
 
-    /// The values that were written at these revisions; `None` where compaction has dropped one, or a key was deleted.
-    /// Reads the disk, on the caller's thread.
+    /// Returns the values written at these revisions, with `None` for compacted values and deletes. Reads from disk on
+    /// the caller's thread.
     pub fn values(&self, revisions: &[Revision]) -> Result<Vec<Option<Bytes>>, Error> {
         self.shared.open()?;
         self.shared.reading(|| {
@@ -65,14 +65,14 @@ impl Embedded {
         })
     }
 
-    /// Copies the database into a new file, so that it takes no more room than it needs, while the store serves.
+    /// Copies the database to a new file to reclaim unused space, while the store stays online.
     pub async fn defragment(&self) -> Result<(), Error> {
         let (answer, answered) = oneshot::channel();
         self.shared.queue.push(Request::Defragment(answer)).await?;
         answered.await.unwrap_or(Err(Error::Closed))
     }
 
-    /// The changes after a revision, as far as compaction has left them, looking at up to `most` revisions.
+    /// Returns the uncompacted changes after a revision, examining up to `most` revisions.
     pub async fn log_after(&self, after: Revision, most: usize) -> Result<LogPart, Error> {
         let shared = self.shared.clone();
         let read = move || {
@@ -85,10 +85,10 @@ impl Embedded {
 }
 
 impl Writer {
-    /// Writes in one commit of the database what is too large for the journal.
+    /// Writes a group that is too large for the journal in one database commit.
     pub(crate) fn write_whole(&mut self, writes: Writes) -> Result<Revision, Error> {
         self.usable()?;
-        // So that one commit in the database is the whole of it: the journal holds nothing more.
+        // Drain the journal first, so that a single database commit covers the whole operation.
         self.settle_all()?;
         let mut batch = Batch::default();
         let first = {

@@ -1,7 +1,7 @@
 //! An overlay that keeps the engine's writes in memory and leaves the database file unmodified.
 //!
-//! So a snapshot, which is the file of a database that was open, can be opened as it is. The engine writes little: that the
-//! file is in use, and when it is closed that it is not.
+//! This allows a snapshot, which is the file of an open database, to be opened as is. The engine writes little: it
+//! marks the file as in use, and clears the mark on close.
 
 use std::{
     collections::BTreeMap,
@@ -13,22 +13,22 @@ use redb::StorageBackend;
 
 const BLOCK: u64 = 4096;
 
-/// See the module.
+/// An in-memory write overlay; see the module documentation.
 pub(crate) struct Overlay {
     file: Box<dyn StorageBackend>,
-    /// So much of the file is the database.
+    /// The length of the database within the file, in bytes.
     below: u64,
     state: Mutex<State>,
 }
 
 struct State {
     len: u64,
-    /// Blocks that were written, by their number.
+    /// Written blocks, by block number.
     written: BTreeMap<u64, Vec<u8>>,
 }
 
 impl Overlay {
-    /// Over the first bytes of a file, a multiple of 4096.
+    /// Creates an overlay on the first `below` bytes of a file, a multiple of 4096.
     pub(crate) fn new(file: Box<dyn StorageBackend>, below: u64) -> Overlay {
         Overlay { file, below, state: Mutex::new(State { len: below, written: BTreeMap::new() }) }
     }

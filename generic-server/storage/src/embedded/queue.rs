@@ -10,17 +10,17 @@ use tokio::sync::Semaphore;
 
 use crate::Error;
 
-/// How much may wait, in units of [`UNIT`] bytes: 16 MiB of values, or 16,384 small requests.
+/// The queue capacity in units of [`UNIT`] bytes: 16 MiB of values, or 16,384 small requests.
 const ROOM: usize = 16 * 1024;
 const UNIT: usize = 1024;
 
-/// Something that has a size while it waits.
+/// An item that has a size while queued.
 pub(crate) trait Weigh {
-    /// Bytes it holds.
+    /// Returns the item's size in bytes.
     fn bytes(&self) -> usize;
 }
 
-/// The queue. Callers wait for room in the order they came.
+/// A bounded queue. Callers wait for capacity in arrival order.
 pub(crate) struct Queue<T> {
     waiting: Mutex<Waiting<T>>,
     ready: Condvar,
@@ -28,9 +28,9 @@ pub(crate) struct Queue<T> {
 }
 
 struct Waiting<T> {
-    /// Each with the room it took.
+    /// The items, each with the capacity it uses.
     items: VecDeque<(T, u32)>,
-    /// Wake the taker when there are so many.
+    /// The item count at which the consumer is woken.
     wanted: usize,
     closed: bool,
 }
@@ -44,7 +44,7 @@ impl<T: Weigh> Queue<T> {
         }
     }
 
-    /// Adds an item when there is room for it.
+    /// Adds an item, waiting for capacity.
     pub(crate) async fn push(&self, item: T) -> Result<(), Error> {
         let units = (1 + item.bytes() / UNIT).min(ROOM) as u32;
         let permit = self.room.acquire_many(units).await.map_err(|_| Error::Closed)?;
@@ -53,7 +53,7 @@ impl<T: Weigh> Queue<T> {
         Ok(())
     }
 
-    /// Adds an item that must not wait for room.
+    /// Adds an item without waiting for capacity.
     pub(crate) fn push_now(&self, item: T) -> Result<(), Error> {
         self.add(item, 0)
     }
@@ -70,15 +70,14 @@ impl<T: Weigh> Queue<T> {
         Ok(())
     }
 
-    /// Waits for an item up to `timeout` (`None`: for ever); and once there is one, up to the second time of `gather` for
-    /// as many as its first.
+    /// Waits up to `timeout` (forever if `None`) for an item, then up to the duration in `gather` for its item count.
     pub(crate) fn wait(&self, timeout: Option<Duration>, gather: (usize, Duration)) {
         if self.wait_for(1, timeout) && gather.0 > 1 {
             self.wait_for(gather.0, Some(gather.1));
         }
     }
 
-    /// Waits for so many items; whether they are there.
+    /// Waits for `wanted` items and returns whether they arrived.
     fn wait_for(&self, wanted: usize, timeout: Option<Duration>) -> bool {
         let mut waiting = self.lock();
         waiting.wanted = wanted;
@@ -94,7 +93,7 @@ impl<T: Weigh> Queue<T> {
         waiting.items.len() >= wanted
     }
 
-    /// Moves waiting items into `into`, at most `most` of them and (beyond the first) `bytes` in all.
+    /// Moves queued items into `into`, up to `most` items and (except for the first) `bytes` in total.
     pub(crate) fn take(&self, into: &mut Vec<T>, most: usize, bytes: usize) {
         let mut waiting = self.lock();
         let (mut taken, mut room) = (0, 0);
@@ -110,13 +109,13 @@ impl<T: Weigh> Queue<T> {
         self.room.add_permits(room);
     }
 
-    /// Lets nothing more in; what waits can still be taken.
+    /// Rejects new items. Queued ones can still be taken.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.room.close();
     }
 
-    /// Whether it lets nothing more in.
+    /// Returns whether the queue is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.room.is_closed()
     }

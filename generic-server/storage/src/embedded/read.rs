@@ -15,29 +15,29 @@ use super::{
 };
 use crate::{Error, Event, KeyValue, Range, RangeResult, Revision};
 
-/// All values, as they were at some moment.
+/// A point-in-time view of all values.
 pub(crate) struct View {
     pub(crate) memtable: Memtable,
     pub(crate) read: ReadTransaction,
 }
 
 impl View {
-    /// What a database has that nobody writes to.
+    /// Creates a view of a database that has no writer.
     pub(crate) fn of(read: ReadTransaction) -> View {
         View { memtable: Memtable::default(), read }
     }
 }
 
 impl Shared {
-    /// All values as they are now. What leaves the entries in memory is in the database before, so they are looked at
+    /// Returns a view of the current values. Entries reach the database before they leave memory, so memory is captured
     /// first.
     pub(crate) fn view(&self) -> Result<View, Error> {
         let memtable = self.memtable().clone();
         Ok(View { memtable, read: self.begin_read()? })
     }
 
-    /// Asks the index, and takes a view that has all that the index then has: revisions come into the view before they
-    /// come into the index, and leave it after.
+    /// Queries the index and takes a view that covers everything in it. Revisions enter the view before the index, and
+    /// leave it after.
     pub(crate) fn consult<T>(
         &self,
         ask: impl FnOnce(&Index) -> Result<T, Error>,
@@ -84,7 +84,7 @@ impl Values {
         Ok(Values { memtable: view.memtable.clone(), table: view.read.open_table(VALUES).map_err(failed)? })
     }
 
-    /// The value that the index found; [`Error::Corrupt`] if it is not there or damaged.
+    /// Reads the value of an indexed key. Fails with [`Error::Corrupt`] if it is missing or corrupt.
     pub(crate) fn key_value(&self, found: IndexedKey) -> Result<KeyValue, Error> {
         let IndexedKey { key, revision, create_revision } = found;
         match self.value(revision) {
@@ -95,9 +95,9 @@ impl Values {
         }
     }
 
-    /// The values that the index found, in its order.
+    /// Reads the values of indexed keys, preserving their order.
     pub(crate) fn key_values(&self, found: Vec<IndexedKey>) -> Result<Vec<KeyValue>, Error> {
-        // Read in the order of revisions, which is the order on the disk: neighbours share pages.
+        // Read in revision order, which is the on-disk order, so neighbors share pages.
         let mut order: Vec<usize> = (0..found.len()).collect();
         order.sort_unstable_by_key(|at| found[*at].revision);
         let mut items: Vec<Option<KeyValue>> = vec![None; found.len()];
@@ -131,13 +131,13 @@ impl Values {
     }
 }
 
-/// What a record's write replaced.
+/// Builds the key-value pair that a record's write replaced.
 fn replaced(key: &Arc<str>, value: Bytes, record: &Record<'_>) -> KeyValue {
     let (create_revision, mod_revision) = (record.create_revision, record.previous);
     KeyValue { key: key.clone(), value, create_revision, mod_revision }
 }
 
-/// What the writer's entries replace. The database is asked only if memory does not know.
+/// A lookup of the values that the writer's entries replace. Queries the database only if they are not in memory.
 pub(crate) struct Past<'a> {
     shared: &'a Shared,
     values: Option<Values>,
@@ -148,7 +148,7 @@ impl<'a> Past<'a> {
         Past { shared, values: None }
     }
 
-    /// Reads from the database as it was when it was first asked, if that is still open.
+    /// Reads from the view taken on first use, if that database is still open.
     pub(crate) fn read<T>(&mut self, read: impl Fn(&Values) -> Result<T, Error>) -> Result<T, Error> {
         self.shared.reading(|| {
             let values = match self.values.take() {
@@ -161,7 +161,7 @@ impl<'a> Past<'a> {
         })
     }
 
-    /// What an entry replaces; `None` if nothing, or if compaction has dropped it.
+    /// Returns the value that an entry replaces, or `None` if there is none or it was compacted.
     pub(crate) fn previous(&mut self, entry: &Entry) -> Result<Option<KeyValue>, Error> {
         if entry.previous == 0 {
             return Ok(None);
@@ -178,11 +178,11 @@ impl<'a> Past<'a> {
 /// The changes after a revision, read from the log.
 pub(crate) struct Changes {
     pub(crate) events: Vec<Event>,
-    /// The last revision looked at; `None` if there was none.
+    /// The last revision examined, or `None` if there was none.
     pub(crate) last: Option<Revision>,
 }
 
-/// Reads the changes after `after` of keys with `prefix`, looking at up to `most` revisions.
+/// Reads the changes after `after` to keys with `prefix`, examining up to `most` revisions.
 pub(crate) fn changes(
     view: &View,
     prefix: &str,

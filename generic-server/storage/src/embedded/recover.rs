@@ -11,22 +11,21 @@ use super::{
 };
 use crate::{Error, Revision};
 
-/// What was found.
+/// The result of journal recovery.
 #[derive(Debug, Default)]
 pub(crate) struct Recovered {
-    /// The entries that the database does not have, without a gap.
+    /// The consecutive entries missing from the database.
     pub(crate) entries: BTreeMap<Revision, Entry>,
-    /// The greatest number of a segment that was ever used.
+    /// The highest segment number ever used.
     pub(crate) segment: u64,
-    /// Revisions up to this one may have been given out.
+    /// The highest revision that may have been issued.
     pub(crate) floor: Revision,
 }
 
-/// Reads a journal whose database has all up to `applied`.
+/// Reads a journal whose database is complete up to `applied`.
 ///
-/// It ends at the first frame that is not whole. That is the last one, which was being written and so not answered, unless
-/// a frame is found anywhere that was written when more was on the disk: then what was answered is damaged, and
-/// this fails with [`Error::Corrupt`].
+/// Stops at the first incomplete frame, normally the final one, which was still being written and never acknowledged.
+/// If any frame shows that more was durable, acknowledged data is corrupt and this fails with [`Error::Corrupt`].
 pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> Result<Recovered, Error> {
     let mut found = Recovered::default();
     let mut walks = [0, 1].map(|at| (at, walk(store, &contents[at])));
@@ -37,7 +36,7 @@ pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> R
         if head.first > last + 1 {
             break;
         }
-        // A failed write may have left these revisions, which were given out again.
+        // A failed write may have left these revisions, which were then reissued.
         found.entries.split_off(&head.first);
         found.floor = found.floor.max(head.floor);
         found.entries.extend((head.first..).zip(entries).filter(|(revision, _)| *revision > applied));
@@ -55,7 +54,7 @@ pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> R
     match witness {
         None => Ok(found),
         Some((at, offset, head)) => {
-            // The first frame that is missed was before the witness: in its segment, or at the end of the one before.
+            // The first missing frame precedes the witness, in its segment or at the end of the previous one.
             let at = if offset >= ends[at] { at } else { 1 - at };
             Err(Error::Corrupt(format!(
                 "{}: the frame at byte {} is damaged: writes up to revision {} were answered, and those after {last} are \
@@ -76,7 +75,7 @@ mod tests {
 
     const STORE: u64 = 77;
 
-    /// A frame of a segment: its first revision, how many entries, and what was durable before.
+    /// A frame's segment, first revision, entry count and previously durable revision.
     struct Written(u64, Revision, usize, Revision);
 
     fn segment(frames: &[Written]) -> Vec<u8> {
@@ -127,7 +126,7 @@ mod tests {
             damage(&mut bad, block);
             let error = revisions(&bad, &other, 1).unwrap_err().to_string();
             assert!(error.contains(&format!("store.journal.0: the frame at byte {}", block * BLOCK)), "{error}");
-            // The database has what was in it.
+            // Its contents are already in the database.
             assert!(revisions(&bad, &other, 4).is_ok());
         }
         let mut bad = segment(&frames);

@@ -11,7 +11,7 @@ use crate::{
     watchers::{Alive, Watcher},
 };
 
-/// Revisions read at once.
+/// The number of revisions read at a time.
 const CHUNK: usize = 512;
 
 /// Opens a watch.
@@ -33,10 +33,11 @@ pub(crate) async fn watch(
     Ok(watch)
 }
 
-/// Feeds what is in the log, until so little is left that the writer can do it in passing.
+/// Replays the log until the remainder is small enough for the writer to send inline.
 fn catch_up(shared: &Shared, prefix: &str, mut watcher: Watcher) -> Result<Watcher, Error> {
     loop {
-        // In this order: the view has all that is delivered, and nothing of it had been dropped if it still is readable.
+        // Order matters: the view contains everything delivered, and none of it was dropped if it is still readable
+        // afterward.
         let delivered = shared.delivered();
         let found = shared.reading(|| {
             let view = shared.view()?;
@@ -46,7 +47,7 @@ fn catch_up(shared: &Shared, prefix: &str, mut watcher: Watcher) -> Result<Watch
             }
             changes(&view, prefix, watcher.after, CHUNK, |key| shared.key(key))
         })?;
-        // What is committed but not delivered comes by the writer.
+        // The writer sends changes that are committed but not yet delivered.
         watcher.feed_until(&found.events, delivered);
         let seen = found.last.unwrap_or(delivered).min(delivered);
         watcher.after = watcher.after.max(seen);

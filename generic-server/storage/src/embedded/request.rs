@@ -12,29 +12,29 @@ use super::{
 };
 use crate::{Error, Revision, watchers::Watcher};
 
-/// What the writer is asked.
+/// A request to the writer.
 pub(crate) enum Request {
-    /// To write.
+    /// Performs a write.
     Write(Write),
-    /// To open a watch that has had everything up to its revision.
+    /// Registers a watch that has received everything up to its revision.
     Watch { prefix: String, watcher: Watcher, answer: oneshot::Sender<Result<(), Error>> },
-    /// To tell all watches how far they are.
+    /// Sends a progress notification to all watches.
     Progress,
-    /// To forget what is older.
+    /// Discards history before a revision.
     Compact { revision: Revision, answer: oneshot::Sender<Result<(), Error>> },
-    /// To bring everything to a snapshot's content.
+    /// Restores the store to a snapshot's content.
     Restore { content: Box<Content>, answer: oneshot::Sender<Result<Restored, Error>> },
-    /// To write more at once than a frame of the journal holds.
+    /// Writes a group that is too large for one journal frame.
     WriteWhole { writes: Writes, answer: oneshot::Sender<Result<Revision, Error>> },
-    /// To tell what the database is like now, with all that was answered.
+    /// Freezes the current database, including all acknowledged writes.
     Freeze(Freeze),
-    /// To copy the database, so that its file takes no more room than it needs.
+    /// Copies the database to reclaim unused space.
     Defragment(oneshot::Sender<Result<(), Error>>),
-    /// To go on in a copy of the database.
+    /// Switches to a copy of the database.
     Adopt(Result<Copied, Error>),
-    /// To look at what the checkpoint thread has done.
+    /// Handles the checkpoint thread's result.
     Checked,
-    /// To end.
+    /// Stops the writer.
     Stop(oneshot::Sender<()>),
 }
 
@@ -48,7 +48,7 @@ impl Weigh for Request {
     }
 }
 
-/// Bytes of the values that a write puts, at least one; zero if it puts none.
+/// Returns the size of a write's values in bytes: at least one, or zero if it has no values.
 pub(super) fn put_size(write: &Write) -> usize {
     match &write.change {
         Change::Put { value, then, .. } => {

@@ -23,23 +23,23 @@ use super::{
 };
 use crate::{Error, KeyValue, Revision};
 
-/// Keys looked at at once.
+/// The number of keys examined at a time.
 const CHUNK: usize = 500;
 
 /// The number of keys that a restore changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Restored {
-    /// Keys that were written, since they differed or were not there.
+    /// Keys written because they differed or were missing.
     pub written: usize,
-    /// Keys that were deleted, since the snapshot has none such, or they have expired since.
+    /// Keys deleted because they are not in the snapshot or have since expired.
     pub deleted: usize,
 }
 
 /// Restores a snapshot's content into a running store.
 ///
-/// What differs is written, each key at a revision of its own, in one commit: after a crash all of it is there or nothing
-/// is. Other writes come before or after it, and every watch sees what happens. Keys with a TTL come back with what is
-/// left of it. Fails with [`Error::Corrupt`] for a damaged snapshot, or as the store's writes fail; then nothing is changed.
+/// Writes each differing key at its own revision, in one commit that is atomic across crashes. Other writes are ordered
+/// before or after it, and every watch sees the changes. Keys with a TTL are restored with their remaining time. Fails
+/// with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors, and then changes nothing.
 pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restored, Error> {
     let content = Box::new(blocking(move || Content::read(snapshot)).await?);
     let (answer, answered) = oneshot::channel();
@@ -48,10 +48,10 @@ pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restore
 }
 
 impl Writer {
-    /// Brings everything to the content of a snapshot, whose values were checked.
+    /// Restores the store to the content of a verified snapshot.
     pub(crate) fn restore(&mut self, content: &Content) -> Result<Restored, Error> {
         self.usable()?;
-        // So that one commit in the database is the whole of it: the journal holds nothing more.
+        // Drain the journal first, so that a single database commit covers the whole restore.
         self.settle_all()?;
         let (batch, restored) = self.shared.reading(|| self.plan(content))?;
         if batch.planned.is_empty() {
@@ -97,7 +97,7 @@ impl Writer {
     }
 }
 
-/// The writes of a restore, as far as they are decided.
+/// The writes planned so far for a restore.
 struct Plan {
     batch: Batch,
     revision: Revision,
@@ -128,7 +128,7 @@ impl Plan {
     }
 }
 
-/// Merges two lists in the order of their keys.
+/// Merges two lists in key order.
 fn pairs(
     mut one: Peekable<impl Iterator<Item = IndexedKey>>,
     mut other: Peekable<impl Iterator<Item = IndexedKey>>,
@@ -145,7 +145,7 @@ fn pairs(
     })
 }
 
-/// One database of the two that are compared.
+/// One of the two databases being compared.
 struct Side {
     values: Values,
     log: redb::ReadOnlyTable<u64, &'static [u8]>,
@@ -157,7 +157,7 @@ impl Side {
         Ok(Side { values: Values::open(&view)?, log: view.read.open_table(LOG).map_err(failed)? })
     }
 
-    /// A key's value, and when it expires.
+    /// Reads a key's value and lifetime.
     fn read(&self, found: IndexedKey) -> Result<(KeyValue, Option<Lifetime>), Error> {
         let revision = found.revision;
         let lifetime = sound("table log", || {

@@ -1,9 +1,9 @@
 //! Snapshots: a point-in-time copy of the database file, with a trailer for integrity checks.
 //!
-//! A snapshot is the pages of the database, then a block that tells what they are, then the SHA-256 of all that. It is made
-//! as it is read, from the file that the store goes on with ([`super::frozen`]): there is no second copy, and whoever reads
-//! it needs no more memory than a piece takes. One that was cut has no such end, whatever carried it. Since it is the file
-//! itself, a store can begin as one that shares its blocks; history and lifetimes are in it.
+//! A snapshot consists of the database pages, a trailer block describing them, and the SHA-256 of both. It is streamed
+//! from the live database file ([`super::frozen`]), so there is no second copy and a reader needs memory for only one
+//! piece. A truncated snapshot lacks the trailer, whatever the transport. Because it is the file itself, it includes
+//! history and lifetimes, and a new store can share its blocks.
 //!
 //! The size is what etcd's clients expect of a file with a checksum: 32 bytes more than a multiple of 512.
 
@@ -33,23 +33,23 @@ use super::{
 };
 use crate::{Error, Revision};
 
-/// Bytes of a piece.
+/// The size of a piece, in bytes.
 const PIECE: usize = 256 << 10;
-/// What the block after the pages begins with; then comes the number of its form and a line feed.
+/// The start of the trailer block, followed by the format number and a newline.
 const MAGIC: &[u8] = b"kube-apiserver snapshot, form ";
-/// The form that this version writes, and the newest that it reads.
+/// The format this version writes, and the newest it reads.
 const FORM: u32 = 1;
 const BLOCK: usize = 512;
-/// Where the numbers are in it.
+/// The offset of the numeric fields in the trailer.
 const NUMBERS: usize = 64;
 const END: u64 = (BLOCK + SHA256_OUTPUT_LEN) as u64;
-/// In the place of the checksum, when the pages are shared with the store and were not read.
+/// The checksum placeholder used when the pages are shared with the store and were not read.
 const UNSUMMED: [u8; SHA256_OUTPUT_LEN] = [0; SHA256_OUTPUT_LEN];
 
-/// What the end of a snapshot says.
+/// A snapshot trailer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct End {
-    /// Bytes of the database before it.
+    /// The size of the preceding database, in bytes.
     pub(crate) pages: u64,
     /// The newest revision.
     pub(crate) revision: Revision,
@@ -97,7 +97,7 @@ impl End {
         }
     }
 
-    /// Reads the end of a snapshot, and whether the sum of all before it is told.
+    /// Reads a snapshot's trailer and its recorded checksum, which may be the placeholder.
     fn read(file: &dyn StorageBackend, path: &Path) -> Result<(End, [u8; SHA256_OUTPUT_LEN]), Error> {
         let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
         let len = file.len().map_err(tell)?;
@@ -115,23 +115,23 @@ impl End {
 pub struct Snapshot {
     frozen: Arc<Frozen>,
     end: End,
-    /// `None`: all was read.
+    /// The running checksum, or `None` once everything was read.
     sum: Option<Context>,
 }
 
 impl Snapshot {
-    /// The newest revision in it.
+    /// Returns the snapshot's newest revision.
     pub fn revision(&self) -> Revision {
         self.end.revision
     }
 
-    /// Its size in bytes.
+    /// Returns the size in bytes.
     pub fn size(&self) -> u64 {
         self.end.pages + END
     }
 
-    /// The next piece, of up to 256 KiB; `None` when all was read. Reads the disk, on the caller's thread. After an error
-    /// what was read is worth nothing, and has no end that would say otherwise.
+    /// Returns the next piece of up to 256 KiB, or `None` at the end. Reads from disk on the caller's thread. After an
+    /// error the output is unusable, and has no trailer to suggest otherwise.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(mut sum) = self.sum.take() else { return Ok(None) };
         let piece = self.frozen.read(PIECE)?;
@@ -156,13 +156,13 @@ impl Snapshot {
     }
 }
 
-/// Who waits for the database to be frozen, or shared with a file of this name.
+/// A request to freeze the database, or to share its blocks with the named file.
 pub(crate) struct Freeze {
     pub(crate) share: Option<PathBuf>,
     pub(crate) answer: oneshot::Sender<Result<Frost, Error>>,
 }
 
-/// The database as it was then.
+/// The database at the time it was frozen.
 pub(crate) struct Frost {
     frozen: Arc<Frozen>,
     revision: Revision,
@@ -170,14 +170,14 @@ pub(crate) struct Frost {
 }
 
 impl Freeze {
-    /// Does it, on the thread that writes the database, when it has just committed.
+    /// Freezes the database. Runs on the checkpoint thread, right after a commit.
     pub(crate) fn act(self, shared: &Shared, revision: Revision) {
         let frost = shared.freeze(revision, self.share.as_deref());
-        // Whoever asked may be gone.
+        // The caller may be gone.
         let _ = self.answer.send(frost);
     }
 
-    /// Tells that it could not be done.
+    /// Fails the request.
     pub(crate) fn refuse(self, error: Error) {
         let _ = self.answer.send(Err(error));
     }
@@ -197,7 +197,7 @@ impl Shared {
     }
 }
 
-/// Where blocks are kept that are overwritten while a snapshot is read; the file has this name for a moment only.
+/// The spill file for blocks overwritten while a snapshot is read. It is unlinked immediately.
 pub(crate) const KEPT: &str = "store.kept";
 
 /// A fork of a store.
@@ -207,7 +207,7 @@ pub struct Fork {
     pub revision: Revision,
     /// Its size in bytes.
     pub size: u64,
-    /// Whether it shares its blocks with the store, so that it took no room.
+    /// Whether it shares its blocks with the store and so took no space.
     pub shared: bool,
 }
 
@@ -218,12 +218,12 @@ impl Embedded {
         answered.await.unwrap_or(Err(Error::Closed))
     }
 
-    /// The store as it is now, to be read while it serves. All that was answered is in it.
+    /// Returns a snapshot to read while the store stays online. It includes all acknowledged writes.
     pub async fn read_snapshot(&self) -> Result<Snapshot, Error> {
         Ok(self.frost(None).await?.snapshot())
     }
 
-    /// Writes the store as it is now into a new file, a snapshot, while it serves. Returns the snapshot's revision.
+    /// Writes a snapshot to a new file while the store stays online, and returns its revision.
     pub async fn snapshot(&self, file: PathBuf) -> Result<Revision, Error> {
         self.check_room(&file)?;
         let snapshot = self.read_snapshot().await?;
@@ -236,7 +236,7 @@ impl Embedded {
                 files.sync_dir(parent(&file)).map_err(tell)
             });
             if written.is_err() {
-                // It is worthless, whether it can be removed or not.
+                // The partial file is useless whether or not it can be removed.
                 let _ = files.remove(&partial);
             }
             written.map(|()| revision)
@@ -244,8 +244,8 @@ impl Embedded {
         blocking(write).await
     }
 
-    /// Makes a new file a snapshot of the store as it is now, one that shares its blocks where the file system can do that:
-    /// then it takes no time and no room. Elsewhere it is copied. It is there until a loss of power.
+    /// Creates a snapshot in a new file. If the file system can share blocks with the store, this takes no time or
+    /// space; otherwise the data is copied. The file may not survive a power loss.
     pub async fn fork(&self, file: PathBuf) -> Result<Fork, Error> {
         self.check_room(&file)?;
         let partial = partial(&file);
@@ -344,7 +344,7 @@ impl io::Write for Summing<'_> {
     }
 }
 
-/// Opens a snapshot, without writing to it.
+/// Opens a snapshot without modifying it.
 pub(crate) fn open_snapshot(path: &Path) -> Result<Database, Error> {
     let name = path.display().to_string();
     let file = files::open_to_read(path).map_err(|error| io_failed(&error, &name))?;
@@ -354,12 +354,12 @@ pub(crate) fn open_snapshot(path: &Path) -> Result<Database, Error> {
 }
 
 impl Folder {
-    /// Makes a snapshot the store of this folder, which must not be in use, and opens it. The folder is not in use after an
-    /// error either.
+    /// Initializes this unused directory from a snapshot and opens the store. The directory stays unused after an
+    /// error.
     pub(crate) fn open_as(&self, snapshot: &Path, cache: usize) -> Result<Opened, Error> {
         let copy = self.dir.join(COPY);
         self.begin_as(snapshot, &copy, cache).inspect_err(|_| {
-            // The next start makes it anew.
+            // The next startup recreates it.
             let _ = self.files.remove(&copy);
         })
     }
@@ -377,7 +377,7 @@ impl Folder {
                 copy_pages(&*from, end.pages, &*files.create(copy).map_err(told)?).map_err(told)?;
             }
         }
-        // What a commit brings to the disk includes all that was copied.
+        // A commit's sync also persists everything that was copied.
         let database = open_database(files, copy, cache, &self.unsynced_database())?;
         let loaded = load(&database)?;
         let number = self.add_journal(&database, loaded.index.revision)?;

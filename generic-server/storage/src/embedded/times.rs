@@ -1,8 +1,8 @@
 //! Maps times to revisions and computes the differences between two revisions.
 //!
-//! Each record says when it was written. Clocks only rise ([`super::clock`]), so times rise with revisions, and since every
-//! record from the oldest readable revision on is there, the state at a time is found by halving the log. Nothing of this
-//! is in memory.
+//! Each record has a timestamp. The clock is monotonic ([`super::clock`]), so times increase with revisions. Every
+//! record since the oldest readable revision is retained, so a binary search of the log finds the state at a given
+//! time. None of this is kept in memory.
 
 use std::{
     sync::Arc,
@@ -23,22 +23,22 @@ use crate::{Error, Revision};
 pub struct Difference {
     /// The key.
     pub key: Arc<str>,
-    /// The revision that last wrote it up to the later of the two.
+    /// The revision of the key's last write, up to the later state.
     pub revision: Revision,
-    /// When that was; `None`: not known.
+    /// The time of that write, or `None` if unknown.
     pub written: Option<SystemTime>,
     /// The revision of its value in the earlier state, if it had one.
     pub before: Option<Revision>,
-    /// The same in the later one.
+    /// The revision of its value in the later state, if it has one.
     pub after: Option<Revision>,
 }
 
 /// One page of differences.
 #[derive(Debug, Default)]
 pub struct Differences {
-    /// In the order of their last writes.
+    /// The differing keys, ordered by last write.
     pub keys: Vec<Difference>,
-    /// Where to go on; `None`: there is nothing more.
+    /// The revision to continue from, or `None` at the end.
     pub next: Option<Revision>,
 }
 
@@ -57,7 +57,7 @@ impl<'a> Records<'a> {
         Ok(Records { view, log: view.read.open_table(LOG).map_err(failed)? })
     }
 
-    /// Calls `each` with the records from a revision on, until that says that it is enough.
+    /// Calls `each` with the records starting at a revision, until it signals to stop.
     fn each(&self, from: Revision, mut each: impl FnMut(Revision, &Record<'_>) -> bool) -> Result<(), Error> {
         let mut next = from;
         let enough = sound("table log", || {
@@ -80,7 +80,7 @@ impl<'a> Records<'a> {
         Ok(())
     }
 
-    /// The first record from a revision on, and when it was written.
+    /// Returns the revision and write time of the first record at or after a revision.
     fn first(&self, from: Revision) -> Result<Option<(Revision, u64)>, Error> {
         let mut found = None;
         self.each(from, |revision, record| {
@@ -92,13 +92,13 @@ impl<'a> Records<'a> {
 }
 
 impl Shared {
-    /// The revision of the state at a time (ms of the store's clock). Fails with [`Error::Compacted`] if that state is not
-    /// kept, or it is not known that it is.
+    /// Returns the revision that was current at a time (ms by the store's clock). Fails with [`Error::Compacted`]
+    /// unless that state is known to be retained.
     pub(crate) fn revision_at(&self, time: u64) -> Result<Revision, Error> {
         self.reading(|| {
             let ((oldest, newest), _, view) = self.consult(|index| Ok((index.oldest, index.revision)))?;
             let records = Records::open(&view)?;
-            // All records before `low` were written by then, those from `high` on later.
+            // Records before `low` were written by that time, and those from `high` onward after it.
             let (mut low, mut high, mut last) = (oldest, newest + 1, None);
             while low < high {
                 let middle = low + (high - low) / 2;
@@ -133,13 +133,13 @@ impl Shared {
                 found.keys.extend(self.difference(prefix, (from, to), revision, record));
                 true
             })?;
-            // What compaction has dropped meanwhile may have been asked for.
+            // A concurrent compaction may have dropped requested records.
             self.index().check_readable(from)?;
             Ok(found)
         })
     }
 
-    /// What a record means between two revisions, if it is the last one of its key.
+    /// Returns the difference that a record represents between two revisions, if it is its key's last.
     fn difference(
         &self,
         prefix: &str,
@@ -158,7 +158,7 @@ impl Shared {
         let key = index.key(record.key)?;
         drop(index);
         let after = (!record.delete).then_some(revision);
-        // What has come and gone differs in nothing.
+        // A key that was created and deleted in between is not a difference.
         (before.is_some() || after.is_some()).then(|| Difference {
             key,
             revision,
@@ -169,14 +169,15 @@ impl Shared {
     }
 }
 
-/// The most records looked at at once.
+/// The maximum number of records examined at a time.
 const MAX_RECORDS: usize = 500;
 
 impl Embedded {
-    /// The keys with `prefix` that differ between the states at two revisions, from the write at revision `next` on: some of
-    /// them, and where to go on.
+    /// Returns a batch of the keys with `prefix` that differ between two revisions, starting with the write at revision
+    /// `next`, and where to continue.
     ///
-    /// Fails with [`Error::Compacted`] if the earlier state is not kept, or is no more, and [`Error::FutureRevision`].
+    /// Fails with [`Error::Compacted`] if the earlier state is not, or no longer, retained, or with
+    /// [`Error::FutureRevision`].
     pub async fn differences(
         &self,
         prefix: String,

@@ -7,42 +7,42 @@ use std::{
 
 use crate::Error;
 
-/// What can be in trouble. The first in this order is what refused writes and the store's health tell.
+/// A component that can fail. Rejected writes and health checks report the first failure in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
-    /// The store as a whole has ended.
+    /// The whole store has stopped.
     Store,
     /// Writes cannot be made durable.
     Journal,
-    /// The database does not take what the journal holds, or cannot be opened.
+    /// The database cannot be checkpointed or opened.
     Database,
     /// The disk is full.
     Room,
-    /// Unused room cannot be given back.
+    /// Unused space cannot be reclaimed.
     Copy,
 }
 
-/// See the module.
+/// The current failures, by component.
 #[derive(Default)]
 pub(crate) struct Troubles(Mutex<BTreeMap<Part, Error>>);
 
 impl Troubles {
-    /// A part is in trouble.
+    /// Records a component's failure.
     pub(crate) fn set(&self, part: Part, error: Error) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(part, error);
     }
 
-    /// A part is in trouble, for this reason unless there is one already.
+    /// Records a component's failure, unless it already has one.
     pub(crate) fn set_first(&self, part: Part, error: Error) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(part).or_insert(error);
     }
 
-    /// A part is well.
+    /// Marks a component as healthy.
     pub(crate) fn clear(&self, part: Part) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&part);
     }
 
-    /// The worst at present.
+    /// Returns the most severe current failure.
     pub(crate) fn worst(&self) -> Option<(Part, Error)> {
         let troubles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         troubles.first_key_value().map(|(part, error)| (*part, error.clone()))

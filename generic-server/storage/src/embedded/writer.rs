@@ -18,39 +18,39 @@ use crate::{
     watchers::{Watcher, Watchers},
 };
 
-/// The most writes, and (beyond the first) bytes of keys and values, in one frame of the journal.
+/// The limits per journal frame on writes and (except for the first write) on bytes of keys and values.
 const MAX_WRITES: usize = 1024;
 pub(crate) const MAX_BYTES: usize = 2 << 20;
-/// How often the clock of expiry is looked at: sleeping threads do not count the time that the machine sleeps.
+/// How often the expiry clock is checked, since thread sleeps do not count system suspend.
 const CLOCK_CHECK: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The writer thread's state; see the module documentation.
 pub(crate) struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) journal: Journal,
     pub(crate) checkpoints: Checkpoints,
     watchers: Watchers,
-    /// The revision at the last tick of the compaction; the next one compacts to it.
+    /// The revision at the last compaction tick, which the next tick compacts to.
     mark: Revision,
     compact_at: Option<Instant>,
-    /// Revisions up to this one are set aside (relaxed mode).
+    /// The highest reserved revision (relaxed mode).
     pub(crate) floor: Revision,
-    /// Writes since the last sync must be on disk by then.
+    /// The deadline for syncing outstanding writes.
     sync_at: Option<Instant>,
     check_size_at: Option<Instant>,
-    /// The journal failed, and takes no more until the database has all that was answered.
+    /// Whether the journal failed. It accepts no writes until all acknowledged ones are in the database.
     renew: bool,
-    /// The disk failed: leave it alone until then.
+    /// The end of the backoff after a disk failure.
     retry_at: Option<Instant>,
-    /// There is no room to give room back with, as was told.
+    /// Whether a lack of space for defragmentation has been logged.
     pub(crate) cramped: bool,
-    /// Who waits for the next checkpoint, to read the database as it is then.
+    /// Requests to freeze the database at the next checkpoint.
     pub(crate) freezing: Vec<Freeze>,
-    /// Who waits for the next copy.
+    /// Callers waiting for the next copy.
     pub(crate) defragmenting: Vec<oneshot::Sender<Result<(), Error>>>,
-    /// Why it cannot go on.
+    /// The error that prevents the writer from continuing.
     pub(crate) fatal: Option<Error>,
-    /// How many writes are worth waiting for, and how long: callers that were answered together come back almost together.
+    /// How many writes to wait for, and how long. Callers that were acknowledged together tend to return together.
     gather: (usize, Duration),
     stopped: Vec<oneshot::Sender<()>>,
     stopping: bool,
@@ -82,7 +82,7 @@ impl Writer {
         }
     }
 
-    /// Brings what the journal held at start into the database. A disk that is full at present keeps nobody from reading.
+    /// Checkpoints the journal's contents at startup. A full disk does not prevent reads.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
         match self.shared.folder.sync().and_then(|()| self.settle_all()) {
             Err(error @ (Error::NoSpace(_) | Error::Unavailable(_))) => {
@@ -96,7 +96,7 @@ impl Writer {
         }
     }
 
-    /// Works until it is told to stop.
+    /// Runs until stopped.
     pub(crate) fn run(mut self) {
         let mut requests = Vec::new();
         while !self.stopping {
@@ -105,14 +105,14 @@ impl Writer {
             self.turn(&mut requests);
             self.fatal = self.fatal.take().or_else(|| self.checkpoints.fatal());
             if self.fatal.is_some() {
-                // The next start reads the journal, which has all that was answered.
+                // The next startup replays the journal, which has every acknowledged write.
                 return;
             }
         }
         self.finish(requests);
     }
 
-    /// How long it may sleep when nobody asks for anything.
+    /// Returns how long the writer may sleep if no request arrives.
     fn patience(&self) -> Option<Duration> {
         let now = Instant::now();
         let index = self.shared.index();
@@ -138,7 +138,7 @@ impl Writer {
         self.tick();
         let outcome = self.write(writes);
         for (result, answer) in compactions {
-            // Nobody waits any more: nothing to tell. The same below.
+            // Ignore send errors here and below, since the caller is no longer waiting.
             let _ = answer.send(result.and(outcome.clone()));
         }
         for request in rest {
@@ -168,7 +168,7 @@ impl Writer {
             Request::Freeze(freeze) => self.freezing.push(freeze),
             Request::Defragment(answer) => self.defragmenting.push(answer),
             Request::Adopt(copied) => self.adopt(copied),
-            // Every turn looks.
+            // Every turn checks this anyway.
             Request::Checked => {}
             Request::Stop(answer) => {
                 self.stopping = true;
@@ -178,7 +178,7 @@ impl Writer {
         }
     }
 
-    /// Starts what is due by time.
+    /// Starts any timed work that is due.
     fn tick(&mut self) {
         let now = Instant::now();
         if self.compact_at.is_some_and(|at| at <= now) {
@@ -193,14 +193,14 @@ impl Writer {
         self.check_database();
     }
 
-    /// What history may be forgotten before; `None`: nothing.
+    /// Returns the revision to compact to, or `None` to keep everything.
     fn compact_mark(&mut self) -> Option<Revision> {
         let history = self.shared.options.history;
         if history.is_zero() {
             return Some(std::mem::replace(&mut self.mark, self.shared.index().revision));
         }
         let since = self.shared.clock.now().saturating_sub(history.as_millis() as u64);
-        // An error says that less is kept, or that the disk cannot be read now.
+        // An error means that less history is retained, or that the disk is currently unreadable.
         self.shared.revision_at(since).ok()
     }
 
@@ -216,7 +216,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Opens a watch that has caught up almost: what it still misses is in the log.
+    /// Registers a watch that has nearly caught up, replaying the rest from the log.
     fn watch(&mut self, prefix: String, mut watcher: Watcher) -> Result<(), Error> {
         let delivered = self.shared.delivered();
         if watcher.after < delivered {
@@ -263,7 +263,7 @@ impl Drop for Writer {
             tracing::error!(%error, "the store has ended");
             self.shared.troubles.set(Part::Store, error.clone());
         }
-        // Nobody waits for a writer that is gone, even if a panic ended it.
+        // Do not leave callers waiting on a writer that has exited, even by panic.
         self.shared.queue.close();
         let mut requests = Vec::new();
         self.shared.queue.take(&mut requests, usize::MAX, usize::MAX);
@@ -271,7 +271,7 @@ impl Drop for Writer {
         self.checkpoints.end();
         self.shared.release();
         drop(requests);
-        // Told last: whoever hears of it may open the folder.
+        // Notify last, since a listener may then open the directory.
         if ended.is_some() {
             self.shared.ended.send_replace(ended);
         }

@@ -27,7 +27,7 @@ const KIND: ConfigKind = ConfigKind {
     schema: shape,
 };
 
-/// What a file may say.
+/// Builds the schema of the configuration file.
 fn shape(version: &str) -> Schema {
     let named = |name: &str, fields: Vec<Field>| object(format!("{version}.{name}"), fields);
     let key = named("Key", vec![text("name"), text("secret")]);
@@ -52,14 +52,14 @@ fn shape(version: &str) -> Schema {
     root(format!("{version}.EncryptionConfiguration"), [list("resources", resource)])
 }
 
-/// The configuration, as typed.
+/// The typed configuration.
 #[derive(Debug, Deserialize)]
 pub(super) struct Config {
     #[serde(default)]
     pub(super) resources: Vec<ResourceConfig>,
 }
 
-/// Which resources are encrypted how.
+/// A set of resources and their encryption providers.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResourceConfig {
@@ -69,7 +69,7 @@ pub(super) struct ResourceConfig {
     pub(super) providers: Vec<ProviderConfig>,
 }
 
-/// One provider: exactly one of these.
+/// One provider. Exactly one field must be set.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ProviderConfig {
@@ -134,20 +134,20 @@ impl std::fmt::Debug for Key {
 }
 
 impl Key {
-    /// The key's bytes; empty if it is not base64.
+    /// Returns the decoded key, which is empty if it is not valid base64.
     pub(super) fn secret(&self) -> Vec<u8> {
         STANDARD.decode(&self.secret).unwrap_or_default()
     }
 }
 
 impl Kms {
-    /// How it is reached.
+    /// Returns the plugin's connection settings.
     pub(super) fn reached(&self) -> Reached<'_> {
         let timeout = self.timeout().unwrap_or(CALL);
         Reached { name: &self.name, endpoint: &self.endpoint, timeout }
     }
 
-    /// What it speaks.
+    /// Returns the plugin's protocol.
     pub(super) fn protocol(&self) -> Protocol {
         if self.is_first() { Protocol::V1 { keys: self.cache_size.unwrap_or(KEYS) } } else { Protocol::V2 }
     }
@@ -156,7 +156,7 @@ impl Kms {
         self.api_version == "v1"
     }
 
-    /// How long a call may take.
+    /// Returns the call timeout.
     fn timeout(&self) -> Option<Duration> {
         match &self.timeout {
             None => Some(CALL),
@@ -165,15 +165,15 @@ impl Kms {
     }
 }
 
-/// How long a call may take when nothing is said.
+/// The default call timeout.
 const CALL: Duration = Duration::from_secs(3);
-/// How many keys are kept of a plugin of the first protocol when nothing is said.
+/// The default key cache size for a KMS v1 plugin.
 const KEYS: i32 = 1000;
 
 /// Reads and validates a configuration.
 ///
 /// # Errors
-/// All that is wrong with it.
+/// Returns all errors in the configuration.
 pub(super) fn parse(text: &str, allowed: EncryptionRules) -> Result<Config, EncryptionFault> {
     let read = KIND.read(text.as_bytes())?;
     let config: Config = serde_json::from_slice(&json::encode(&read.document)).map_err(EncryptionFault::Shape)?;
@@ -367,7 +367,7 @@ impl Validation {
     }
 }
 
-/// `deployments.apps` as group and resource; the core group's is empty.
+/// Splits a name like `deployments.apps` into group and resource. The core group is empty.
 fn group_resource(text: &str) -> (&str, &str) {
     text.split_once('.').map_or(("", text), |(resource, group)| (group, resource))
 }

@@ -16,18 +16,18 @@ use super::{
 };
 use crate::tally::{DATA_KEY_FAILURES, DATA_KEYS};
 
-/// Bytes of a new data key, of the salt in front of a value, and of the key made of a seed and a salt.
+/// The size in bytes of a new data key, of the salt preceding a value, and of a key derived from a seed and salt.
 pub(super) const SEED: usize = 32;
 
-/// The `source_type` of a stored object: the data key itself, and a seed.
+/// The `source_type` values of a stored object: a plain data key and a seed.
 pub(super) const TYPE_KEY: i32 = 0;
 pub(super) const TYPE_SEED: i32 = 1;
 
 /// A data key.
 pub(super) enum DataKey {
-    /// Used as it is (what servers before the seeds wrote).
+    /// A key used directly, as written by servers that predate seeds.
     Plain(Cipher),
-    /// Each value's key is derived from it and the value's salt.
+    /// A seed from which each value's key is derived with the value's salt.
     Seed(Vec<u8>),
 }
 
@@ -52,7 +52,7 @@ impl DataKey {
     }
 }
 
-/// Makes a data key: the key of one value, or a seed. It counts as made (or failed) whatever the plugin makes of it.
+/// Generates a data key: a per-value key or a seed. Success or failure is counted regardless of the plugin's result.
 pub(super) fn new_key() -> keys::Result<[u8; SEED]> {
     counted(random)
 }
@@ -67,20 +67,20 @@ fn counted<T>(make: impl FnOnce() -> keys::Result<T>) -> keys::Result<T> {
     made
 }
 
-/// A data key that is kept.
+/// A cached data key.
 pub(super) struct Kept {
     key: DataKey,
-    /// It has decrypted a value, or was made here. Of others it is not known whether the plugin has told the truth.
+    /// Whether the key has decrypted a value or was generated locally. Otherwise the plugin's response is unverified.
     fits: AtomicBool,
 }
 
 impl Kept {
-    /// One that was made here.
+    /// Wraps a locally generated key.
     pub(super) fn own(key: DataKey) -> Arc<Self> {
         Arc::new(Kept { key, fits: AtomicBool::new(true) })
     }
 
-    /// One that the plugin has decrypted.
+    /// Wraps a key decrypted by the plugin.
     pub(super) fn told(key: DataKey) -> Arc<Self> {
         Arc::new(Kept { key, fits: AtomicBool::new(false) })
     }
@@ -92,13 +92,13 @@ impl Kept {
         Ok(value)
     }
 
-    /// Whether it is certainly the key that it should be.
+    /// Returns whether the key is known to be correct.
     pub(super) fn fits(&self) -> bool {
         self.fits.load(Relaxed)
     }
 }
 
-/// Makes a value's key of a seed and a salt (HKDF-SHA256's second half).
+/// Derives a value's key from a seed and a salt (the expand step of HKDF-SHA256).
 pub(super) fn derive(seed: &[u8], salt: &[u8]) -> Result<Cipher, KmsError> {
     struct Length;
     impl hkdf::KeyType for Length {
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_new_key_is_counted_and_one_that_could_not_be_made_is_a_failure() {
-        // No other test of this crate makes one.
+        // No other test in this crate generates a data key.
         let seen = || (DATA_KEYS.read().counts.iter().sum::<u64>(), DATA_KEY_FAILURES.get());
         let before = seen();
         let (one, other) = (new_key().expect("a key"), new_key().expect("a key"));

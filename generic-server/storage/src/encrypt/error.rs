@@ -7,15 +7,15 @@ use apimachinery::config::ConfigError;
 /// An error loading an encryption configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionError {
-    /// The file is wrong.
+    /// The configuration file is invalid.
     #[error("error while parsing encryption provider configuration file: {}: {fault}", .file.display())]
     File {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         fault: EncryptionFault,
     },
-    /// A plugin that the file names is not well.
+    /// A configured plugin is unhealthy.
     #[error(transparent)]
     Plugin(#[from] UnwellPlugin),
 }
@@ -23,33 +23,33 @@ pub enum EncryptionError {
 /// A problem with an encryption configuration file.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionFault {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("{0}")]
     Read(io::Error),
-    /// It is no configuration of this kind.
+    /// The file is not a configuration of this kind.
     #[error(transparent)]
     Document(#[from] ConfigError),
-    /// Its fields are of other types.
+    /// Fields have the wrong types.
     #[error("cannot be read: {0}")]
     Shape(serde_json::Error),
-    /// It names a plugin of the first protocol, and the gate is off.
+    /// A KMS v1 plugin is configured, but the gate is off.
     #[error(
         "KMSv1 is deprecated and will only receive security updates going forward. Use KMSv2 instead.  Set \
          --feature-gates=KMSv1=true to use the deprecated KMSv1 feature."
     )]
     FirstKms,
-    /// Its fields are invalid, in these ways, each with its place.
+    /// Validation errors, each with its field path.
     #[error("{}", .0.join(", "))]
     Invalid(Vec<String>),
     /// A key cannot be used.
     #[error(transparent)]
     Key(#[from] CipherError),
-    /// The system has nothing left to run a plugin's client on.
+    /// The system lacks the resources to run a plugin client.
     #[error("no {what} for the KMS provider: {error}")]
     Client {
-        /// What it has not.
+        /// The resource that is unavailable.
         what: &'static str,
-        /// What it says.
+        /// The underlying error.
         error: io::Error,
     },
 }
@@ -60,69 +60,69 @@ pub enum EncryptionFault {
 pub struct UnwellPlugin {
     /// The provider's name.
     pub name: String,
-    /// Why.
+    /// The cause.
     pub error: KmsError,
 }
 
 /// A KMS plugin failure in a health check, encryption, or decryption.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum KmsError {
-    /// It was not asked yet.
+    /// The plugin has not been queried yet.
     #[error("the plugin has not answered yet")]
     NotAsked,
-    /// It did not answer a call.
+    /// A call timed out.
     #[error("the plugin did not answer {method} in {timeout:?}")]
     Timeout {
-        /// The call.
+        /// The method called.
         method: &'static str,
-        /// How long it was waited for.
+        /// The timeout that elapsed.
         timeout: Duration,
     },
-    /// A call failed; what the plugin or the way to it says.
+    /// A call failed, with the message from the plugin or transport.
     #[error("{0}")]
     Call(String),
-    /// It cannot be reached, or cannot do anything now.
+    /// The plugin is unreachable or temporarily unavailable.
     #[error("{0}")]
     Away(String),
-    /// It speaks another version of the protocol.
+    /// The plugin uses an unsupported protocol version.
     #[error("expected KMSv2 API version v2, got {0}")]
     Version(String),
-    /// It speaks another version of the first protocol.
+    /// The plugin uses an unsupported version of the KMS v1 protocol.
     #[error("KMS provider api version {0} is not supported, only v1beta1 is supported now")]
     FirstVersion(String),
-    /// It could not encrypt, or not decrypt, a word.
+    /// The plugin failed to encrypt or decrypt a probe value.
     #[error("failed to perform {section} section of the healthz check, error: {error}")]
     Probe {
-        /// What it could not do.
+        /// The operation that failed.
         section: &'static str,
-        /// Why.
+        /// The cause.
         error: Box<KmsError>,
     },
-    /// It says of itself that it is not well.
+    /// The plugin reports itself as unhealthy.
     #[error("got unexpected healthz status: {0}")]
     Healthz(String),
-    /// It has answered, or a value was stored with, what no plugin may.
+    /// A plugin response or stored value violates the protocol.
     #[error(transparent)]
     Object(#[from] ObjectError),
-    /// It could not decrypt a data key.
+    /// The plugin failed to decrypt a data key.
     #[error("failed to decrypt DEK, error: {0}")]
     DataKey(Box<KmsError>),
-    /// There is no data key to write with, for the plugin was never well.
+    /// There is no data key for writes, because the plugin has never been healthy.
     #[error("got unexpected nil transformer: {0}")]
     NeverWell(Box<UnwellPlugin>),
-    /// The data key must not be used any more to write.
+    /// The data key may no longer be used for writes.
     #[error("the data key of KMS provider {0} has expired, since its status is unknown")]
     Expired(String),
-    /// The thread that calls the plugin is gone.
+    /// The thread that calls the plugin has exited.
     #[error("the KMS provider's thread has ended")]
     ThreadEnded,
     /// The thread that calls the plugin is busy.
     #[error("the KMS provider did not answer")]
     NoAnswer,
-    /// No key could be made of a seed.
+    /// Deriving a key from a seed failed.
     #[error("no key could be derived")]
     Derivation,
-    /// The key does not fit, or the value.
+    /// The cipher rejected the key or the value.
     #[error(transparent)]
     Cipher(#[from] CipherError),
 }
@@ -130,31 +130,31 @@ pub enum KmsError {
 /// An error in the metadata stored with a KMS-encrypted value.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ObjectError {
-    /// It cannot be decoded.
+    /// The object cannot be decoded.
     #[error("{0}")]
     Decode(prost::DecodeError),
-    /// It cannot be encoded.
+    /// The object cannot be encoded.
     #[error("{0}")]
     Encode(prost::EncodeError),
-    /// Its data key is of no kind that there is.
+    /// The data key type is unknown.
     #[error("unknown encryptedDEKSourceType: {0}")]
     SourceType(i32),
-    /// Its data key has too many bytes, or none.
+    /// The data key is empty or too long.
     #[error("failed to validate encrypted DEK source: it has {0} bytes")]
     Source(usize),
-    /// The name of the plugin's key has too many bytes, or none.
+    /// The plugin's key ID is empty or too long.
     #[error("failed to validate key id: it has {0} bytes")]
     KeyId(usize),
-    /// Its annotations have too many bytes.
+    /// The annotations are too large.
     #[error("failed to validate annotations: they have {0} bytes")]
     Annotations(usize),
-    /// Its key is cut short.
+    /// The key is truncated.
     #[error("invalid data encountered by envelope transformer: failed to read uint16 length prefixed data")]
     NoKey,
-    /// It has no value.
+    /// The value is missing.
     #[error("encrypted data is empty")]
     NoData,
-    /// A seed has too few or too many bytes.
+    /// The seed has the wrong length.
     #[error("invalid seed length {0} used for key generation")]
     Seed(usize),
 }
@@ -162,33 +162,33 @@ pub enum ObjectError {
 /// An encryption or decryption error, without details that could help an attacker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CipherError {
-    /// The key is of no length that its cipher has.
+    /// The key length is invalid for the cipher.
     #[error("the key has the wrong length")]
     KeyLength,
-    /// What is stored is too short.
+    /// The ciphertext is too short.
     #[error("the stored data was shorter than the required size")]
     TooShort,
-    /// What is stored is no number of blocks.
+    /// The ciphertext is not a whole number of blocks.
     #[error("the stored data is not a multiple of the block size")]
     NoBlocks,
-    /// What is stored was encrypted with another key, or changed.
+    /// The ciphertext was encrypted with another key, or modified.
     #[error("the stored data cannot be decrypted with this key")]
     Refused,
     /// Encryption failed.
     #[error("the value could not be encrypted")]
     Failed,
-    /// The system gives no random numbers.
+    /// The system's random number generator failed.
     #[error("no random bytes")]
     NoRandom,
 }
 
-/// Why a stored value stays closed. Clients see the text.
+/// The reason a stored value cannot be decrypted. Clients see the message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(super) enum DecryptError {
-    /// It is encrypted, and is to be read as it is.
+    /// The value is encrypted, but is configured to be read as plaintext.
     #[error("identity transformer tried to read encrypted data")]
     Identity,
-    /// No provider has written it.
+    /// No provider matches the value.
     #[error("no matching prefix found")]
     NoProvider,
     #[error(transparent)]

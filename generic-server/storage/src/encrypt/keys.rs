@@ -13,27 +13,27 @@ use crypto_secretbox::{KeyInit, XSalsa20Poly1305, aead::Aead};
 
 use super::error::CipherError;
 
-/// Bytes of AES-GCM's nonce.
+/// The AES-GCM nonce size, in bytes.
 const NONCE: usize = 12;
-/// Bytes of a CBC block, and of its initialisation vector.
+/// The size of a CBC block and initialization vector, in bytes.
 const BLOCK: usize = 16;
-/// Bytes of secretbox's nonce.
+/// The secretbox nonce size, in bytes.
 const BOX_NONCE: usize = 24;
 
 /// A key that encrypts values.
 pub(super) enum Cipher {
-    /// AES-CBC with PKCS#7 padding: a random vector, then the blocks. Not authenticated.
+    /// AES-CBC with PKCS#7 padding: a random IV, then the blocks. Not authenticated.
     Cbc(Box<(PaddedBlockEncryptingKey, PaddedBlockDecryptingKey)>),
-    /// AES-GCM: a random nonce, the text, the tag. The value's storage path is authenticated with it.
+    /// AES-GCM: a random nonce, the ciphertext, then the tag. Also authenticates the value's storage path.
     Gcm(LessSafeKey),
-    /// XSalsa20 and Poly1305: a random nonce, the tag, the text.
+    /// XSalsa20 and Poly1305: a random nonce, the tag, then the ciphertext.
     Secretbox(Box<XSalsa20Poly1305>),
 }
 
 pub(super) type Result<T> = std::result::Result<T, CipherError>;
 
 impl Cipher {
-    /// AES-CBC with a key of 16, 24 or 32 bytes.
+    /// Creates an AES-CBC cipher from a key of 16, 24 or 32 bytes.
     pub(super) fn cbc(key: &[u8]) -> Result<Cipher> {
         let algorithm = match key.len() {
             16 => &cipher::AES_128,
@@ -46,7 +46,7 @@ impl Cipher {
         Ok(Cipher::Cbc(Box::new((encrypt, decrypt))))
     }
 
-    /// AES-GCM with a key of 16, 24 or 32 bytes.
+    /// Creates an AES-GCM cipher from a key of 16, 24 or 32 bytes.
     pub(super) fn gcm(key: &[u8]) -> Result<Cipher> {
         let algorithm = match key.len() {
             16 => &aead::AES_128_GCM,
@@ -57,7 +57,7 @@ impl Cipher {
         Ok(Cipher::Gcm(LessSafeKey::new(key)))
     }
 
-    /// Secretbox with a key of 32 bytes.
+    /// Creates a secretbox cipher from a 32-byte key.
     pub(super) fn secretbox(key: &[u8]) -> Result<Cipher> {
         let key = XSalsa20Poly1305::new_from_slice(key).map_err(|_| CipherError::KeyLength)?;
         Ok(Cipher::Secretbox(Box::new(key)))
@@ -124,7 +124,7 @@ impl Cipher {
     }
 }
 
-/// Random bytes.
+/// Generates random bytes.
 pub(super) fn random<const N: usize>() -> Result<[u8; N]> {
     let mut bytes = [0; N];
     rand::fill(&mut bytes).map_err(|_| CipherError::NoRandom)?;
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn known_texts_are_read() {
-        // NIST SP 800-38A, F.2.1 (CBC-AES128), with the padding block that its first plaintext block takes.
+        // NIST SP 800-38A, F.2.1 (CBC-AES128): the first plaintext block plus its padding block.
         let cbc = Cipher::cbc(&hex("2b7e151628aed2a6abf7158809cf4f3c")).unwrap();
         let stored =
             hex("000102030405060708090a0b0c0d0e0f7649abac8119b246cee98e9b12e9197d8964e0b149c10b7b682e6e39aaeb731c");
@@ -178,7 +178,7 @@ mod tests {
         let gcm = Cipher::gcm(&[0; 32]).unwrap();
         let stored = hex("000000000000000000000000cea7403d4d606b6e074ec5d3baf39d18d0d1c8a799996bf0265b98b5d48ab919");
         assert_eq!(gcm.decrypt("", &stored).unwrap(), [0; 16]);
-        // NaCl's own test of secretbox.
+        // NaCl's secretbox test vector.
         let secretbox =
             Cipher::secretbox(&hex("1b27556473e985d462cd51197a9a46c76009549eac6474f206c4ee0844f68389")).unwrap();
         let stored = hex(concat!(

@@ -22,21 +22,21 @@ pub use self::error::{CipherError, EncryptionError, EncryptionFault, KmsError, O
 use self::{keys::Cipher, kms::Kms, rule::Rule, store::Encrypted};
 use crate::Store;
 
-/// What every encrypted value starts with.
+/// The prefix of every encrypted value.
 const ENCRYPTED: &[u8] = b"k8s:enc:";
-/// What stands in the place of a value that cannot be decrypted, before the reason.
+/// The placeholder prefix for an undecryptable value, followed by the reason.
 const BROKEN: &[u8] = b"k8s:enc:broken:";
 
 /// Returns the reason a value from the store could not be decrypted, or `None` for a normal value.
 ///
-/// A store gives such a stand-in for the value alone, so that the other objects of a list or watch are not harmed, and
-/// the object can still be deleted.
+/// The store substitutes a placeholder for that value only, so other objects in a list or watch are unaffected and the
+/// object can still be deleted.
 pub fn broken(value: &[u8]) -> Option<&str> {
     let reason = value.strip_prefix(BROKEN)?;
     Some(std::str::from_utf8(reason).unwrap_or("the value cannot be decrypted"))
 }
 
-/// How long the KMS providers of a new configuration may take until they are well (upstream: the same).
+/// The timeout for a new configuration's KMS providers to become healthy (same as upstream).
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An encryption configuration in use.
@@ -48,7 +48,7 @@ pub struct Encryption {
 
 struct Loaded {
     text: String,
-    /// By resource as the file names it: `secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`.
+    /// Providers by configured resource name: `secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`.
     rules: HashMap<String, Arc<Vec<Provider>>>,
     kms: Vec<Arc<Kms>>,
 }
@@ -56,9 +56,9 @@ struct Loaded {
 /// Settings that determine what an encryption configuration file may contain.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EncryptionRules {
-    /// Plugins may speak the first protocol (the gate KMSv1).
+    /// Whether KMS v1 plugins are allowed (the KMSv1 gate).
     pub kms_v1: bool,
-    /// The file is followed: all plugins have names of their own.
+    /// Whether the file is reloaded on change, which requires unique plugin names.
     pub reload: bool,
 }
 
@@ -72,7 +72,7 @@ impl Encryption {
     /// Reads the file.
     ///
     /// # Errors
-    /// All that is wrong with it.
+    /// Returns all errors in the file.
     pub fn load(file: &Path, allowed: EncryptionRules) -> Result<Arc<Encryption>, EncryptionError> {
         let fault = |fault| EncryptionError::File { file: file.to_owned(), fault };
         let text = std::fs::read_to_string(file).map_err(|error| fault(EncryptionFault::Read(error)))?;
@@ -80,16 +80,16 @@ impl Encryption {
         Ok(Arc::new(Encryption { file: file.into(), allowed, current }))
     }
 
-    /// The content of the file that is in use.
+    /// Returns the file content currently in use.
     pub fn text(&self) -> String {
         self.current.load().text.clone()
     }
 
-    /// Takes another content of the file from now on, when its KMS providers are well
+    /// Switches to new file content once its KMS providers are healthy
     /// (`--encryption-provider-config-automatic-reload`).
     ///
     /// # Errors
-    /// It cannot be used; then the old one stays.
+    /// The configuration is unusable. The old one stays in use.
     pub async fn replace(&self, text: String) -> Result<(), EncryptionError> {
         let next = Loaded::read(text, self.allowed, Some(&self.current.load_full()));
         let next = next.map_err(|fault| EncryptionError::File { file: self.file.clone(), fault })?;
@@ -98,28 +98,28 @@ impl Encryption {
         Ok(())
     }
 
-    /// The store for one resource's keys: encrypts what is put, decrypts what is read. What the file does not name is
-    /// stored as it is.
+    /// Wraps a store for one resource, encrypting writes and decrypting reads. Resources not in the file are stored as
+    /// is.
     pub fn wrap(self: &Arc<Self>, store: Arc<dyn Store>, group: &str, resource: &str) -> Arc<dyn Store> {
         let name = if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
         let names = [name, format!("*.{group}"), "*.*".to_owned()];
         Arc::new(Encrypted { store, rule: Arc::new(Rule::new(self.clone(), names)) })
     }
 
-    /// Waits until the KMS providers are well, for at most `patience`: what is read before may not be decrypted at first.
+    /// Waits up to `patience` for the KMS providers to become healthy. Earlier reads may initially fail to decrypt.
     ///
     /// # Errors
-    /// One that is not.
+    /// Reports a provider that is still unhealthy.
     pub async fn wait_until_well(&self, patience: Duration) -> Result<(), UnwellPlugin> {
         self.current.load_full().wait_until_well(patience).await
     }
 
-    /// Each KMS provider's name and whether it is well (readyz's `kms-provider-0`, …).
+    /// Returns each KMS provider's name and health (readyz's `kms-provider-0`, …).
     pub fn kms_health(&self) -> Vec<(String, Result<(), KmsError>)> {
         self.current.load().kms.iter().map(|kms| (kms.name().to_owned(), kms.health())).collect()
     }
 
-    /// Whether a KMS provider speaks the first protocol.
+    /// Returns whether any provider uses KMS v1.
     pub fn has_first_kms(&self) -> bool {
         self.current.load().kms.iter().any(|kms| kms.is_first())
     }
@@ -176,7 +176,7 @@ impl Loaded {
 }
 
 impl Provider {
-    /// Adds a provider as the file has it: one for each key.
+    /// Expands a configured provider into one provider per key.
     fn make(
         config: &config::ProviderConfig,
         plugin: Option<&Arc<Kms>>,
@@ -203,7 +203,7 @@ impl Provider {
         Ok(())
     }
 
-    /// What follows this provider's prefix, if the value is one of its own.
+    /// Strips this provider's prefix, if the value has it.
     fn own<'a>(&self, stored: &'a [u8]) -> Option<&'a [u8]> {
         match self {
             Provider::Identity => Some(stored),

@@ -8,13 +8,13 @@ use tokio::sync::Notify;
 use super::{BROKEN, ENCRYPTED, Encryption, Provider, error::DecryptError};
 use crate::{Error, KeyValue};
 
-/// So many values that could not be decrypted are tried again; one is enough to find out that a key is back.
+/// The maximum number of undecryptable values to retry. One is enough to detect that a key is available again.
 const MAX_SAMPLES: usize = 64;
 
 /// One resource's rule, in whatever configuration is current.
 pub(super) struct Rule {
     encryption: Arc<Encryption>,
-    /// Under which names it may be in the file, the most exact first.
+    /// The names that may match it in the file, most specific first.
     names: [String; 3],
     failed: Failed,
 }
@@ -44,7 +44,8 @@ impl Rule {
         }
     }
 
-    /// Whether a value that could not be decrypted can be now. Then all are forgotten: they are to be read anew.
+    /// Returns whether a previously undecryptable value can now be decrypted. If so, clears all samples, since the
+    /// values must be reread.
     pub(super) async fn has_recovered(&self) -> bool {
         let samples = self.failed.samples().clone();
         self.prepare(samples.iter().map(|(_, stored)| stored)).await;
@@ -95,7 +96,7 @@ impl Rule {
         }
     }
 
-    /// Has the data keys of these values at hand, so that their decryption need not wait.
+    /// Prefetches the data keys of these values so that decryption does not block.
     pub(super) async fn prepare(&self, values: impl Iterator<Item = &Bytes> + Send) {
         let Some(providers) = self.providers() else { return };
         if !providers.iter().any(|provider| matches!(provider, Provider::Kms { .. })) {
@@ -109,7 +110,7 @@ impl Rule {
         }
     }
 
-    /// The value, or what stands in the place of one that cannot be decrypted.
+    /// Returns the decrypted value, or a placeholder on failure.
     pub(super) fn decrypt(&self, key: &str, stored: Bytes) -> Bytes {
         match self.try_decrypt(key, &stored) {
             Ok(None) => stored,
@@ -122,7 +123,7 @@ impl Rule {
         }
     }
 
-    /// The value; `None`: as it is stored.
+    /// Decrypts a value. Returns `None` if it is stored as plaintext.
     fn try_decrypt(&self, key: &str, stored: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
         let identity = || match stored.starts_with(ENCRYPTED) {
             true => Err(DecryptError::Identity),
@@ -139,7 +140,7 @@ impl Rule {
             };
             match (result, provider) {
                 (Ok(value), _) => return Ok(value),
-                // A key that has the value's prefix says more than the absence of any.
+                // An error from a key that matches the prefix is more informative than a missing match.
                 (Err(_), Provider::Identity) if failed.is_some() => {}
                 (Err(error), _) => failed = Some(error),
             }
@@ -147,7 +148,7 @@ impl Rule {
         Err(failed.unwrap_or(DecryptError::NoProvider))
     }
 
-    /// Whether a value is not stored as it would be now.
+    /// Returns whether a value would be stored differently if written now.
     pub(super) async fn is_stale(&self, key: &str, stored: &Bytes) -> bool {
         self.prepare(std::iter::once(stored)).await;
         let providers = self.providers();
@@ -164,7 +165,7 @@ impl Rule {
         KeyValue { value: self.decrypt(&stored.key, stored.value), ..stored }
     }
 
-    /// Decrypts what a conflict shows.
+    /// Decrypts the current value in a conflict error.
     pub(super) async fn told<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         match result {
             Err(Error::Conflict { current: Some(current) }) => {

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use super::rule::Rule;
 use crate::{Error, Event, Expect, KeyValue, Layer, Range, RangeResult, Revision, Sink, Store, Watch};
 
-/// So many values are decrypted beside the runtime's threads.
+/// The number of values above which decryption moves to a blocking thread.
 const MANY: usize = 200;
-/// So many values of a list are decrypted at once: their data keys are kept until that is done.
+/// The number of list values decrypted per batch. Their data keys stay cached until it is done.
 const PART: usize = 512;
-/// How soon, and then how often, values that could not be decrypted are tried again.
+/// The initial and subsequent retry delays for undecryptable values.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(10);
 
@@ -45,8 +45,8 @@ impl Sink for Decrypting {
     }
 }
 
-/// Ends a watch once something that could not be decrypted can be (a KMS plugin is back, a key is in the file again): what
-/// was told of it cannot be taken back otherwise than by a new list.
+/// Ends a watch once an undecryptable value becomes readable (a KMS plugin recovers, or a key is restored to the file),
+/// since only a relist can correct what was already delivered.
 async fn end_on_recovery(rule: Arc<Rule>, sink: Arc<dyn Sink>) {
     let mut pause = FIRST_RETRY;
     loop {

@@ -26,17 +26,17 @@ use traces::{Dial, Instrument, Span};
 
 use super::tls::TlsFiles;
 
-/// The part of upstream's server that makes the spans of requests to etcd.
+/// Upstream's instrumentation scope for etcd request spans.
 static GRPC: Instrument = Instrument {
     name: "go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc",
     version: "0.65.0",
 };
 
-/// Makes the channel.
+/// The gRPC channel builder.
 pub(super) struct Channels {
-    /// Opens connections; `None`: they are opened as usual.
+    /// A custom dialer, or `None` for the default.
     pub(super) dial: Option<Dial>,
-    /// Whether requests say of which trace they are part.
+    /// Whether requests propagate their trace context.
     pub(super) traced: bool,
     /// The server, if there is just one.
     pub(super) server: Option<Uri>,
@@ -77,7 +77,7 @@ impl BalancedChannelBuilder for Channels {
 type Answering<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
 type Inner = BoxCloneSyncService<Request<Body>, Response<Body>, BoxError>;
 
-/// Servers whose connections somebody else opens; each request takes the next one.
+/// Servers reached through a custom dialer, used round-robin.
 #[derive(Clone)]
 struct Dialed {
     servers: Arc<Mutex<Vec<(Uri, Transport)>>>,
@@ -112,7 +112,7 @@ impl Dialed {
     }
 }
 
-/// A server, connected when it is first asked.
+/// Creates a transport that connects on first use.
 fn connected(endpoint: &Endpoint, dial: Dial) -> Transport {
     let connector = service_fn(move |uri: Uri| {
         let dial = dial.clone();
@@ -138,7 +138,7 @@ impl Service<Request<Body>> for Dialed {
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let dialed = self.clone();
         Box::pin(async move {
-            // The servers are told of right after the channel is made.
+            // The servers are registered right after the channel is created.
             let transport = loop {
                 match dialed.take() {
                     Some(transport) => break transport,
@@ -150,7 +150,7 @@ impl Service<Request<Body>> for Dialed {
     }
 }
 
-/// Requests that are spans of the traces that they belong to.
+/// A service that records each request as a span of its trace.
 #[derive(Clone)]
 struct Traced {
     service: Inner,
@@ -207,14 +207,14 @@ impl Traced {
     }
 }
 
-/// What each message of gRPC begins with: whether it is compressed, and its length.
+/// The size of the gRPC message prefix: a compression flag and a length.
 const PREFIX: u64 = 5;
 
-/// An answer, whose end ends the span.
+/// A response body that ends the span when it completes.
 struct Answer {
     body: Body,
     span: Span,
-    /// Messages, as far as frames tell.
+    /// The number of messages received, inferred from frames.
     received: u64,
 }
 
@@ -260,7 +260,7 @@ impl http_body::Body for Answer {
     }
 }
 
-/// The code of an answer, as Go names it, and its message.
+/// Returns a response's status code, by its Go name, and its message.
 fn status(trailers: &HeaderMap) -> (&'static str, &str) {
     const NAMES: [&str; 17] = [
         "OK",

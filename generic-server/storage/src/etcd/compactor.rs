@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{Error, Revision};
 
-/// Holds the revision of the last compaction; its version is the logical time.
+/// The key holding the last compaction's revision. Its version is the logical time.
 const KEY: &str = "compact_rev_key";
 
-/// Compacts every `interval` to the revision of the interval before, until the store is closed.
+/// Compacts every `interval` to the previous interval's revision, until the store is closed.
 pub(super) async fn run(shared: Weak<Shared>, interval: Duration) {
     let (mut time, mut revision) = (0, 0);
     loop {
@@ -32,7 +32,7 @@ pub(super) async fn run(shared: Weak<Shared>, interval: Duration) {
     }
 }
 
-/// Moves the logical time on, and compacts if no other server did first; returns the time and etcd's revision.
+/// Advances the logical time and compacts, unless another server did first. Returns the time and etcd's revision.
 pub(super) async fn tick(shared: &Shared, time: i64, revision: Revision) -> Result<(i64, Revision), Error> {
     let txn = Txn::new()
         .when([Compare::version(KEY, CompareOp::Equal, time)])

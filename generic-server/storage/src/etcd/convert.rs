@@ -11,11 +11,11 @@ use crate::{Error, Event, KeyValue, Revision, limits};
 /// Why a request failed.
 #[derive(Debug)]
 pub(super) struct Failure {
-    /// The error; `None` if it has to do with a revision, and needs one to be told.
+    /// The error, or `None` for a revision error that needs a revision to be constructed.
     pub(super) error: Option<Error>,
-    /// Without an error: the revision has been compacted (or else is in the future).
+    /// If there is no error, whether the revision was compacted rather than in the future.
     pub(super) compacted: bool,
-    /// No server has got the request.
+    /// Whether the request never reached a server.
     pub(super) unsent: bool,
 }
 
@@ -31,7 +31,7 @@ impl From<Failure> for Error {
     }
 }
 
-/// What lies at the bottom of a failure, if not the failure itself.
+/// Returns the root cause of a failure, if it has one.
 fn innermost_cause(status: &tonic::Status) -> Option<String> {
     let mut cause = status.source()?;
     while let Some(deeper) = cause.source() {
@@ -40,13 +40,13 @@ fn innermost_cause(status: &tonic::Status) -> Option<String> {
     Some(cause.to_string())
 }
 
-/// Tells a failure of the client.
+/// Converts a client error.
 pub(super) fn failure(error: &etcd_client::Error) -> Failure {
     let etcd_client::Error::GRpcStatus(status) = error else {
         return Error::Unavailable(error.to_string()).into();
     };
     let message = status.message();
-    // The innermost cause says most: "connection refused" rather than "tcp connect error".
+    // The root cause is the most informative: "connection refused" rather than "tcp connect error".
     let innermost = innermost_cause(status);
     let text = || match &innermost {
         Some(cause) if !message.contains(cause.as_str()) => format!("etcd: {message}: {cause}"),
@@ -76,12 +76,12 @@ pub(super) fn failure(error: &etcd_client::Error) -> Failure {
     Failure { error: Some(error), compacted: false, unsent }
 }
 
-/// A response's revision.
+/// Returns a response's revision.
 pub(super) fn revision_of(header: Option<&ResponseHeader>) -> Revision {
     header.map_or(0, ResponseHeader::revision) as Revision
 }
 
-/// The end of the range of keys with a prefix, as etcd has it: `\0` for all keys.
+/// Returns etcd's range end for a prefix, which is `\0` for all keys.
 pub(super) fn prefix_end(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     while let Some(last) = end.pop() {
@@ -93,7 +93,7 @@ pub(super) fn prefix_end(prefix: &str) -> Vec<u8> {
     vec![0]
 }
 
-/// A key that etcd holds; [`Error::Corrupt`] if it is no text, as no API server writes.
+/// Converts an etcd key-value pair. Fails with [`Error::Corrupt`] for a non-UTF-8 key, which no API server writes.
 pub(super) fn key_value(kv: etcd_client::KeyValue) -> Result<KeyValue, Error> {
     let (create_revision, mod_revision) = (kv.create_revision() as Revision, kv.mod_revision() as Revision);
     let (key, value) = kv.into_key_value();
@@ -106,7 +106,7 @@ fn text(key: &[u8]) -> Result<Arc<str>, Error> {
     text.map(Arc::from).map_err(|_| Error::Corrupt(format!("etcd holds the key {:?}", String::from_utf8_lossy(key))))
 }
 
-/// A change that etcd tells; `None` for a key that is no text.
+/// Converts an etcd event. Returns `None` for a non-UTF-8 key.
 pub(super) fn event(event: &etcd_client::Event) -> Option<Event> {
     let kv = event.kv()?;
     let key = text(kv.key()).ok()?;

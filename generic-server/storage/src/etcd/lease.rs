@@ -8,9 +8,9 @@ use tokio::{sync::Mutex, time::Instant};
 use super::Shared;
 use crate::{Error, tally::LEASE_KEYS};
 
-/// A lease may be used for new keys for this part of its TTL, and at most for as long as the options say.
+/// The divisor giving the fraction of its TTL for which a lease accepts new keys, capped by the configured duration.
 const REUSE_PART: u32 = 20;
-/// How many keys a lease may have: all go in one transaction in the end.
+/// The maximum number of keys per lease, since they all expire in one transaction.
 const MAX_KEYS: usize = 1000;
 
 /// The leases in use, by TTL in seconds.
@@ -19,13 +19,13 @@ pub(super) struct Leases(Mutex<HashMap<u64, Lease>>);
 
 struct Lease {
     id: i64,
-    /// Takes keys until then.
+    /// The time until which the lease accepts new keys.
     until: Instant,
     keys: usize,
 }
 
 impl Leases {
-    /// A lease that ends no earlier than `ttl` from now, and not much later.
+    /// Returns a lease that expires no earlier than `ttl` from now, and not much later.
     pub(super) async fn take(&self, shared: &Shared, ttl: Duration) -> Result<i64, Error> {
         let seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
         let mut leases = self.0.lock().await;

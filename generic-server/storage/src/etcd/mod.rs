@@ -1,6 +1,6 @@
 //! The etcd backend: one client for all resources and one connection per server.
 //!
-//! Keys are what callers give, so that this server and the Go one can share an etcd.
+//! Keys are stored exactly as given, so that this server and the Go one can share an etcd.
 
 mod channel;
 mod compactor;
@@ -31,11 +31,11 @@ use self::{
 };
 use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
 
-/// Keys asked for at once; longer ranges are read in parts, at one revision.
+/// The number of keys per request. Longer ranges are paginated at a single revision.
 const PAGE: usize = 2000;
-/// How long to wait before a request is tried on another server.
+/// The delay before retrying a request on another server.
 const BACKOFF: Duration = Duration::from_millis(50);
-/// Responses may be this large: a page of the largest values.
+/// The maximum response size, in bytes: a page of the largest values.
 const MAX_BYTES: usize = 1 << 31;
 
 /// Connection settings for etcd.
@@ -43,24 +43,26 @@ const MAX_BYTES: usize = 1 << 31;
 pub struct EtcdOptions {
     /// The servers' URLs (`--etcd-servers`).
     pub servers: Vec<String>,
-    /// The CA that signed the servers' certificates, as a PEM file; `None`: no TLS, or the URL's `https` with no CA to trust.
+    /// The PEM file of the CA that signed the servers' certificates. `None` means no TLS, or no trusted CA if the URL
+    /// is `https`.
     pub ca: Option<PathBuf>,
     /// The client's certificate and key, as PEM files.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// What keys start with (`--etcd-prefix`); health checks read a key under it.
+    /// The key prefix (`--etcd-prefix`). Health checks read a key under it.
     pub prefix: String,
-    /// How long a request may take, over all tries.
+    /// The request timeout, across all attempts.
     pub timeout: Duration,
-    /// How long a health check may take (`--etcd-healthcheck-timeout`).
+    /// The health check timeout (`--etcd-healthcheck-timeout`).
     pub health_timeout: Duration,
-    /// How often history is compacted to where it was an interval ago (`--etcd-compaction-interval`); zero: never. Of
-    /// several API servers one does it.
+    /// How often history is compacted to the revision of one interval ago (`--etcd-compaction-interval`). Zero means
+    /// never. Only one of several API servers compacts.
     pub compaction_interval: Duration,
-    /// How long a lease takes new keys (`--lease-reuse-duration-seconds`): they expire by so much later than asked.
+    /// How long a lease accepts new keys (`--lease-reuse-duration-seconds`). They may expire this much later than
+    /// requested.
     pub lease_reuse: Duration,
-    /// Opens connections to servers; `None`: they are opened as usual.
+    /// A custom dialer, or `None` for the default.
     pub dial: Option<Dial>,
-    /// Whether requests say of which trace they are part.
+    /// Whether requests propagate their trace context.
     pub traced: bool,
 }
 
@@ -92,17 +94,17 @@ struct Shared {
     options: EtcdOptions,
     leases: Leases,
     reach: Reach,
-    /// Who asks watches for their progress.
+    /// The notifiers for requesting progress from watches.
     progress: Prompts,
-    /// How servers tell progress when asked.
+    /// How the servers respond to progress requests.
     told: Progress,
     closed: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl Etcd {
-    /// Connects. Servers that are down are tried whenever there is a request. Fails with [`Error::Unavailable`] for
-    /// options that cannot be used.
+    /// Connects to etcd. Servers that are down are retried on each request. Fails with [`Error::Unavailable`] for
+    /// invalid options.
     pub async fn connect(options: EtcdOptions) -> Result<Arc<Etcd>, Error> {
         let client = connect(&options).await?;
         let told = watch::progress_of(&client, options.health_timeout).await;
@@ -152,8 +154,8 @@ async fn connect(options: &EtcdOptions) -> Result<Client, Error> {
 }
 
 impl Shared {
-    /// Tries a request until it succeeds, fails for good, or its time is over. `act` must be safe to try again after a
-    /// failure to connect; `again` says that it is so after any failure.
+    /// Retries a request until it succeeds, fails permanently or times out. `act` must be safe to retry after a failure
+    /// to connect; `again` marks it safe after any failure.
     async fn call<T, F>(&self, again: bool, mut act: impl FnMut() -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, etcd_client::Error>>,
@@ -189,7 +191,7 @@ impl Shared {
         }
     }
 
-    /// A transaction on one key that holds if it was last written at `expected` (0: it is not there).
+    /// Runs a transaction on one key, conditional on its last write being at `expected` (0 means absent).
     async fn transact(&self, key: &str, expected: Revision, then: TxnOp) -> Result<Revision, Failure> {
         let holds = Compare::mod_revision(key, CompareOp::Equal, expected as i64);
         let txn = Txn::new().when([holds]).and_then([then]).or_else([TxnOp::get(key, None)]);
@@ -225,7 +227,7 @@ impl Shared {
         format!("/{}/health", self.options.prefix.trim_matches('/'))
     }
 
-    /// Tells a failure that has to do with a revision in its own error.
+    /// Converts a revision-related failure to its specific error.
     async fn explain(&self, failed: Failure, asked: Revision) -> Error {
         if let Some(error) = failed.error {
             return error;
@@ -346,7 +348,7 @@ impl Store for Etcd {
         });
         match done.await {
             Ok(_) => Ok(()),
-            // Another server was faster.
+            // Another server compacted first.
             Err(Failure { compacted: true, .. }) => Ok(()),
             Err(failed) => Err(self.shared.explain(failed, revision).await),
         }

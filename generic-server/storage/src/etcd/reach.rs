@@ -12,13 +12,13 @@ use tokio::time::Instant;
 
 use crate::Error;
 
-/// A server that is lost for less than this is tried again in silence: another one may answer.
+/// Outages shorter than this are retried silently, since another server may respond.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// What is known of the servers.
+/// The reachability of the servers.
 #[derive(Default)]
 pub(super) struct Reach {
-    /// Something has failed since the last answer; saves the lock when all is well.
+    /// Whether anything has failed since the last response. Avoids the lock when healthy.
     is_troubled: AtomicBool,
     trouble: Mutex<Option<Trouble>>,
 }
@@ -29,7 +29,7 @@ struct Trouble {
 }
 
 impl Reach {
-    /// A server has answered. If it was said that none does: for how long none did.
+    /// Records a response. If an outage had been reported, returns its duration.
     pub(super) fn answered(&self, now: Instant) -> Option<Duration> {
         if !self.is_troubled.load(Ordering::SeqCst) || !self.is_troubled.swap(false, Ordering::SeqCst) {
             return None;
@@ -38,7 +38,7 @@ impl Reach {
         trouble.filter(|trouble| trouble.is_told).map(|trouble| now - trouble.since)
     }
 
-    /// A request that was begun at `begun` has failed. Whether that is to be told.
+    /// Records the failure of a request started at `begun`. Returns whether to report it.
     pub(super) fn failed(&self, error: &Error, begun: Instant, now: Instant) -> bool {
         if !matches!(error, Error::Unavailable(_) | Error::Timeout(_)) {
             return false;

@@ -22,31 +22,31 @@ use crate::{
     watchers::{Alive, Watcher},
 };
 
-/// Between attempts to open a lost watch again: at first, and at most.
+/// Initial and maximum backoff between attempts to reopen a lost watch.
 const BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// etcd looks every 100 ms after watches that are behind; one that asked for history has it after a few of these.
+/// etcd syncs lagging watches every 100 ms, so a watch that requested history has caught up after a few such rounds.
 const SETTLED: Duration = Duration::from_millis(500);
-/// A request for progress without an answer for so long is taken for ignored: servers from 3.4.31 and 3.5.13 on do so
-/// while a watch is still behind. (Upstream's server asks every 100 ms as long as a read waits.)
+/// Time after which an unanswered progress request counts as ignored, as happens since etcd 3.4.31 and 3.5.13 while a
+/// watch lags. (Upstream sends one every 100 ms while a read waits.)
 const IGNORED: Duration = Duration::from_millis(100);
-/// The watch id of progress that was asked for.
+/// The watch ID in responses to progress requests.
 const ASKED: i64 = -1;
 
-/// How servers answer a request for progress.
+/// How a server orders its responses to progress requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// After all events before it (3.4.31, 3.5.13 and later).
+    /// After all earlier events (3.4.31, 3.5.13 and later).
     Exact,
-    /// Perhaps before events that are on their way: it takes several answers to be sure of the first.
+    /// Possibly ahead of in-flight events, so it takes several responses to confirm the first.
     Loose,
 }
 
-/// How often a loose server is asked for one answer. Events wait in line with the answers and are picked at random, so an
-/// event that stays behind so many of them is out of the question.
+/// Number of progress requests needed to confirm one response from a loose server. The server picks at random between
+/// pending events and responses, so an event practically never trails this many.
 const LOOSE_ANSWERS: u32 = 24;
 
-/// Asks a server for its version; one that does not answer is taken for an old one.
+/// Queries the server's version. A server that does not respond is assumed to be old.
 pub(super) async fn progress_of(client: &Client, patience: Duration) -> Progress {
     let status = timeout(patience, client.maintenance_client().status()).await;
     let version = status.ok().and_then(Result::ok).map(|status| status.version().to_owned());
@@ -64,13 +64,13 @@ fn is_exact(version: &str) -> bool {
     }
 }
 
-/// Where each watch hears that its progress is wanted, by the prefix of its keys. (A server that is asked about all watches,
-/// whenever one cache waits, has more to do with answers than with anything else.)
+/// Progress request signals for watches, by key prefix. (Requesting progress on all watches whenever one cache waits
+/// would dominate the server's load.)
 #[derive(Default)]
 pub(super) struct Prompts(Mutex<HashMap<Arc<str>, Weak<Notify>>>);
 
 impl Prompts {
-    /// For a watch that is opened.
+    /// Returns the signal for a new watch on `prefix`.
     fn of(&self, prefix: &str) -> Arc<Notify> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
@@ -82,7 +82,7 @@ impl Prompts {
         prompt
     }
 
-    /// Wants the progress of the watches of a prefix.
+    /// Requests progress for the watches on a prefix.
     pub(super) fn ask(&self, prefix: &str) {
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
@@ -116,19 +116,19 @@ pub(super) async fn open(
 struct Feed {
     shared: Arc<Shared>,
     prefix: String,
-    /// Tells that its progress is wanted.
+    /// Signals a progress request.
     prompt: Arc<Notify>,
-    /// Its `after` is what has been fed.
+    /// The watcher, whose `after` is the last revision delivered.
     watcher: Watcher,
 }
 
 type Stream = (WatchRequestSender, WatchResponseStream);
 
-/// Why a stream is left.
+/// Why a stream was abandoned.
 enum Left {
-    /// It can be opened again.
+    /// The stream can be reopened.
     Lost(String),
-    /// It is over.
+    /// The watch has ended permanently.
     Ended(Error),
 }
 
@@ -179,7 +179,7 @@ impl Feed {
         Ok(stream.await?.split())
     }
 
-    /// Feeds what a stream brings until it is lost or over.
+    /// Delivers a stream's events until it is lost or ends.
     async fn follow(&mut self, (requests, responses): &mut Stream) -> Left {
         let (progress, begun) = (self.prompt.clone(), Instant::now());
         let mut asking = Asking::default();
@@ -245,21 +245,21 @@ impl Feed {
     }
 }
 
-/// A request for progress that is under way.
+/// An in-flight progress request.
 #[derive(Default)]
 struct Asking {
-    /// Answers still to come.
+    /// Number of responses still needed.
     left: u32,
-    /// The first answer.
+    /// The revision of the first response.
     first: Revision,
-    /// Asked again meanwhile: the answer under way may be too old for that.
+    /// Whether progress was requested again, for which the in-flight response may be too old.
     again: bool,
     /// When the last request was sent.
     sent: Option<Instant>,
 }
 
 impl Asking {
-    /// Whether a request must be sent.
+    /// Returns whether a request must be sent.
     fn begin(&mut self, told: Progress, now: Instant) -> bool {
         let ignored = told == Progress::Exact && self.sent.is_some_and(|sent| now >= sent + IGNORED);
         if self.left > 0 && !ignored {
@@ -272,7 +272,7 @@ impl Asking {
         true
     }
 
-    /// Takes an answer: the revision that is known now, if any, and whether another request must be sent.
+    /// Handles a response. Returns the confirmed revision, if any, and whether another request must be sent.
     fn answered(&mut self, told: Progress, revision: Revision, now: Instant) -> (Option<Revision>, bool) {
         if self.first == 0 {
             self.first = revision;
@@ -288,7 +288,7 @@ impl Asking {
     }
 }
 
-/// The oldest revision that etcd can still show: what it tells a watch from the beginning.
+/// Returns the oldest revision etcd can still serve, as reported to a watch from the beginning.
 pub(super) async fn oldest(shared: &Shared) -> Result<Revision, Error> {
     let options = etcd_client::GetOptions::new().with_revision(1).with_count_only();
     match shared.get("\0", Some(options)).await {

@@ -1,4 +1,4 @@
-//! Encryption at rest: what is stored, what is read back, rotation, reload, and KMS plugins that come and go.
+//! Encryption at rest: stored data, round trips, rotation, reload, and KMS plugin outages.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod plugin;
@@ -17,7 +17,7 @@ const ALLOWED: EncryptionRules = EncryptionRules { kms_v1: true, reload: false }
 const KEY: &str = "/registry/secrets/default/one";
 const VALUE: &str = r#"{"kind":"Secret"}"#;
 
-/// Writes a configuration with an entry for some resources.
+/// Writes a configuration with the given resource and provider entries.
 fn configure(file: &Path, entries: &[(&str, &str)]) {
     let mut text = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n".to_owned();
     for (resources, providers) in entries {
@@ -26,7 +26,7 @@ fn configure(file: &Path, entries: &[(&str, &str)]) {
     fs::write(file, text).unwrap();
 }
 
-/// A provider with keys of 32 bytes, each named and made of one letter.
+/// Builds a provider whose 32-byte keys each repeat their one-letter name.
 fn local(provider: &str, names: &[&str]) -> String {
     use base64::{Engine, engine::general_purpose::STANDARD};
     let key = |name: &&str| format!("{{name: {name}, secret: {}}}", STANDARD.encode(name.repeat(32)));
@@ -52,12 +52,12 @@ impl Setup {
         Encryption::load(&self.file(), ALLOWED).unwrap()
     }
 
-    /// The store for secrets under a new configuration.
+    /// Returns the store for secrets under a new configuration.
     fn secrets(&self, providers: &str) -> Arc<dyn Store> {
         self.load(&[("secrets", providers)]).wrap(self.memory.clone(), "", "secrets")
     }
 
-    /// What is stored.
+    /// Returns the raw stored value.
     async fn raw(&self, key: &str) -> Bytes {
         self.memory.get(key).await.unwrap().0.unwrap().value
     }
@@ -67,7 +67,7 @@ impl Setup {
         format!("{{kms: {{apiVersion: v2, name: vault, endpoint: 'unix://{}', timeout: 20s}}}}", socket.display())
     }
 
-    /// The same plugin, by the first protocol.
+    /// Returns the KMS v1 configuration for the same plugin.
     fn first_kms(&self) -> String {
         self.kms().replace("apiVersion: v2", "apiVersion: v1")
     }
@@ -136,27 +136,27 @@ async fn keys_are_rotated_without_losing_what_the_old_ones_wrote() {
     let setup = Setup::new();
     let plain = setup.secrets("{identity: {}}");
     let one = create(&*plain, KEY, VALUE).await;
-    // Identity last: what is not encrypted yet is read, and is stale.
+    // With identity last, unencrypted data is readable but stale.
     let old = setup.secrets(&format!("{}, {{identity: {{}}}}", local("aescbc", &["a"])));
     assert_eq!(read(&*old, KEY).await.unwrap(), VALUE);
     assert!(old.is_stale(KEY).await.unwrap());
     let two = old.put(KEY, VALUE.into(), Expect::Revision(one), None).await.unwrap();
     assert!(!old.is_stale(KEY).await.unwrap());
-    // Another key first, of another kind even.
+    // A new key first, even of a different type.
     let new = setup.secrets(&format!("{}, {}", local("aesgcm", &["b"]), local("aescbc", &["a"])));
     assert_eq!(read(&*new, KEY).await.unwrap(), VALUE);
     assert!(new.is_stale(KEY).await.unwrap());
     let other = "/registry/secrets/default/other";
     create(&*new, other, VALUE).await;
     assert!(setup.raw(other).await.starts_with(b"k8s:enc:aesgcm:v1:b:"));
-    // The old key is gone too soon: that object alone is broken, and can be deleted.
+    // The old key is removed too early: only that object is unreadable, and it can be deleted.
     let early = setup.secrets(&local("aesgcm", &["b"]));
     assert_eq!(read(&*early, KEY).await, Err("no matching prefix found".into()));
     let listed = early.range(Range { prefix: "/registry/".into(), ..Range::default() }).await.unwrap().items;
     let broken: Vec<bool> = listed.iter().map(|item| broken(&item.value).is_some()).collect();
     assert_eq!(broken, [true, false]);
     early.delete(KEY, two).await.unwrap();
-    // A server without the configuration does not hand out what is encrypted, either.
+    // A server without the configuration does not return encrypted data either.
     let none = setup.secrets("{identity: {}}");
     assert_eq!(read(&*none, other).await, Err("identity transformer tried to read encrypted data".into()));
 }
@@ -237,7 +237,7 @@ async fn a_kms_plugin_sees_one_seed_and_no_value() {
     assert!(setup.raw("/registry/secrets/7").await.starts_with(b"k8s:enc:kms:v2:vault:"));
     assert_eq!((plugin.state().encrypted, plugin.state().decrypted), (1, 0), "its own seed is known");
     assert!(plugin.state().seen.iter().all(|seen| seen.len() == 32));
-    // Another server, or this one after a restart, asks once.
+    // Another server, or this one after a restart, calls the plugin once.
     let other = setup.load(&[("secrets", &setup.kms())]);
     let store = other.wrap(setup.memory.clone(), "", "secrets");
     let items = store.range(Range { prefix: "/registry/".into(), ..Range::default() }).await.unwrap().items;
@@ -247,7 +247,7 @@ async fn a_kms_plugin_sees_one_seed_and_no_value() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plugin_of_the_first_protocol_encrypts_a_key_for_each_value() {
-    const MANY: usize = 1100; // more than are kept
+    const MANY: usize = 1100; // more than are cached
     let setup = Setup::new();
     let plugin = setup.plugin();
     let encryption = setup.load(&[("secrets", &setup.first_kms())]);
@@ -266,7 +266,7 @@ async fn a_plugin_of_the_first_protocol_encrypts_a_key_for_each_value() {
     assert_eq!(read(&*store, &last).await.unwrap(), VALUE);
     let probes = |plugin: &Plugin| plugin.state().seen.iter().filter(|seen| *seen == b"ping").count();
     assert!(plugin.state().decrypted <= probes(&plugin), "the words of probes alone");
-    // Another server asks for each, once.
+    // Another server calls the plugin once for each.
     let other = setup.load(&[("secrets", &setup.first_kms())]);
     well(&other).await;
     let before = plugin.state().decrypted;
@@ -275,14 +275,14 @@ async fn a_plugin_of_the_first_protocol_encrypts_a_key_for_each_value() {
     assert!(items.len() == MANY && items.iter().all(|item| item.value == VALUE));
     let asked = plugin.state().decrypted - before;
     assert!((MANY..=MANY + probes(&plugin)).contains(&asked), "{asked}");
-    // The plugin is away: what is known is read, nothing is written.
+    // The plugin is down: reads with cached keys succeed, and writes fail.
     plugin.set(Mood::Refusing);
     assert_eq!(read(&*store, &items[MANY - 1].key).await.unwrap(), VALUE);
     let written = store.put(KEY, VALUE.into(), Expect::Absent, None).await;
     assert!(written.unwrap_err().to_string().contains("the vault is sealed"));
     let third = setup.load(&[("secrets", &setup.first_kms())]).wrap(setup.memory.clone(), "", "secrets");
     assert_eq!(read(&*third, &last).await.unwrap_err(), "the vault is sealed");
-    // A key that it lies about is asked for again.
+    // A key that the plugin returned incorrectly is requested again.
     plugin.set(Mood::Lying);
     let fourth = setup.load(&[("secrets", &setup.first_kms())]).wrap(setup.memory.clone(), "", "secrets");
     assert!(read(&*fourth, &last).await.is_err());
@@ -338,13 +338,13 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     assert!(written.unwrap_err().to_string().contains("KMS provider vault"));
     let (name, health) = encryption.kms_health().remove(0);
     assert!(name == "vault" && health.is_err());
-    // It comes; a server that starts then is well.
+    // The plugin comes up; a server started afterward is healthy.
     let plugin = setup.plugin();
     let encryption = setup.load(&[("secrets", &setup.kms())]);
     well(&encryption).await;
     let store = encryption.wrap(setup.memory.clone(), "", "secrets");
     create(&*store, KEY, VALUE).await;
-    // It fails: what is known is read and written all the same, by this server but not by a new one.
+    // The plugin fails: this server still reads and writes with cached keys, but a new one cannot.
     plugin.set(Mood::Refusing);
     assert_eq!(read(&*store, KEY).await.unwrap(), VALUE);
     create(&*store, "/registry/secrets/two", VALUE).await;
@@ -353,14 +353,14 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     assert_eq!(error, "failed to decrypt DEK, error: the vault is sealed");
     plugin.set(Mood::Well);
     assert_eq!(read(&*other, KEY).await.unwrap(), VALUE);
-    // A data key that it lies about is asked for again.
+    // A data key that the plugin returned incorrectly is requested again.
     plugin.set(Mood::Lying);
     let other = setup.load(&[("secrets", &setup.kms())]).wrap(setup.memory.clone(), "", "secrets");
     let error = read(&*other, KEY).await.unwrap_err();
     assert_eq!(error, "the stored data cannot be decrypted with this key");
     plugin.set(Mood::Well);
     assert_eq!(read(&*other, KEY).await.unwrap(), VALUE);
-    // Its key changes: a new server writes with the new one, and calls the old values stale.
+    // The plugin's key rotates: a new server writes with the new key and reports old values as stale.
     plugin.state.lock().unwrap().key_id = "two".into();
     let encryption = setup.load(&[("secrets", &setup.kms())]);
     well(&encryption).await;

@@ -1,4 +1,4 @@
-//! A KMS plugin on a unix socket, which speaks both protocols.
+//! A KMS plugin on a Unix socket that supports both protocol versions.
 
 use std::{
     collections::HashMap,
@@ -14,7 +14,7 @@ use prost::Message;
 use tokio::net::UnixListener;
 use tonic::{Code, Request, Response, Status, body::Body};
 
-/// What the plugin is like, and what it was asked.
+/// The plugin's behavior and the requests it has received.
 #[derive(Clone, Debug)]
 pub(crate) struct State {
     pub(crate) key_id: String,
@@ -22,25 +22,25 @@ pub(crate) struct State {
     pub(crate) mood: Mood,
     pub(crate) encrypted: usize,
     pub(crate) decrypted: usize,
-    /// Everything that it was asked to encrypt.
+    /// Every plaintext it was asked to encrypt.
     pub(crate) seen: Vec<Vec<u8>>,
 }
 
-/// What may be wrong with a plugin.
+/// A plugin's failure mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mood {
-    /// Nothing.
+    /// Healthy.
     Well,
-    /// It says that it cannot.
+    /// Returns errors.
     Refusing,
-    /// It answers nothing.
+    /// Never responds.
     #[allow(dead_code, reason = "the tests of the server have it as well")]
     Silent,
-    /// It answers what is not so.
+    /// Returns incorrect data.
     Lying,
 }
 
-/// The plugin, until it is dropped.
+/// A plugin that serves until dropped.
 pub(crate) struct Plugin {
     pub(crate) state: Arc<Mutex<State>>,
     task: tokio::task::JoinHandle<()>,
@@ -60,7 +60,7 @@ struct Told {
     key_id: String,
 }
 
-/// EncryptRequest, and what DecryptRequest adds.
+/// EncryptRequest, plus the extra fields of DecryptRequest.
 #[derive(Clone, PartialEq, Message)]
 struct Asked {
     #[prost(bytes = "vec", tag = "1")]
@@ -73,7 +73,7 @@ struct Asked {
     annotations: HashMap<String, Vec<u8>>,
 }
 
-/// EncryptRequest and DecryptRequest of the first protocol; VersionRequest is the first field.
+/// The v1 EncryptRequest and DecryptRequest. VersionRequest has only the first field.
 #[derive(Clone, PartialEq, Message)]
 struct FirstAsked {
     #[prost(string, tag = "1")]
@@ -89,14 +89,14 @@ struct Version {
     version: String,
 }
 
-/// EncryptResponse and DecryptResponse of the first protocol.
+/// The v1 EncryptResponse and DecryptResponse.
 #[derive(Clone, PartialEq, Message)]
 struct FirstAnswer {
     #[prost(bytes = "vec", tag = "1")]
     text: Vec<u8>,
 }
 
-/// EncryptResponse; DecryptResponse is its first field.
+/// EncryptResponse. DecryptResponse has only the first field.
 #[derive(Clone, PartialEq, Message)]
 struct Answer {
     #[prost(bytes = "vec", tag = "1")]
@@ -108,7 +108,7 @@ struct Answer {
 }
 
 impl Plugin {
-    /// Serves on a socket; what was there before is replaced.
+    /// Serves on a socket, replacing any existing file.
     pub(crate) fn start(socket: &Path) -> Plugin {
         let _ = std::fs::remove_file(socket);
         let listener = UnixListener::bind(socket).unwrap();
@@ -127,7 +127,7 @@ impl Plugin {
                 let service = hyper::service::service_fn(move |request| answer(state.clone(), request));
                 tokio::spawn(async move {
                     let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-                    // The client goes away in the end.
+                    // The client eventually disconnects.
                     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
@@ -183,7 +183,7 @@ async fn answer(
     })
 }
 
-/// The same in the first protocol.
+/// Handles a KMS v1 request.
 async fn answer_first(state: Arc<Mutex<State>>, method: &str, request: http::Request<Body>) -> http::Response<Body> {
     if method == "Version" {
         let service = tower::service_fn(move |asked: Request<FirstAsked>| -> Answered<Version> {
@@ -222,7 +222,7 @@ fn turn(state: &State, text: &[u8]) -> Vec<u8> {
     text.iter().map(|byte| byte ^ turn).collect()
 }
 
-/// "Encrypts" by turning bits; a text is only read with the key that it was written with.
+/// "Encrypts" by flipping bits. Decryption requires the key that was used to encrypt.
 fn crypt(state: &mut State, encrypt: bool, asked: Asked) -> Result<Answer, Status> {
     assert!(!asked.uid.is_empty());
     let turned = turn(state, &asked.text);

@@ -1,6 +1,7 @@
-//! The etcd backend on real etcd servers: the suite, and servers that are killed, stalled, cut off and compacted.
+//! The etcd backend against real etcd servers: the suite, plus servers that are killed, stalled, partitioned and
+//! compacted.
 //!
-//! Needs the `etcd` binary on PATH (Debian: etcd-server), or where `ETCD` says.
+//! Requires the `etcd` binary on PATH (Debian: etcd-server) or at the path in `ETCD`.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 #[path = "../scratch/mod.rs"]
@@ -46,13 +47,13 @@ async fn etcd_passes_the_suite() {
     .await;
 }
 
-/// Creates keys until one succeeds, as a client that tries again does.
+/// Retries creating a key until it succeeds, as a client would.
 async fn create_in_the_end(store: &Etcd, key: &str) -> Revision {
     let value = Bytes::from_static(b"x");
     for _ in 0..200 {
         match store.put(key, value.clone(), Expect::Absent, None).await {
             Ok(revision) => return revision,
-            // It was written, though the answer was lost.
+            // The write succeeded, but the response was lost.
             Err(Error::Conflict { current: Some(current) }) => return current.mod_revision,
             Err(Error::Unavailable(_) | Error::Timeout(_)) => tokio::time::sleep(Duration::from_millis(50)).await,
             Err(error) => panic!("{error}"),
@@ -102,7 +103,7 @@ async fn requests_to_a_stalled_etcd_time_out_and_work_again_after() {
         health_timeout: Duration::from_millis(300),
         ..options(&[server.url()])
     };
-    // The hasty client speaks only while etcd is stalled: a slow disk may take longer than it waits.
+    // Use the short-timeout client only while etcd is stalled: a slow disk could exceed its timeout.
     let (store, patient) = (Etcd::connect(stalled).await.unwrap(), connect(&server.url()).await);
     let (recorder, _watch) = watch(&store, patient.revision().await.unwrap()).await;
     create(&*patient, "/a/1", "").await;
@@ -133,7 +134,7 @@ async fn a_watch_that_was_cut_off_until_its_history_was_compacted_ends() {
     let seen = recorder.wait(|seen| seen.closed.is_some()).await;
     assert!(matches!(seen.closed, Some(Error::Compacted { oldest }) if oldest == last), "{seen:?}");
     assert_eq!(seen.events.len(), 1);
-    // And one that was cut off briefly goes on.
+    // A briefly disconnected watch resumes.
     let (recorder, _watch) = watch(&behind, last).await;
     proxy.cut(true);
     create(&*direct, "/a/4", "").await;
@@ -212,7 +213,7 @@ async fn long_ranges_are_read_in_parts_at_one_revision() {
     assert!(all.items.is_sorted_by_key(|item| item.key.clone()));
     let some = store.range(Range { prefix: "/a/".into(), limit: 4500, ..Range::default() }).await.unwrap();
     assert_eq!((some.items.len(), some.remaining), (4500, 500));
-    // Many changes of one revision come in one call; the recorder checks that.
+    // All changes in a revision arrive in one call; the recorder checks this.
     let (recorder, _watch) = watch(&store, 0).await;
     recorder.events(5000).await;
     store.close().await;

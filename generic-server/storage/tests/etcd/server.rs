@@ -1,4 +1,4 @@
-//! Real etcd servers for tests, and a proxy that can be cut.
+//! Real etcd servers for tests, and a proxy that can be disconnected.
 
 use std::{
     path::{Path, PathBuf},
@@ -22,11 +22,11 @@ pub(crate) struct Server {
     arguments: Vec<String>,
     folder: tempfile::TempDir,
     scheme: &'static str,
-    /// Where it serves clients.
+    /// The client port.
     pub(crate) port: u16,
 }
 
-/// PEM files of a CA, and a certificate that serves both sides.
+/// PEM files of a CA and of a certificate for both client and server.
 pub(crate) struct Certificates {
     pub(crate) ca: PathBuf,
     pub(crate) certificate: PathBuf,
@@ -51,12 +51,12 @@ fn spawn(folder: &Path, arguments: &[String]) -> Child {
 }
 
 impl Server {
-    /// One server.
+    /// Starts a single server.
     pub(crate) async fn start() -> Server {
         cluster(1).await.remove(0)
     }
 
-    /// One server that wants client certificates.
+    /// Starts a single server that requires client certificates.
     pub(crate) async fn start_with_tls(certificates: &Certificates) -> Server {
         let path = |path: &Path| path.to_str().unwrap().to_owned();
         let tls = vec![
@@ -70,24 +70,24 @@ impl Server {
         servers.remove(0)
     }
 
-    /// Its URL.
+    /// Returns the server's URL.
     pub(crate) fn url(&self) -> String {
         format!("{}://127.0.0.1:{}", self.scheme, self.port)
     }
 
-    /// Kills it.
+    /// Kills the server.
     pub(crate) async fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Starts it again on the same data.
+    /// Restarts the server on the same data.
     pub(crate) async fn restart(&mut self) {
         self.child = spawn(self.folder.path(), &self.arguments);
         self.ready().await;
     }
 
-    /// Stops it without ending it, or lets it go on.
+    /// Suspends or resumes the process.
     pub(crate) fn stall(&self, stall: bool) {
         let signal = if stall { rustix::process::Signal::STOP } else { rustix::process::Signal::CONT };
         rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
@@ -116,7 +116,7 @@ impl Drop for Server {
     }
 }
 
-/// A cluster of so many servers.
+/// Starts a cluster of `size` servers.
 pub(crate) async fn cluster(size: usize) -> Vec<Server> {
     let mut servers = start("http", size, &[]);
     for server in &mut servers {
@@ -130,7 +130,7 @@ fn start(scheme: &'static str, size: usize, more: &[String]) -> Vec<Server> {
     let members = ports.iter().enumerate().map(|(n, (_, peer))| format!("m{n}=http://127.0.0.1:{peer}"));
     let members = members.collect::<Vec<_>>().join(",");
     let start = |(n, (port, peer)): (usize, &(u16, u16))| {
-        let folder = crate::scratch::folder(); // what is killed keeps it
+        let folder = crate::scratch::folder(); // outlives a killed server
         let mut arguments = vec![
             format!("--name=m{n}"),
             format!("--listen-client-urls={scheme}://127.0.0.1:{port}"),
@@ -145,7 +145,7 @@ fn start(scheme: &'static str, size: usize, more: &[String]) -> Vec<Server> {
     ports.iter().enumerate().map(start).collect()
 }
 
-/// Makes certificates in a folder.
+/// Generates certificates in a directory.
 pub(crate) fn certificates(folder: &Path) -> Certificates {
     let mut authority = rcgen::CertificateParams::new(Vec::new()).unwrap();
     authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -168,7 +168,7 @@ pub(crate) fn certificates(folder: &Path) -> Certificates {
     }
 }
 
-/// A way to a server that can be cut.
+/// A proxy that can be disconnected.
 pub(crate) struct Proxy {
     port: u16,
     cut: Arc<AtomicBool>,
@@ -176,7 +176,7 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// A proxy to a local port.
+    /// Starts a proxy to a local port.
     pub(crate) async fn start(to: u16) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -201,12 +201,12 @@ impl Proxy {
         proxy
     }
 
-    /// Its URL.
+    /// Returns the proxy's URL.
     pub(crate) fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Cuts all connections and takes no more, or lets new ones through.
+    /// Drops all connections and rejects new ones, or resumes accepting them.
     pub(crate) fn cut(&self, cut: bool) {
         self.cut.store(cut, Ordering::SeqCst);
         self.changed.notify_waiters();

@@ -1,4 +1,4 @@
-//! Disks that fail on demand, under real files.
+//! Disk fault injection, backed by real files.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 #![allow(dead_code, reason = "each test uses a part")]
 
@@ -19,14 +19,14 @@ use std::{
 use redb::StorageBackend;
 use storage::embedded::{FileSystem, LocalFiles};
 
-/// The smallest part that a disk writes whole; and what the system writes at once if a part of it has changed.
+/// The disk's atomic write unit, and the unit the OS writes back when any part of it changes.
 const SECTOR: usize = 512;
 const PAGE: u64 = 4096;
 
-/// A system call on a file: what it is and the file's name.
+/// A system call on a file, as call name and file name.
 pub(crate) type Call = (String, String);
 
-/// One call that is to fail: the `nth` of its kind, and so many after it.
+/// A planned fault: starting at its `nth` occurrence, a call fails `times` times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) call: Call,
@@ -38,11 +38,11 @@ pub(crate) struct Fault {
 /// How a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum How {
-    /// It did nothing (a write: half of it) and says so.
+    /// Fails without effect, except that a write is half done.
     Undone,
-    /// It did all, and says that it failed.
+    /// Takes full effect but reports failure.
     Done,
-    /// It panics.
+    /// Panics.
     Panics,
 }
 
@@ -70,57 +70,57 @@ impl FromStr for Fault {
     }
 }
 
-/// What the disk is to do, and what it has done.
+/// The disk's planned faults and recorded activity.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// Changes until the next failure; `None`: none is planned.
+    /// Number of changes until the next failure, or `None` if none is planned.
     pub(crate) fail_in: Option<u32>,
-    /// How many changes after that one fail as well.
+    /// Number of subsequent changes that also fail.
     pub(crate) more: u32,
-    /// How it fails.
+    /// The error code to fail with.
     pub(crate) error: Option<i32>,
-    /// The failure is the end of the power.
+    /// Whether the failure is a power loss.
     pub(crate) die: bool,
-    /// Until this is reset everything fails (as when the power is gone).
+    /// Whether every call fails, as after a power loss, until this is reset.
     pub(crate) dead: bool,
-    /// Calls that fail besides.
+    /// Additional faults for specific calls.
     pub(crate) faults: Vec<Fault>,
-    /// How often each call was made.
+    /// The number of times each call was made.
     pub(crate) calls: BTreeMap<Call, u32>,
-    /// What every file takes on the disk, if it is to be something else than it is; and what is free there.
+    /// Overrides for each file's disk usage and for the free space.
     pub(crate) used: Option<u64>,
     pub(crate) free: Option<u64>,
-    /// What the sectors held that were written since the last sync.
+    /// The previous contents of sectors written since the last sync.
     pub(crate) unsynced: Vec<Sector>,
-    /// Names that were changed since the last sync of their folder, in that order.
+    /// Directory entries changed since their directory was last synced, in order.
     pub(crate) names: Vec<Name>,
 }
 
-/// A sector that may be lost: of which file, where it is, and what it held.
+/// A sector that may be lost, with its file, offset and previous contents.
 #[derive(Debug)]
 pub(crate) struct Sector {
     file: Arc<File>,
     inode: u64,
     offset: u64,
     before: Vec<u8>,
-    /// A sync of it failed. The system takes it for written then, so a later sync does not bring it to the disk.
+    /// Whether a sync of the sector failed. The OS then considers it clean, so a later sync does not persist it.
     forgotten: bool,
 }
 
-/// A name that may be lost, and the file that it stood for before.
+/// A directory entry that may be lost, and the file it previously named.
 #[derive(Debug)]
 pub(crate) struct Name {
     path: PathBuf,
-    /// Where the file went.
+    /// The file's new path.
     to: Option<PathBuf>,
     before: Option<PathBuf>,
 }
 
-/// Files that follow a plan.
+/// Files that fail according to a plan.
 #[derive(Debug)]
 pub(crate) struct FaultyFiles {
     plan: Arc<Mutex<Plan>>,
-    /// Files that have lost their names and may get them back.
+    /// Holds unlinked files that may be restored.
     attic: tempfile::TempDir,
     kept: AtomicU64,
 }
@@ -129,20 +129,20 @@ pub(crate) struct FaultyFiles {
 struct Faulty {
     name: String,
     disk: Box<dyn StorageBackend>,
-    /// The same file, to undo what is lost.
+    /// A second handle to the file, for undoing lost writes.
     file: Arc<File>,
     inode: u64,
     plan: Arc<Mutex<Plan>>,
 }
 
-/// Files that follow `plan`, on the disk of the folder `beside`.
+/// Creates files that follow `plan`, on the same disk as the directory `beside`.
 pub(crate) fn faulty_beside(plan: &Arc<Mutex<Plan>>, beside: &Path) -> Arc<FaultyFiles> {
     let attic = tempfile::Builder::new().prefix("attic").tempdir_in(beside).unwrap();
     Arc::new(FaultyFiles { plan: plan.clone(), attic, kept: AtomicU64::new(0) })
 }
 
-/// Takes the power away: of what was written since the last sync, `kept` says which sectors stay; of the names that were
-/// changed in an unsynced folder, the first ones do.
+/// Simulates a power loss. `kept` decides which unsynced sectors survive. Of the unsynced directory changes, the
+/// earliest survive.
 pub(crate) fn power_loss(plan: &Mutex<Plan>, mut kept: impl FnMut() -> bool) {
     let mut plan = plan.lock().unwrap();
     for Sector { file, offset, before, .. } in std::mem::take(&mut plan.unsynced).into_iter().rev() {
@@ -168,17 +168,17 @@ pub(crate) fn power_loss(plan: &Mutex<Plan>, mut kept: impl FnMut() -> bool) {
 }
 
 fn lock(plan: &Mutex<Plan>) -> MutexGuard<'_, Plan> {
-    // A planned panic is not one of the plan.
+    // An injected panic does not invalidate the plan.
     plan.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
 impl Plan {
-    /// How often a call was made.
+    /// Returns the number of times a call was made.
     pub(crate) fn count(&self, kind: &str, name: &str) -> u32 {
         self.calls.get(&(kind.into(), name.into())).copied().unwrap_or(0)
     }
 
-    /// Counts a call; whether its time to fail has come, and how.
+    /// Counts a call and returns how it fails, if a fault is due.
     fn step(&mut self, kind: &str, name: &str, changes: bool) -> Option<How> {
         if self.dead {
             return Some(How::Undone);
@@ -217,7 +217,7 @@ impl Plan {
     }
 }
 
-/// Does a call as the plan says. `half`: what a torn one does.
+/// Performs a call according to the plan. `half` is the effect of a torn call.
 fn call<T>(
     plan: &Mutex<Plan>,
     (kind, name, changes): (&str, &str, bool),
@@ -260,7 +260,7 @@ impl FaultyFiles {
         Ok(Box::new(Faulty { name: name_of(path), disk, file, inode, plan: self.plan.clone() }))
     }
 
-    /// Keeps the file that has a name at present.
+    /// Preserves the file currently at a path.
     fn keep(&self, path: &Path) -> io::Result<Option<PathBuf>> {
         let kept = self.attic.path().join(self.kept.fetch_add(1, Ordering::Relaxed).to_string());
         match fs::hard_link(path, &kept) {
@@ -283,7 +283,7 @@ impl FileSystem for FaultyFiles {
     fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
         self.call("create", path, true, || {
             let before = self.keep(path)?;
-            // Another file, so that the one before can come back as it was.
+            // Use a new file, so that the previous one can be restored intact.
             LocalFiles.remove(path)?;
             let made = self.handle(path, LocalFiles.create(path)?)?;
             lock(&self.plan).names.push(Name { path: path.into(), to: None, before });

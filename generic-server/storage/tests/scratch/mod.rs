@@ -1,11 +1,11 @@
-//! Folders for tests that are not about the disk.
+//! Temporary directories for tests that are not about the disk.
 
 use tempfile::TempDir;
 
-/// What a folder in memory must leave room for: several stores of a test, with the journals that they write in advance.
+/// Free bytes required for an in-memory directory: enough for several stores and their preallocated journals.
 const ROOM: u64 = 2 << 30;
 
-/// A folder in memory where there is much room for it: how long others' syncs take does not matter there.
+/// Creates a temporary directory, in memory if there is ample space, where others' slow syncs do not affect it.
 pub(crate) fn folder() -> TempDir {
     let memory = "/dev/shm";
     let room = rustix::fs::statvfs(memory).map_or(0, |found| found.f_bavail.saturating_mul(found.f_frsize));

@@ -6,30 +6,30 @@ use bytes::{Bytes, BytesMut};
 use super::{CLOSE, RESIZE};
 use crate::websocket::Message;
 
-/// A piece of a message, understood.
+/// A decoded piece of a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Input {
-    /// Bytes of a channel.
+    /// Data on a channel.
     Data(u8, Bytes),
     /// The client will send nothing more on a channel.
     Close(u8),
-    /// Nothing that is of interest.
+    /// Nothing of interest.
     Nothing,
-    /// What a client that keeps to the protocol does not send.
+    /// A protocol violation.
     Violation,
 }
 
-/// Reads messages: the first byte says of which channel they are.
+/// Demultiplexes messages by their first byte, the channel number.
 #[derive(Default)]
 pub(super) struct Channels {
-    /// Of the message that is being read; `None` before its first byte.
+    /// The current message's channel, or `None` before its first byte.
     channel: Option<u8>,
-    /// The channel that it closes.
+    /// The channel that the current message closes.
     closes: Option<u8>,
 }
 
 impl Channels {
-    /// The next piece of a message.
+    /// Decodes the next piece of a message.
     pub(super) fn read(&mut self, mut message: Message) -> Input {
         if message.begins {
             *self = Channels::default();
@@ -45,7 +45,7 @@ impl Channels {
         }
     }
 
-    /// One more byte follows, which names a channel that there is.
+    /// Decodes a close message, in which exactly one more byte names an existing channel.
     fn close(&mut self, mut message: Message) -> Input {
         if self.closes.is_none() {
             self.closes = message.take_first();
@@ -73,7 +73,7 @@ pub(super) struct Size {
 }
 
 impl Size {
-    /// As kubelets read it.
+    /// Encodes the size as the JSON that kubelets expect.
     pub(super) fn to_json(self) -> String {
         format!("{{\"Width\":{},\"Height\":{}}}\n", self.width, self.height)
     }
@@ -82,7 +82,7 @@ impl Size {
         let document = json::decode(document).ok()?;
         let members = document.as_object()?;
         let side = |name: &str| {
-            // As Go reads members: in whatever case.
+            // Match member names case-insensitively, as Go does.
             let found = members.iter().rfind(|(own, _)| own.eq_ignore_ascii_case(name));
             match found.map(|(_, value)| value) {
                 None | Some(Value::Null) => Some(0),
@@ -93,10 +93,10 @@ impl Size {
     }
 }
 
-/// How long the text of a size may be.
+/// Maximum length of an encoded size, in bytes.
 const MAX_SIZE: usize = 4096;
 
-/// Sizes in a stream of JSON.
+/// A decoder for a JSON stream of terminal sizes.
 #[derive(Default)]
 pub(super) struct Sizes {
     text: BytesMut,
@@ -104,7 +104,7 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes that these bytes complete. After what is none there are no more.
+    /// Returns the sizes completed by these bytes. Invalid input stops decoding permanently.
     pub(super) fn read(&mut self, bytes: &[u8]) -> Vec<Size> {
         let mut sizes = Vec::new();
         for byte in bytes {
@@ -115,7 +115,7 @@ impl Sizes {
                 continue;
             }
             self.text.extend_from_slice(&[*byte]);
-            // Sizes are flat: the first brace that closes is the end of one.
+            // Sizes are flat objects, so the first closing brace ends one.
             if *byte == b'}' {
                 let size = Size::read(&self.text);
                 self.text.clear();

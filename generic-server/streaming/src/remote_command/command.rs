@@ -15,7 +15,7 @@ use crate::{
     websocket::{Frame, WebSocketSink},
 };
 
-/// What the client sends.
+/// Input from the client.
 pub(super) struct Inputs {
     pub(super) stdin: mpsc::Receiver<Bytes>,
     pub(super) sizes: mpsc::Receiver<Size>,
@@ -31,7 +31,8 @@ struct Streams {
 }
 
 impl Streams {
-    /// Opens all of them before anything is sent: kubelets start to read when they have all that they wait for.
+    /// Opens all streams before sending anything, because kubelets start reading only once they have all expected
+    /// streams.
     async fn open(connection: &Connection, options: CommandOptions, version: u8) -> Result<Self, SpdyError> {
         let open = async |kind: &'static str, wanted: bool| match wanted {
             true => connection.open(Headers::of([("streamtype", kind)])).await.map(Some),
@@ -47,7 +48,7 @@ impl Streams {
     }
 }
 
-/// The version of a protocol that a kubelet has chosen; one that says nothing speaks the first one.
+/// Returns the version of the protocol a kubelet selected. An empty protocol means version 1.
 pub(super) fn version_of(protocol: &str) -> Option<u8> {
     match protocol {
         "" | "channel.k8s.io" => Some(1),
@@ -59,7 +60,7 @@ pub(super) fn version_of(protocol: &str) -> Option<u8> {
     }
 }
 
-/// Runs a command, until the kubelet has said how it has ended.
+/// Runs a command until the kubelet reports its outcome.
 pub(super) async fn run(
     connection: &Connection,
     version: u8,
@@ -82,7 +83,7 @@ pub(super) async fn run(
             let ((), message) = tokio::join!(outputs, read_error(error));
             return message.map_or_else(Outcome::Failed, |message| Outcome::read(&message, version));
         }
-        // The first protocol has no end of the stream for errors: a command has ended when its output has.
+        // Version 1 never closes the error stream, so a command ends when its output does.
         let failure = async {
             match read_error(error).await {
                 Ok(message) if message.is_empty() => std::future::pending().await,
@@ -111,7 +112,8 @@ pub(super) async fn run(
     }
 }
 
-/// Hands what a command writes to the client. Once the client is gone the rest is passed over: the command is not held up.
+/// Forwards a command's output to the client. If the client disconnects, the rest is discarded so that the command does
+/// not block.
 async fn copy_out(stream: Option<Stream>, channel: u8, sink: &WebSocketSink, rate: Option<Rate>) {
     let Some(stream) = stream else { return };
     let (mut from, _writer) = stream.split();
@@ -125,7 +127,7 @@ async fn copy_out(stream: Option<Stream>, channel: u8, sink: &WebSocketSink, rat
     }
 }
 
-/// All that the kubelet says about how the command has ended.
+/// Reads the kubelet's error stream to its end.
 async fn read_error(mut from: StreamReader) -> Result<Vec<u8>, String> {
     let mut message = Vec::new();
     let mut too_long = false;
@@ -138,7 +140,7 @@ async fn read_error(mut from: StreamReader) -> Result<Vec<u8>, String> {
     if too_long { Err(format!("error reading from error stream: more than {MAX_ERROR} bytes")) } else { Ok(message) }
 }
 
-/// Hands what the client types to the command. What the command does not take any more is passed over, for resizes may
+/// Forwards the client's stdin to the command. Input the command no longer accepts is discarded, because resizes may
 /// follow.
 async fn feed_stdin(stream: Option<Stream>, mut typed: mpsc::Receiver<Bytes>, rate: Option<Rate>, version: u8) {
     let Some(stream) = stream else { return };
@@ -155,7 +157,7 @@ async fn feed_stdin(stream: Option<Stream>, mut typed: mpsc::Receiver<Bytes>, ra
         }
         finish(&to, closes).await;
     };
-    // The kubelet sends nothing here, but it closes the stream when nobody reads any more.
+    // The kubelet sends nothing here, but closes the stream once stdin is no longer read.
     let waiting = async {
         while from.next().await.is_some() {}
         finish(&to, closes).await;
@@ -165,7 +167,7 @@ async fn feed_stdin(stream: Option<Stream>, mut typed: mpsc::Receiver<Bytes>, ra
 
 async fn finish(to: &StreamWriter, closes: bool) {
     if closes {
-        // It may be finished, or gone, already.
+        // The stream may already be finished or gone.
         let _ = to.finish().await;
     }
 }
@@ -180,7 +182,7 @@ async fn feed_sizes(stream: Option<Stream>, mut sizes: mpsc::Receiver<Size>) {
     }
 }
 
-/// Keeps what is between this server and the kubelet from closing an idle connection.
+/// Keeps intermediaries between this server and the kubelet from closing an idle connection.
 async fn keep_alive(connection: &Connection) {
     let mut ticks = interval(PING);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

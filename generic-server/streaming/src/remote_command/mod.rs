@@ -1,7 +1,7 @@
 //! Remote commands in containers: translates a client's WebSocket channels to kubelet streams.
 //!
-//! The client speaks `v5.channel.k8s.io`, the kubelet SPDY with whatever of the older protocols it has chosen. What goes
-//! wrong after the client has its WebSocket is told on the channel for errors.
+//! The client speaks `v5.channel.k8s.io`, and the kubelet speaks SPDY with whichever older protocol it selected.
+//! Failures after the WebSocket upgrade are reported on the error channel.
 
 mod channels;
 mod command;
@@ -24,27 +24,27 @@ pub const KUBELET_PROTOCOLS: [&str; 5] =
 /// The streams of a command and their per-stream rate limit.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CommandOptions {
-    /// It reads.
+    /// Whether stdin is attached.
     pub stdin: bool,
-    /// It writes.
+    /// Whether stdout is attached.
     pub stdout: bool,
-    /// It writes about errors; with a terminal that is the same as what it writes.
+    /// Whether stderr is attached. With a terminal, it is merged into stdout.
     pub stderr: bool,
-    /// It has a terminal.
+    /// Whether the command has a terminal.
     pub tty: bool,
     /// `--max-connection-bytes-per-sec`.
     pub rate: Option<Rate>,
 }
 
-/// A WebSocket on which nothing has come or gone for so long is closed.
+/// Idle timeout after which a WebSocket is closed.
 const IDLE: Duration = Duration::from_secs(4 * 60 * 60);
-/// How long a client may take to take the last message.
+/// Timeout for the client to receive the final message.
 const LAST_WORDS: Duration = Duration::from_secs(10);
-/// How often the kubelet is asked whether it is there.
+/// Interval between pings to the kubelet.
 const PING: Duration = Duration::from_secs(5);
-/// What a client's frame may hold (upstream's library: the same).
+/// Maximum size of a client frame in bytes (same as upstream's library).
 const MAX_FRAME: u64 = 32 << 20;
-/// What a kubelet may say about how a command has ended, in bytes.
+/// Maximum size of the outcome a kubelet reports, in bytes.
 const MAX_ERROR: usize = 1 << 20;
 
 const STDIN: u8 = 0;
@@ -52,5 +52,5 @@ const STDOUT: u8 = 1;
 const STDERR: u8 = 2;
 const ERROR: u8 = 3;
 const RESIZE: u8 = 4;
-/// Followed by a channel that the client closes.
+/// The close signal, followed by the channel that the client closes.
 const CLOSE: u8 = 255;

@@ -25,7 +25,7 @@ use crate::{
 pub struct Kubelet<T> {
     /// The connection.
     pub io: T,
-    /// The protocol that the kubelet has chosen (`X-Stream-Protocol-Version`).
+    /// The protocol the kubelet selected (`X-Stream-Protocol-Version`).
     pub protocol: String,
 }
 
@@ -48,7 +48,7 @@ where
     let outcome = command(options, kubelet, Inputs { stdin: typed, sizes: resized }, &sink, &gone);
     let listening = async {
         listen(reader, options, stdin, sizes, &gone).await;
-        // The other direction ends with it. Who does not take the last words is left without them.
+        // This also ends the other direction. Give up if the client does not read the close frame in time.
         let _ = timeout(LAST_WORDS, sink.close(NORMAL)).await;
         let _ = timeout(LAST_WORDS, gone.cancelled()).await;
         gone.cancel();
@@ -65,7 +65,7 @@ where
         never = watching => match never {},
     };
     let last_words = async {
-        // A client that is gone need not know.
+        // The error is ignored because the client is gone.
         let _ = sink.send(Frame::Channel(ERROR, outcome.to_json().into())).await;
         sink.close(NORMAL).await;
         drop(sink);
@@ -75,7 +75,7 @@ where
     outcome.code()
 }
 
-/// How long a kubelet may take to answer when nobody waits for it any more.
+/// Timeout for a kubelet's response once no client is waiting for it.
 const NOBODY_WAITS: std::time::Duration = std::time::Duration::from_secs(30);
 
 async fn command<K, F, E>(
@@ -116,7 +116,7 @@ where
     run(&connection, version, options, inputs, sink).await
 }
 
-/// Hands on what the client sends, until it closes the WebSocket or breaks the protocol.
+/// Forwards the client's input until it closes the WebSocket or violates the protocol.
 async fn listen<R: AsyncRead + Unpin>(
     mut reader: WebSocketReader<R>,
     options: CommandOptions,
@@ -132,7 +132,7 @@ async fn listen<R: AsyncRead + Unpin>(
             match channels.read(message) {
                 Input::Data(STDIN, bytes) => {
                     if let Some(stdin) = &stdin {
-                        // A command that does not read any more is not told of it.
+                        // Input is dropped if the command has stopped reading.
                         let _ = stdin.send(bytes).await;
                     }
                 }
@@ -145,7 +145,7 @@ async fn listen<R: AsyncRead + Unpin>(
                 }
                 Input::Close(STDIN) => stdin = None,
                 Input::Close(RESIZE) => sizes = None,
-                // Channels that the client only reads, or that there are not.
+                // Ignore channels that the client only reads or that do not exist.
                 Input::Data(..) | Input::Close(_) | Input::Nothing => {}
                 Input::Violation => return,
             }

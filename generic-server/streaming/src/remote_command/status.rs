@@ -2,19 +2,19 @@
 
 use apimachinery::{Value, json};
 
-/// What a command has come to.
+/// The outcome of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// It has succeeded.
+    /// The command succeeded.
     Success,
-    /// It has ended with a code.
+    /// The command exited with this code.
     Exited(u8),
-    /// It has not ended by itself, or something was in the way.
+    /// The command did not exit by itself, or another error occurred.
     Failed(String),
 }
 
 impl Outcome {
-    /// The HTTP code that is counted.
+    /// Returns the HTTP status code for metrics.
     pub(super) fn code(&self) -> u16 {
         match self {
             Outcome::Success | Outcome::Exited(_) => 200,
@@ -22,7 +22,7 @@ impl Outcome {
         }
     }
 
-    /// The Status for the channel for errors. It has no kind, as upstream writes it.
+    /// Encodes the Status for the error channel. As upstream, it has no kind.
     pub(super) fn to_json(&self) -> Vec<u8> {
         let text = |text: &str| {
             let mut out = Vec::new();
@@ -53,7 +53,7 @@ impl Outcome {
         document.into_bytes()
     }
 
-    /// Reads what a kubelet has said on the stream for errors, in the protocol that it speaks.
+    /// Parses a kubelet's error stream according to its protocol version.
     pub(super) fn read(message: &[u8], version: u8) -> Self {
         if message.is_empty() {
             return Outcome::Success;
@@ -96,7 +96,7 @@ impl Outcome {
     }
 }
 
-/// In quotation marks, as Go writes text.
+/// Quotes a string as Go does.
 fn quoted(text: &[u8]) -> String {
     apimachinery::meta::go_text::quote(&String::from_utf8_lossy(text))
 }

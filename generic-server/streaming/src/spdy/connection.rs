@@ -21,15 +21,15 @@ use super::{
     writer::{Outgoing, write},
 };
 
-/// How long the other end may take to say whether it wants a stream (upstream: the same).
+/// Timeout for the peer to accept or reject a stream (same as upstream).
 const REPLY: Duration = Duration::from_secs(30);
-/// Pieces of a stream that nobody has taken yet. Then the connection waits.
+/// Maximum number of unread pieces per stream before the connection blocks.
 const PIECES: usize = 16;
-/// What waits to be sent.
+/// Capacity of the send queue.
 const OUTGOING: usize = 4;
-/// Streams that the other end may have open.
+/// Maximum number of streams the peer may have open.
 const STREAMS: usize = 1024;
-/// Bytes of frames about control that wait to be sent. What finds no room is not answered.
+/// Limit on queued control frames, in bytes. Responses beyond it are dropped.
 const CONTROL: usize = 4096;
 
 /// A connection. It is closed when it is dropped.
@@ -43,19 +43,20 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// The next one; `None` when the connection is gone. It waits for [`Stream::accept`] or [`Stream::refuse`].
+    /// Returns the next stream, or `None` once the connection is closed. The stream awaits [`Stream::accept`] or
+    /// [`Stream::refuse`].
     pub async fn next(&mut self) -> Option<Stream> {
         self.streams.recv().await
     }
 }
 
 impl Connection {
-    /// The end that opens streams. Those that the other end opens are refused.
+    /// Creates the end that opens streams. Streams opened by the peer are rejected.
     pub fn client<T: AsyncRead + AsyncWrite + Send + 'static>(io: T) -> Self {
         Self::start(io, false).0
     }
 
-    /// The end that streams are opened to.
+    /// Creates the end that accepts streams.
     pub fn server<T: AsyncRead + AsyncWrite + Send + 'static>(io: T) -> (Self, Incoming) {
         Self::start(io, true)
     }
@@ -78,10 +79,10 @@ impl Connection {
         (Self { shared }, Incoming { streams })
     }
 
-    /// Opens a stream, and waits until the other end has said that it is welcome.
+    /// Opens a stream and waits for the peer to accept it.
     ///
     /// # Errors
-    /// It is not, nothing is said, or the connection is gone.
+    /// The peer rejects the stream or does not reply, or the connection is closed.
     pub async fn open(&self, headers: Headers) -> Result<Stream, SpdyError> {
         let (pieces, taken) = mpsc::channel(PIECES);
         let (replied, reply) = oneshot::channel();
@@ -100,10 +101,10 @@ impl Connection {
         Ok(Stream { headers, id, shared: Arc::clone(&self.shared), pieces: taken })
     }
 
-    /// Asks whether the other end is there, and waits for its answer.
+    /// Pings the peer and waits for its response.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// The connection is closed.
     pub async fn ping(&self) -> Result<(), SpdyError> {
         let answered = {
             let mut ping = self.shared.ping.lock().unwrap_or_else(PoisonError::into_inner);
@@ -124,29 +125,29 @@ impl Connection {
         }
     }
 
-    /// Waits until the connection is gone.
+    /// Waits until the connection is closed.
     pub async fn gone(&self) {
         self.shared.gone.cancelled().await;
     }
 }
 
 impl Drop for Connection {
-    /// Resets all streams, says farewell, and closes the connection, even if the other end takes nothing of that.
+    /// Resets all streams, sends GOAWAY and closes the connection, even if the peer reads none of it.
     fn drop(&mut self) {
         self.shared.close();
     }
 }
 
-/// What the tasks and the streams of a connection share.
+/// State shared by a connection's tasks and streams.
 pub(super) struct Shared {
     outgoing: mpsc::Sender<Outgoing>,
     is_server: bool,
     pub(super) control: Control,
     streams: Mutex<Streams>,
     ping: Mutex<Ping>,
-    /// The last words are to be said.
+    /// Canceled when the final frames should be sent.
     pub(super) closing: CancellationToken,
-    /// Nothing can be read or written any more.
+    /// Canceled when nothing more can be read or written.
     pub(super) gone: CancellationToken,
 }
 
@@ -159,20 +160,20 @@ struct Ping {
 #[derive(Default)]
 struct Streams {
     open: HashMap<u32, Entry>,
-    /// The number of the next stream that is opened here.
+    /// The ID of the next locally opened stream.
     next: u32,
-    /// The highest number that the other end has used.
+    /// The highest stream ID the peer has used.
     last_received: u32,
-    /// No more streams.
+    /// Whether no more streams can be opened.
     ended: bool,
 }
 
 struct Entry {
-    /// `None` once the other end has sent all.
+    /// `None` once the peer has finished sending.
     pieces: Option<mpsc::Sender<Bytes>>,
-    /// Whom the reply is told to.
+    /// Delivers the peer's reply to the stream's opener.
     replied: Option<oneshot::Sender<bool>>,
-    /// All is sent from here.
+    /// Whether this end has finished sending.
     finished: bool,
 }
 
@@ -181,7 +182,7 @@ impl Shared {
         self.streams.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has something sent in its turn.
+    /// Queues an item for sending.
     pub(super) async fn send(&self, outgoing: Outgoing) -> Result<(), SpdyError> {
         tokio::select! {
             biased;
@@ -191,7 +192,7 @@ impl Shared {
         }
     }
 
-    /// Makes an entry for a stream that is opened here; `None` if there can be no more.
+    /// Registers a locally opened stream. Returns `None` if no more can be opened.
     pub(super) fn add_own(&self, pieces: mpsc::Sender<Bytes>, replied: oneshot::Sender<bool>) -> Option<u32> {
         let mut streams = self.streams();
         let id = streams.next;
@@ -203,12 +204,12 @@ impl Shared {
         Some(id)
     }
 
-    /// Whether bytes may be sent on a stream.
+    /// Returns whether data may be sent on a stream.
     pub(super) fn is_writable(&self, id: u32) -> bool {
         self.streams().open.get(&id).is_some_and(|entry| !entry.finished)
     }
 
-    /// All is sent on a stream.
+    /// Records that this end has finished sending on a stream.
     pub(super) fn finished_here(&self, id: u32) {
         let mut streams = self.streams();
         if let Some(entry) = streams.open.get_mut(&id) {
@@ -219,7 +220,7 @@ impl Shared {
         }
     }
 
-    /// The other end has sent all on a stream.
+    /// Records that the peer has finished sending on a stream.
     fn finished_there(&self, id: u32) {
         let mut streams = self.streams();
         if let Some(entry) = streams.open.get_mut(&id) {
@@ -230,7 +231,7 @@ impl Shared {
         }
     }
 
-    /// Ends a stream in both directions.
+    /// Closes a stream in both directions.
     pub(super) fn reset(&self, id: u32, reason: u32) {
         let removed = self.streams().open.remove(&id);
         if removed.is_some() {
@@ -243,7 +244,7 @@ impl Shared {
         self.closing.cancel();
     }
 
-    /// What is said at the end: streams that are not at theirs are reset, and there will be no more.
+    /// Builds the final frames: a reset for each unfinished stream, then GOAWAY.
     pub(super) fn farewell(&self) -> BytesMut {
         let mut out = BytesMut::new();
         let mut streams = self.streams();
@@ -255,7 +256,7 @@ impl Shared {
     }
 }
 
-/// Frames about control that wait to be sent.
+/// Queued control frames.
 #[derive(Default)]
 pub(super) struct Control {
     frames: Mutex<BytesMut>,
@@ -263,7 +264,7 @@ pub(super) struct Control {
 }
 
 impl Control {
-    /// Adds frames; where others take up too much room they are left out.
+    /// Queues frames, or drops them if the queue is full.
     fn push(&self, frame: impl FnOnce(&mut BytesMut)) {
         let mut frames = self.frames.lock().unwrap_or_else(PoisonError::into_inner);
         if frames.len() < CONTROL {
@@ -282,7 +283,7 @@ impl Control {
     }
 }
 
-/// Reads frames until the connection ends, and hands on what they say.
+/// Reads and dispatches frames until the connection ends.
 async fn read<R: AsyncRead + Unpin>(io: R, opened: mpsc::Sender<Stream>, shared: Arc<Shared>) {
     let mut frames = FrameReader::new(io);
     let work = async {
@@ -296,7 +297,7 @@ async fn read<R: AsyncRead + Unpin>(io: R, opened: mpsc::Sender<Stream>, shared:
         () = work => {}
         () = shared.gone.cancelled() => {}
     }
-    // Whoever reads from a stream gets what has come, and then its end.
+    // Stream readers get the data received so far, then end of stream.
     let open = {
         let mut streams = shared.streams();
         streams.ended = true;
@@ -312,7 +313,7 @@ async fn handle(event: Event, opened: &mpsc::Sender<Stream>, shared: &Arc<Shared
         Event::Reply { stream, fin } => {
             let replied = shared.streams().open.get_mut(&stream).and_then(|entry| entry.replied.take());
             if let Some(replied) = replied {
-                // Whoever has opened it may have lost patience.
+                // The opener may have timed out.
                 let _ = replied.send(true);
                 if fin {
                     shared.finished_there(stream);
@@ -322,11 +323,11 @@ async fn handle(event: Event, opened: &mpsc::Sender<Stream>, shared: &Arc<Shared
         Event::Headers { stream, fin: true } => shared.finished_there(stream),
         Event::Headers { .. } | Event::Nothing => {}
         Event::Data { stream, piece, fin } => {
-            // What comes before the reply is nobody's.
+            // Data that arrives before the reply is discarded.
             let pieces =
                 shared.streams().open.get(&stream).filter(|e| e.replied.is_none()).and_then(|e| e.pieces.clone());
             if let Some(pieces) = pieces.filter(|_| !piece.is_empty()) {
-                // Nobody reads what comes: it is passed over.
+                // Data is discarded if the stream has no reader.
                 let _ = pieces.send(piece).await;
             }
             if fin {
@@ -353,7 +354,7 @@ async fn handle(event: Event, opened: &mpsc::Sender<Stream>, shared: &Arc<Shared
     std::ops::ControlFlow::Continue(())
 }
 
-/// A stream of the other end's.
+/// Handles a stream opened by the peer.
 async fn open(
     id: u32,
     headers: Headers,

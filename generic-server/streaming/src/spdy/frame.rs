@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, BytesMut};
 
-/// The version in control frames; 3.1 says 3.
+/// The version in control frames. SPDY/3.1 uses 3.
 const VERSION: u16 = 3;
 
 pub(super) const SYN_STREAM: u16 = 1;
@@ -19,7 +19,7 @@ pub(super) const FIN: u8 = 1;
 /// The receiver of a SYN_STREAM with this flag may send nothing on the stream.
 pub(super) const UNIDIRECTIONAL: u8 = 2;
 
-/// Reasons of RST_STREAM.
+/// RST_STREAM status codes.
 pub(super) const PROTOCOL_ERROR: u32 = 1;
 pub(super) const REFUSED_STREAM: u32 = 3;
 pub(super) const CANCEL: u32 = 5;
@@ -36,7 +36,7 @@ pub(super) fn control(out: &mut BytesMut, kind: u16, flags: u8, payload: &[&[u8]
     }
 }
 
-/// The eight bytes before a data frame's payload.
+/// Builds the eight-byte header of a data frame.
 pub(super) fn data_header(stream: u32, flags: u8, length: usize) -> [u8; 8] {
     let mut header = [0; 8];
     header[..4].copy_from_slice(&stream.to_be_bytes());
@@ -45,17 +45,17 @@ pub(super) fn data_header(stream: u32, flags: u8, length: usize) -> [u8; 8] {
     header
 }
 
-/// RST_STREAM.
+/// Appends a RST_STREAM frame.
 pub(super) fn reset(out: &mut BytesMut, stream: u32, reason: u32) {
     control(out, RST_STREAM, 0, &[&stream.to_be_bytes(), &reason.to_be_bytes()]);
 }
 
-/// PING.
+/// Appends a PING frame.
 pub(super) fn ping(out: &mut BytesMut, id: u32) {
     control(out, PING, 0, &[&id.to_be_bytes()]);
 }
 
-/// GOAWAY, with the status that nothing is wrong.
+/// Appends a GOAWAY frame with status OK.
 pub(super) fn go_away(out: &mut BytesMut, last: u32) {
     control(out, GOAWAY, 0, &[&last.to_be_bytes(), &0_u32.to_be_bytes()]);
 }

@@ -8,27 +8,27 @@ use super::SpdyError;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers(Vec<(String, String)>);
 
-/// How many headers a block may have, and how long a name or value may be (upstream: the same), and all of them together.
+/// Limits on a block's header count and on name or value length (same as upstream), and on total size.
 const MAX_COUNT: usize = 1000;
 const MAX_FIELD: usize = 1 << 20;
 pub(super) const MAX_BLOCK: usize = 1 << 20;
 
-/// What no request or reply may say: it is about a connection of HTTP.
+/// HTTP connection headers, which are forbidden in requests and replies.
 const OF_CONNECTIONS: [&str; 4] = ["connection", "keep-alive", "proxy-connection", "transfer-encoding"];
 
 impl Headers {
-    /// Of these names, in lower case, and values.
+    /// Builds headers from lowercase names and their values.
     pub fn of<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         Headers(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
-    /// The first value of a name in lower case.
+    /// Returns the first value for a lowercase name.
     pub fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.0.iter().find(|(own, _)| own == name)?;
         value.split('\0').next()
     }
 
-    /// The block, not compressed.
+    /// Encodes the uncompressed header block.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         let number = |out: &mut Vec<u8>, n: usize| {
@@ -42,7 +42,7 @@ impl Headers {
         out
     }
 
-    /// Reads a whole block. `of_request`: it opens a stream.
+    /// Decodes a complete block. `of_request` is set if it opens a stream.
     pub(super) fn decode(mut block: &[u8], of_request: bool) -> Result<Self, SpdyError> {
         const SHORT: SpdyError = SpdyError::Protocol("compressed payload size was incorrect");
         const INVALID: SpdyError = SpdyError::Protocol("invalid control frame");
@@ -85,20 +85,20 @@ impl Headers {
     }
 }
 
-/// Writes blocks into one stream of zlib. They are stored, not compressed: a stream's headers are a few dozen bytes, and
-/// once a connection has four streams it sends no more of them.
+/// Writes header blocks into one zlib stream. They are stored uncompressed, because a stream's headers are a few dozen
+/// bytes and a connection sends no more once it has four streams.
 #[derive(Default)]
 pub(super) struct BlockWriter {
     has_begun: bool,
 }
 
-/// The beginning of the stream: the format, and that a dictionary is needed.
+/// The zlib header: the format and the preset dictionary flag.
 const PRELUDE: [u8; 2] = [0x78, 0x20];
-/// Ends what is sent of the stream at a byte, and has the reader see all of it.
+/// A sync flush, which ends the output on a byte boundary so that the reader sees all of it.
 const FLUSH: [u8; 5] = [0, 0, 0, 0xff, 0xff];
 
 impl BlockWriter {
-    /// The next block's part of the stream.
+    /// Encodes the next block as part of the stream.
     pub(super) fn write(&mut self, headers: &Headers) -> Vec<u8> {
         let mut out = Vec::new();
         if !std::mem::replace(&mut self.has_begun, true) {
@@ -117,10 +117,10 @@ impl BlockWriter {
     }
 }
 
-/// The Adler-32 of the dictionary.
+/// The Adler-32 checksum of the dictionary.
 pub(super) const DICTIONARY_ID: u32 = 0xe3c6_a7c2;
 
-/// The dictionary of SPDY/3: words with their lengths, and then what values are made of.
+/// The SPDY/3 dictionary: length-prefixed words, followed by value fragments.
 pub(super) static DICTIONARY: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut out = Vec::new();
     for word in WORDS.split('|') {

@@ -10,7 +10,7 @@ use super::{
     headers::{DICTIONARY, DICTIONARY_ID, MAX_BLOCK},
 };
 
-/// How far back a reference may point.
+/// Maximum back-reference distance, in bytes.
 const WINDOW: usize = 32 * 1024;
 
 const CORRUPT: SpdyError = SpdyError::Protocol("zlib: invalid header");
@@ -19,9 +19,9 @@ const CORRUPT: SpdyError = SpdyError::Protocol("zlib: invalid header");
 pub(super) struct Inflater {
     state: Box<DecompressorOxide>,
     window: Box<[u8]>,
-    /// Where in the window the next byte goes.
+    /// The write position in the window.
     at: usize,
-    /// What has come of the two or six bytes before the first block; `None` once they are read.
+    /// The part of the two- or six-byte zlib header received so far, or `None` once it is complete.
     prelude: Option<Vec<u8>>,
 }
 
@@ -30,7 +30,7 @@ impl Inflater {
         Self { state: Box::default(), window: vec![0; WINDOW].into_boxed_slice(), at: 0, prelude: Some(Vec::new()) }
     }
 
-    /// Appends what this input means to a block, which may not become longer than a block may be.
+    /// Inflates the input and appends it to `block`, enforcing the block size limit.
     pub(super) fn inflate(&mut self, mut input: &[u8], block: &mut Vec<u8>) -> Result<(), SpdyError> {
         while self.prelude.is_some() {
             let Some((first, rest)) = input.split_first() else { return Ok(()) };
@@ -49,13 +49,13 @@ impl Inflater {
             match status {
                 TINFLStatus::HasMoreOutput => {}
                 TINFLStatus::NeedsMoreInput => return Ok(()),
-                // A stream that ends has no room for the next block; Go's reader stumbles there.
+                // A finished zlib stream cannot carry another block. Go's reader also fails there.
                 _ => return Err(SpdyError::Protocol("flate: corrupt input")),
             }
         }
     }
 
-    /// One more byte of zlib's header.
+    /// Consumes one byte of the zlib header.
     fn begin(&mut self, byte: u8) -> Result<(), SpdyError> {
         let Some(prelude) = &mut self.prelude else { return Ok(()) };
         prelude.push(byte);
@@ -83,8 +83,8 @@ mod tests {
     use super::*;
     use crate::spdy::headers::{BlockWriter, Headers};
 
-    /// Two blocks as zlib compresses them, the second by references to the first and to the dictionary: the streams
-    /// `error` and `data` of port 80, of request 0.
+    /// Two zlib-compressed blocks for the `error` and `data` streams of port 80, request 0. The second refers to the
+    /// first and to the dictionary.
     const COMPRESSED: [&str; 2] = [
         "78f9e3c6a7c202253a703a2b294a4dcc851625aca9a0808614cb45a024cc64610024398b209198094adc8c0600000000ffff",
         "c2aa15540a2512d209000000ffff",

@@ -1,7 +1,7 @@
 //! The subset of SPDY/3.1 that kubelet streams use.
 //!
-//! Its own flow control is not used: as the library of kubelets has it, WINDOW_UPDATE and SETTINGS are read and passed
-//! over, and whoever reads too slowly holds up the connection.
+//! SPDY flow control is not used. As in the kubelet's library, WINDOW_UPDATE and SETTINGS are read and ignored, and a
+//! slow reader blocks the connection.
 
 mod connection;
 mod frame;
@@ -21,19 +21,19 @@ pub const PROTOCOL: &str = "SPDY/3.1";
 /// An error that ends a connection or prevents a stream from opening.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpdyError {
-    /// The other end speaks something else.
+    /// The peer violated the protocol.
     #[error("{0}")]
     Protocol(&'static str),
-    /// The connection is gone.
+    /// The connection is closed.
     #[error("connection closed")]
     Closed,
-    /// The other end does not want the stream.
+    /// The peer rejected or reset the stream.
     #[error("Stream reset")]
     Reset,
-    /// The other end says nothing about the stream.
+    /// The peer did not reply to the stream in time.
     #[error("Timeout occurred")]
     Timeout,
-    /// The connection broke.
+    /// An I/O error on the connection.
     #[error("{0}")]
     Io(String),
 }

@@ -13,22 +13,22 @@ use super::{
 };
 use crate::PIECE;
 
-/// What a frame, or a piece of one, says.
+/// A decoded frame, or a piece of one.
 #[derive(Debug, PartialEq)]
 pub(super) enum Event {
     Open {
         stream: u32,
         headers: Headers,
-        /// Nothing follows.
+        /// Whether this is the sender's last frame on the stream.
         fin: bool,
-        /// Nothing may be sent back.
+        /// Whether the stream is unidirectional.
         one_way: bool,
     },
     Reply {
         stream: u32,
         fin: bool,
     },
-    /// More headers, of which nobody here makes use.
+    /// Additional headers, which are unused.
     Headers {
         stream: u32,
         fin: bool,
@@ -43,7 +43,7 @@ pub(super) enum Event {
     },
     Ping(u32),
     GoAway,
-    /// SETTINGS and WINDOW_UPDATE: read and passed over.
+    /// SETTINGS or WINDOW_UPDATE, which are read and ignored.
     Nothing,
 }
 
@@ -51,7 +51,7 @@ pub(super) enum Event {
 pub(super) struct FrameReader<R> {
     io: BufReader<R>,
     inflater: Inflater,
-    /// A data frame that is not read to its end: the stream, what is left, and whether it is the last one.
+    /// A partially read data frame: its stream ID, remaining bytes and FIN flag.
     data: Option<(u32, usize, bool)>,
     buffer: BytesMut,
 }
@@ -65,7 +65,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { io, inflater: Inflater::new(), data: None, buffer: BytesMut::new() }
     }
 
-    /// The next event; `None` at the end of the connection.
+    /// Returns the next event, or `None` when the connection ends.
     pub(super) async fn next(&mut self) -> Result<Option<Event>, SpdyError> {
         if self.data.is_some() {
             return self.piece().await.map(Some);
@@ -86,7 +86,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.piece().await.map(Some)
     }
 
-    /// The next piece of a data frame.
+    /// Reads the next piece of a data frame.
     async fn piece(&mut self) -> Result<Event, SpdyError> {
         let (stream, left, last) = self.data.take().expect("a data frame is being read");
         if left == 0 {
@@ -110,7 +110,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         match kind {
             SYN_STREAM => {
                 let [stream, _associated] = self.numbers(length, 10).await?;
-                self.io.read_u16().await?; // the priority, and a slot for certificates
+                self.io.read_u16().await?; // priority and credential slot
                 let headers = self.block(length - 10, true).await?;
                 let one_way = flags & UNIDIRECTIONAL != 0;
                 if stream == 0 { Err(ZERO) } else { Ok(Event::Open { stream, headers, fin, one_way }) }
@@ -154,7 +154,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// The numbers at the beginning of a payload that is at least so long.
+    /// Reads the leading integers of a payload, which must have at least `at_least` bytes.
     async fn numbers<const N: usize>(&mut self, length: usize, at_least: usize) -> Result<[u32; N], SpdyError> {
         if length < at_least {
             return Err(INVALID);
@@ -163,7 +163,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         for number in &mut numbers {
             *number = self.io.read_u32().await?;
         }
-        // The uppermost bit is reserved.
+        // The most significant bit is reserved.
         numbers[0] &= 0x7fff_ffff;
         Ok(numbers)
     }

@@ -15,7 +15,7 @@ use crate::PIECE;
 
 /// A bidirectional stream.
 pub struct Stream {
-    /// What it was opened with.
+    /// The headers the stream was opened with.
     pub headers: Headers,
     pub(super) id: u32,
     pub(super) shared: Arc<Shared>,
@@ -23,20 +23,20 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Tells the other end that the stream that it has opened is welcome.
+    /// Accepts a stream opened by the peer.
     ///
     /// # Errors
-    /// The connection is gone.
+    /// The connection is closed.
     pub async fn accept(&self) -> Result<(), SpdyError> {
         self.shared.send(Outgoing::Reply { stream: self.id }).await
     }
 
-    /// Tells the other end that the stream that it has opened is not welcome.
+    /// Rejects a stream opened by the peer.
     pub fn refuse(self) {
         self.shared.reset(self.id, REFUSED_STREAM);
     }
 
-    /// Its two directions.
+    /// Splits the stream into its read and write halves.
     pub fn split(self) -> (StreamReader, StreamWriter) {
         let writer = StreamWriter { id: self.id, shared: self.shared };
         (StreamReader { pieces: self.pieces }, writer)
@@ -49,7 +49,7 @@ pub struct StreamReader {
 }
 
 impl StreamReader {
-    /// The next piece; `None` when the other end has sent all, has reset the stream, or is gone.
+    /// Returns the next piece, or `None` once the peer has finished, reset the stream or disconnected.
     pub async fn next(&mut self) -> Option<Bytes> {
         self.pieces.recv().await
     }
@@ -62,10 +62,10 @@ pub struct StreamWriter {
 }
 
 impl StreamWriter {
-    /// Sends bytes, as soon as there is room for them.
+    /// Sends bytes, waiting for queue capacity.
     ///
     /// # Errors
-    /// The connection or the stream is gone.
+    /// The connection or the stream is closed.
     pub async fn write(&self, mut bytes: Bytes) -> Result<(), SpdyError> {
         while !bytes.is_empty() {
             if !self.shared.is_writable(self.id) {
@@ -77,10 +77,10 @@ impl StreamWriter {
         Ok(())
     }
 
-    /// Says that nothing more will be sent.
+    /// Signals that nothing more will be sent.
     ///
     /// # Errors
-    /// The connection or the stream is gone.
+    /// The connection or the stream is closed.
     pub async fn finish(&self) -> Result<(), SpdyError> {
         if !self.shared.is_writable(self.id) {
             return Err(SpdyError::Reset);
@@ -90,7 +90,7 @@ impl StreamWriter {
         Ok(())
     }
 
-    /// Ends the stream in both directions.
+    /// Closes the stream in both directions.
     pub fn reset(&self) {
         self.shared.reset(self.id, CANCEL);
     }

@@ -17,16 +17,16 @@ use super::{
 };
 use crate::PIECE;
 
-/// How long the other end may take to take the last words.
+/// Timeout for the peer to receive the final frames.
 const LAST_WORDS: Duration = Duration::from_secs(10);
 
-/// What is to be sent in turn.
+/// An item in the send queue.
 pub(super) enum Outgoing {
-    /// A new stream. Its number is the writer's to say: numbers must rise in the order in which they are sent.
+    /// A new stream. The writer assigns its ID, because IDs must increase in send order.
     Open { headers: Headers, pieces: mpsc::Sender<Bytes>, replied: oneshot::Sender<bool>, number: oneshot::Sender<u32> },
-    /// A stream of the other end's is welcome.
+    /// Acceptance of a stream opened by the peer.
     Reply { stream: u32 },
-    /// Bytes, and whether they are the last ones.
+    /// Data, and whether it ends the stream.
     Data { stream: u32, piece: Bytes, fin: bool },
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(io: W, mut outgoing: mpsc::Rece
         () = shared.gone.cancelled() => Err(io::ErrorKind::BrokenPipe.into()),
     };
     if written.is_ok() {
-        // Who does not take them either is left without them.
+        // Give up if the peer does not read the final frames in time either.
         let _ = timeout(LAST_WORDS, writer.last_words(outgoing, &shared)).await;
     }
     shared.gone.cancel();
@@ -107,7 +107,7 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
         }
     }
 
-    /// What was sent before the connection was closed comes before the farewell.
+    /// Sends everything queued before the close, then the final frames.
     async fn last_words(&mut self, mut outgoing: mpsc::Receiver<Outgoing>, shared: &Shared) -> io::Result<()> {
         outgoing.close();
         while let Ok(next) = outgoing.try_recv() {

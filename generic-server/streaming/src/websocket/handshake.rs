@@ -9,15 +9,15 @@ use http::{
     },
 };
 
-/// What keys are hashed with (RFC 6455, 1.3).
+/// The GUID hashed with the client's key (RFC 6455, 1.3).
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// The reason a WebSocket handshake was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The answer's status.
+    /// The response status.
     pub status: StatusCode,
-    /// And its text.
+    /// The response body.
     pub text: &'static str,
 }
 
@@ -44,10 +44,10 @@ pub fn asked_protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 impl Handshake {
-    /// Reads a request that asks for a WebSocket.
+    /// Parses a WebSocket upgrade request.
     ///
     /// # Errors
-    /// It does not keep to the protocol.
+    /// The request violates the protocol.
     pub fn read(method: &Method, headers: &HeaderMap) -> Result<Self, Refusal> {
         let refuse = |status, text| Err(Refusal { status, text });
         if method != Method::GET {
@@ -67,7 +67,7 @@ impl Handshake {
         Ok(Handshake { accept })
     }
 
-    /// The headers of the answer that makes it one, which speaks a subprotocol.
+    /// Builds the headers of the upgrade response, with the selected subprotocol.
     pub fn answer(&self, protocol: Option<&str>) -> HeaderMap {
         let mut headers = HeaderMap::new();
         let mut add = |name: HeaderName, value: HeaderValue| headers.insert(name, value);

@@ -18,12 +18,12 @@ impl Default for Idle {
 }
 
 impl Idle {
-    /// Something comes or goes now.
+    /// Records activity.
     pub(crate) fn touch(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
     }
 
-    /// Returns when nothing has come or gone for so long.
+    /// Waits until there has been no activity for the given duration.
     pub async fn lasted(&self, patience: Duration) {
         loop {
             let until = *self.0.lock().unwrap_or_else(PoisonError::into_inner) + patience;

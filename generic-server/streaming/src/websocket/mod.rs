@@ -10,7 +10,7 @@ pub use idle::Idle;
 pub use reader::{Message, WebSocketReader};
 pub use sink::{Frame, Gone, WebSocketSink, sink};
 
-/// What a text frame begins with, and the others.
+/// Frame opcodes.
 const CONTINUATION: u8 = 0;
 const TEXT: u8 = 1;
 const BINARY: u8 = 2;

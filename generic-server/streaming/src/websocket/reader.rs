@@ -11,21 +11,21 @@ use crate::PIECE;
 /// A piece of a message.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Message {
-    /// It is the first one.
+    /// Whether this is the message's first piece.
     pub begins: bool,
-    /// It is the last one.
+    /// Whether this is the message's last piece.
     pub ends: bool,
-    /// The message is said to be text.
+    /// Whether the message is marked as text.
     pub is_text: bool,
-    /// These bytes of it.
+    /// The bytes of this piece.
     pub bytes: Bytes,
 }
 
-/// What is left of a frame.
+/// The unread remainder of a frame.
 struct Payload {
     left: u64,
     mask: [u8; 4],
-    /// The frame is the last one of its message.
+    /// Whether this is the message's final frame.
     last: bool,
     begins: bool,
 }
@@ -35,27 +35,27 @@ pub struct WebSocketReader<R> {
     io: BufReader<R>,
     sink: WebSocketSink,
     idle: Idle,
-    /// What a frame may hold.
+    /// Maximum frame size in bytes.
     limit: u64,
     payload: Option<Payload>,
-    /// The kind of the message that is not at its end.
+    /// The opcode of the unfinished message.
     kind: Option<u8>,
     buffer: BytesMut,
 }
 
 impl<R: AsyncRead + Unpin> WebSocketReader<R> {
-    /// A reader of frames of so many bytes at most.
+    /// Creates a reader for frames of at most `limit` bytes.
     pub fn new(io: R, sink: WebSocketSink, idle: Idle, limit: u64) -> Self {
         let io = BufReader::with_capacity(PIECE, io);
         Self { io, sink, idle, limit, payload: None, kind: None, buffer: BytesMut::new() }
     }
 
-    /// The next piece; `None` when the client has closed the WebSocket, has broken the protocol, or is gone. Empty pieces
-    /// come only at the end of messages, or as the whole of one.
+    /// Returns the next piece, or `None` once the client has closed the WebSocket, violated the protocol or
+    /// disconnected. A piece is empty only if it ends a message or is the whole message.
     pub async fn next(&mut self) -> Option<Message> {
         let next = self.read().await;
         self.idle.touch();
-        // Whoever is gone, and whoever sends what is none, is not listened to any more.
+        // Both a disconnect and an invalid frame end reading.
         next.ok().flatten()
     }
 
@@ -90,7 +90,7 @@ impl<R: AsyncRead + Unpin> WebSocketReader<R> {
         Ok(Some(message))
     }
 
-    /// Reads a frame's header, and all of a frame about control. `false`: it was the last one.
+    /// Reads a frame header, or an entire control frame. Returns `false` if it was the last frame.
     async fn header(&mut self) -> io::Result<bool> {
         let first = self.io.read_u8().await?;
         let second = self.io.read_u8().await?;
@@ -102,7 +102,7 @@ impl<R: AsyncRead + Unpin> WebSocketReader<R> {
             TEXT | BINARY => self.kind.is_none(),
             _ => false,
         };
-        // A client masks what it sends; this end knows no extensions.
+        // Clients must mask their frames, and no extensions are supported.
         if reserved != 0 || second & 0x80 == 0 || !fits {
             self.sink.close(PROTOCOL_ERROR).await;
             return Ok(false);
@@ -150,7 +150,7 @@ fn unmask(bytes: &mut [u8], mask: [u8; 4]) {
 }
 
 impl Message {
-    /// Takes the first byte off.
+    /// Removes and returns the first byte.
     pub(crate) fn take_first(&mut self) -> Option<u8> {
         self.bytes.has_remaining().then(|| self.bytes.get_u8())
     }
@@ -181,7 +181,7 @@ mod tests {
         out
     }
 
-    /// The messages, each as a whole, and what is sent back.
+    /// Returns the reassembled messages and the bytes sent in response.
     async fn read(bytes: &[u8], limit: u64) -> (Vec<(bool, Vec<u8>)>, Vec<u8>) {
         let mut sent = Vec::new();
         let (sink, writer) = sink(&mut sent, Idle::default(), CancellationToken::new());
@@ -235,9 +235,9 @@ mod tests {
         };
         check(&[0x82, 1, b'x'], 100, &closed).await; // not masked
         check(&frame(0xc2, b"x"), 100, &closed).await; // an extension
-        check(&frame(0x83, b"x"), 100, &closed).await; // no kind
-        check(&frame(0x80, b"x"), 100, &closed).await; // goes on with nothing
-        check(&frame(0x09, b"x"), 100, &closed).await; // a ping in parts
+        check(&frame(0x83, b"x"), 100, &closed).await; // unknown opcode
+        check(&frame(0x80, b"x"), 100, &closed).await; // unexpected continuation
+        check(&frame(0x09, b"x"), 100, &closed).await; // a fragmented ping
         check(&frame(0x89, &[0; 126]), 1000, &closed).await; // a large ping
         check(&frame(0x82, &[0; 101]), 100, b"").await; // too large
         check(&[&[0x82, 0xff][..], &[0x7f; 12]].concat(), 32 << 20, b"").await;

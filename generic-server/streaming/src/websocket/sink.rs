@@ -15,19 +15,19 @@ use tokio_util::sync::CancellationToken;
 use super::{BINARY, CLOSE, Idle, PONG, TEXT};
 use crate::PIECE;
 
-/// What waits to be sent.
+/// Capacity of the send queue.
 const QUEUE: usize = 2;
 
 /// An outgoing message or close frame.
 #[derive(Debug)]
 pub enum Frame {
-    /// Bytes, behind a byte that says of which channel they are.
+    /// Data prefixed with its channel byte.
     Channel(u8, Bytes),
-    /// Bytes as they are.
+    /// Raw binary data.
     Binary(Bytes),
-    /// Text as it is.
+    /// Raw text.
     Text(Bytes),
-    /// The end, and why.
+    /// A close frame with its status code.
     Close(u16),
 }
 
@@ -44,7 +44,7 @@ pub struct WebSocketSink {
     gone: CancellationToken,
 }
 
-/// The last ping that is to be answered.
+/// The latest unanswered ping.
 #[derive(Default)]
 struct Pong {
     bytes: Mutex<Option<Bytes>>,
@@ -64,7 +64,7 @@ pub fn sink<W: AsyncWrite + Unpin>(
     let sink = WebSocketSink { frames, pong: Arc::clone(&pong), gone: gone.clone() };
     let writer = async move {
         let written = gone.run_until_cancelled(write(io, waiting, &pong, &idle)).await;
-        // It ends the same way, whatever the reason is.
+        // Shutdown is the same whatever the cause.
         drop(written);
         gone.cancel();
     };
@@ -72,10 +72,10 @@ pub fn sink<W: AsyncWrite + Unpin>(
 }
 
 impl WebSocketSink {
-    /// Sends a frame, as soon as there is room for it.
+    /// Sends a frame, waiting for queue capacity.
     ///
     /// # Errors
-    /// The client is gone.
+    /// The client has disconnected.
     pub async fn send(&self, frame: Frame) -> Result<(), Gone> {
         match self.gone.run_until_cancelled(self.frames.send(frame)).await {
             Some(Ok(())) => Ok(()),
@@ -83,13 +83,13 @@ impl WebSocketSink {
         }
     }
 
-    /// Says that this is the end.
+    /// Sends a close frame.
     pub async fn close(&self, why: u16) {
-        // Whoever is gone need not be told.
+        // A disconnected client needs no close frame.
         let _ = self.send(Frame::Close(why)).await;
     }
 
-    /// Answers a ping. Of several that wait the last one is answered (RFC 6455, 5.5.3).
+    /// Responds to a ping. If several are pending, only the last gets a pong (RFC 6455, 5.5.3).
     pub(super) fn pong(&self, bytes: Bytes) {
         *self.pong.bytes.lock().unwrap_or_else(PoisonError::into_inner) = Some(bytes);
         self.pong.notify.notify_one();

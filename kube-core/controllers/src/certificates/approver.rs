@@ -20,13 +20,14 @@ use crate::{
 };
 
 const WORKERS: usize = 5;
-/// What an author must be allowed to create, and what is said then. The first is for the node that the request is about.
+/// The subresources a requester must be authorized to create, with their approval messages. The first applies to a node
+/// requesting its own certificate.
 const GRANTS: [(&str, bool, &str); 2] = [
     ("selfnodeclient", true, "Auto approving self kubelet client certificate after SubjectAccessReview."),
     ("nodeclient", false, "Auto approving kubelet client certificate after SubjectAccessReview."),
 ];
 
-/// Approves them as they come.
+/// Approves requests as they arrive.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "certificate_approving", resource: REQUESTS, workers: WORKERS, concerns: |_| true };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
@@ -52,12 +53,12 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
         let path = format!("{}/approval", key.path(REQUESTS.in_version("v1")));
         return objects::written(client.update(&path, &request).await);
     }
-    // The right may be given later.
+    // The permission may be granted later.
     tracing::debug!(request = Meta::of(&request).name(), "a kubelet asks for what its author may not have");
     Ok(Outcome::Retry)
 }
 
-/// Whether the author of a request may create it of this kind.
+/// Returns whether the requester may create this subresource.
 async fn may_create(client: &Client, request: &Value, subresource: &str) -> Result<bool, Status> {
     let of = |member: &str| request.at(&["spec", member]).cloned().unwrap_or_default();
     let attributes = object! {

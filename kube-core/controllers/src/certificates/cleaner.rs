@@ -23,7 +23,7 @@ use crate::{
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 
-/// Deletes them in time.
+/// Deletes requests once they are no longer needed.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let of = Each { queue: "certificate_request_cleaner", resource: REQUESTS, workers: 1, concerns: |_| true };
     objects::each(&shared, ready, of, |shared, key| async move { sync(&shared, &key).await }).await;
@@ -45,7 +45,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     }
 }
 
-/// The second from which on nobody needs a request; none if that is not known.
+/// Returns when a request is no longer needed, in Unix seconds, or `None` if unknown.
 fn ends_at(request: &Value) -> Option<i64> {
     let seconds = |text: &str| Timestamp::parse(text, TimeForm::Seconds).ok().map(Timestamp::seconds);
     let conditions = request.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
@@ -66,7 +66,7 @@ fn ends_at(request: &Value) -> Option<i64> {
     conditions.iter().filter_map(end).min()
 }
 
-/// When a certificate expires: base64 of PEM.
+/// Returns the expiry of a base64-encoded PEM certificate.
 fn expiry(certificate: &str) -> Option<i64> {
     let text = STANDARD.decode(certificate).ok()?;
     let (block, _) = pem::first(&text)?;

@@ -5,7 +5,7 @@ use x509::CertificateRequest;
 const ORGANIZATION: &str = "system:nodes";
 const PREFIX: &str = "system:node:";
 
-/// Whether usages are just these, or these without the one that RSA keys alone need.
+/// Checks that the usages are exactly the expected ones. The one that only RSA keys need is optional.
 fn are(usages: &[&str], purpose: &str) -> Result<(), String> {
     let mut given = usages.to_vec();
     given.sort_unstable();
@@ -33,10 +33,10 @@ fn none(is_empty: bool, what: &str) -> Result<(), String> {
     if is_empty { Ok(()) } else { Err(format!("{what} subjectAltNames are not allowed")) }
 }
 
-/// A certificate by which a kubelet is known to the API server.
+/// Validates a request for a kubelet client certificate.
 ///
 /// # Errors
-/// Why it is none, in upstream's words.
+/// Returns upstream's message if the request is not for a kubelet client certificate.
 pub(super) fn client(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
     organization(request)?;
     let names = request.names();
@@ -48,10 +48,10 @@ pub(super) fn client(request: &CertificateRequest, usages: &[&str]) -> Result<()
     are(usages, "client auth")
 }
 
-/// A certificate by which the API server knows a kubelet.
+/// Validates a request for a kubelet serving certificate.
 ///
 /// # Errors
-/// Why it is none, in upstream's words.
+/// Returns upstream's message if the request is not for a kubelet serving certificate.
 pub(super) fn serving(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
     organization(request)?;
     let names = request.names();

@@ -27,7 +27,8 @@ fn conditions(request: &Value) -> &[Value] {
     request.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default()
 }
 
-/// Whether a request has a condition of a type. Upstream looks at no status of Approved and Denied, which is True always.
+/// Returns whether a request has a condition of this type. Upstream ignores the status of Approved and Denied, which is
+/// always True.
 fn has_condition(request: &Value, kind: &str) -> bool {
     conditions(request).iter().any(|condition| condition.str_at(&["type"]) == Some(kind))
 }
@@ -45,7 +46,7 @@ fn usages(request: &Value) -> Vec<&str> {
     usages.iter().filter_map(Value::as_str).collect()
 }
 
-/// The request itself: base64 of PEM.
+/// Parses the base64-encoded PEM request.
 fn parsed(request: &Value) -> Result<CertificateRequest, Status> {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     let wrong = |why: &dyn std::fmt::Display| {
@@ -59,7 +60,7 @@ fn parsed(request: &Value) -> Result<CertificateRequest, Status> {
     CertificateRequest::parse(&block.der).map_err(|error| wrong(&error))
 }
 
-/// Adds a condition that is True.
+/// Adds a condition with status True.
 fn add_condition(request: &mut Value, kind: &str, reason: &str, message: &str) {
     let mut all = conditions(request).to_vec();
     all.push(object! {

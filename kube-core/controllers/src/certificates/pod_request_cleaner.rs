@@ -19,7 +19,7 @@ use crate::{
 const REQUESTS: GrRef<'static> = GrRef::new("certificates.k8s.io", "podcertificaterequests");
 const LIFETIME: i64 = 15 * 60;
 
-/// Deletes them in time, where there are such.
+/// Deletes old PodCertificateRequests, if the resource is served.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     if shared.listers.get(REQUESTS.group, REQUESTS.resource).is_none() {
         tracing::debug!("PodCertificateRequests are not served: there is nothing to delete");
@@ -43,7 +43,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     }
 }
 
-/// Seconds until nobody needs a request.
+/// Returns the seconds until a request is no longer needed.
 fn left(request: &Value, now: i64) -> i64 {
     let made = Meta::of(request).creation_timestamp().and_then(|text| Timestamp::parse(text, TimeForm::Seconds).ok());
     made.map_or(0, |made| made.seconds() + LIFETIME - now)

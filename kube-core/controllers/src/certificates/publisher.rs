@@ -26,7 +26,7 @@ use crate::{
 
 const BUNDLES: GrRef<'static> = GrRef::new("certificates.k8s.io", "clustertrustbundles");
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
-/// The versions that are written, the better one first.
+/// The API versions to write, in order of preference.
 const VERSIONS: [&str; 2] = ["v1beta1", "v1alpha1"];
 
 #[derive(Clone)]
@@ -60,7 +60,7 @@ impl Metrics {
     }
 }
 
-/// Keeps the bundle, and none but it.
+/// Maintains the current bundle and removes its predecessors.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let Some(kind) = served(&shared) else {
         tracing::debug!("ClusterTrustBundles are not served: there is nothing to publish");
@@ -99,7 +99,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
 }
 
-/// The resource, in the version that is written.
+/// Returns the resource in the version to write.
 fn served(shared: &ControllerContext) -> Option<Arc<Served>> {
     let list = shared.kinds.list();
     let kind: &Arc<StoredKind> = list.resource(BUNDLES)?;
@@ -135,7 +135,7 @@ async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, St
             }
         }
     }
-    // What was published before.
+    // Clean up previously published bundles.
     let mut failed = None;
     for other in known.iter().filter(|bundle| bundle.name() != name) {
         match client.delete(&format!("{bundles}/{}", segment(other.name())), Deletion::default()).await {
@@ -155,7 +155,7 @@ async fn create(client: &Client, bundles: &str, of: (&str, &str), authority: Str
     client.create(bundles, &bundle).await.map(drop)
 }
 
-/// The name of the bundle that holds this.
+/// Returns the name of the bundle with this content.
 fn name(bundle: &str) -> String {
     let hash = digest(&SHA256, bundle.as_bytes());
     let hash: String = hash.as_ref()[..12].iter().map(|byte| format!("{byte:02x}")).collect();

@@ -20,11 +20,11 @@ use crate::{
 };
 
 const WORKERS: usize = 5;
-/// Certificates begin so many seconds before they are signed, for clocks differ.
+/// Seconds by which certificates are backdated, to allow for clock skew.
 const BACKDATE: i64 = 300;
-/// Those that last so long end earlier by as much.
+/// Lifetime in seconds at or above which the expiry is backdated too.
 const SHORT: i64 = 8 * 3600;
-/// None is shorter.
+/// Minimum lifetime in seconds.
 const MIN: i64 = 600;
 
 /// Signs requests as they are approved.
@@ -41,7 +41,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     }
     let Some(files) = shared.authorities.of(signer_of(&request)).cloned() else { return Ok(Outcome::Done) };
     let max = i64::try_from(shared.authorities.duration.as_secs()).unwrap_or(i64::MAX);
-    // Files are read and keys used beside the requests.
+    // File reads and signing run off the request threads.
     let signed = tokio::task::spawn_blocking(move || {
         let asked = parsed(&request)?;
         match judge(signer_of(&request), &asked, &usages(&request)) {
@@ -59,7 +59,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     objects::written(shared.client().update(&path, &request).await)
 }
 
-/// Whether a signer signs a request.
+/// Checks that a signer accepts a request.
 fn judge(signer: &str, asked: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
     match signer {
         KUBELET_CLIENT => kubelet::client(asked, usages),
@@ -96,7 +96,7 @@ fn certificate(
     Ok(format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n")))
 }
 
-/// How many seconds a certificate lasts.
+/// Returns a certificate's lifetime in seconds.
 fn duration(wanted: Option<i64>, max: i64) -> i64 {
     match wanted {
         Some(wanted) if wanted <= max => wanted.max(MIN),
@@ -114,7 +114,7 @@ fn terms(issuer: &Issuer, usages: &[&str], duration: i64, now: i64) -> Result<Te
     Ok(Terms { not_before: now - BACKDATE, not_after: ends.min(authority), key_usage, extended })
 }
 
-/// The bits of KeyUsage by their words.
+/// KeyUsage bits by usage name.
 const KEY_USAGES: [(&str, u16); 10] = [
     ("signing", 0),
     ("digital signature", 0),
@@ -128,7 +128,7 @@ const KEY_USAGES: [(&str, u16); 10] = [
     ("decipher only", 8),
 ];
 
-/// Extended usages by their words, in the order in which they are written.
+/// Extended key usages by name, in encoding order.
 const EXTENDED: [(&[&str], &[u64]); 12] = [
     (&["any"], &[2, 5, 29, 37, 0]),
     (&["server auth"], &[1, 3, 6, 1, 5, 5, 7, 3, 1]),

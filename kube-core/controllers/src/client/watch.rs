@@ -5,13 +5,13 @@ use bytes::{Buf, BytesMut};
 use generic_server::Body;
 use http_body_util::BodyExt;
 
-/// No event is longer; one that is would be kept in memory.
+/// Maximum event size, since each event is buffered in memory.
 const MAX_EVENT_BYTES: usize = 16 << 20;
 
 /// The body of a watch.
 pub(crate) struct Watch {
     body: Body,
-    /// What has come and is no whole line yet.
+    /// Received bytes that do not yet form a complete line.
     begun: BytesMut,
 }
 
@@ -20,7 +20,7 @@ impl Watch {
         Watch { body, begun: BytesMut::new() }
     }
 
-    /// The next event; none when the watch has ended as it should.
+    /// Returns the next event, or `None` when the watch ends normally.
     pub(crate) async fn next(&mut self) -> Option<Result<Value, Status>> {
         let mut looked = 0;
         loop {

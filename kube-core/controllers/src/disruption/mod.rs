@@ -31,7 +31,7 @@ use crate::{
 const BUDGETS: GrRef<'static> = GrRef::new("policy", "poddisruptionbudgets");
 const WORKERS: usize = 1;
 
-/// The budgets that there are: by namespace and name, whom they select.
+/// The selectors of existing budgets, by namespace and name.
 type Selectors = HashMap<Str, HashMap<Str, LabelSelector>>;
 
 struct Controller {
@@ -41,7 +41,7 @@ struct Controller {
     events: Events,
 }
 
-/// Keeps it up to date.
+/// Keeps PodDisruptionBudget status up to date.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("disruption", Backoff::default(), &shared.metrics);
     let stale = Queue::new("stale_pod_disruption", Backoff::default(), &shared.metrics);
@@ -80,7 +80,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 fn selector_of(budget: &Object) -> LabelSelector {
     let selector = scan::field(budget.bytes(), &["spec", "selector"]);
     let selector = selector.and_then(|text| apimachinery::codec::json::decode(text).ok());
-    // None selects nothing, an empty one everything.
+    // An absent selector matches nothing, and an empty one matches everything.
     selector.and_then(|selector| LabelSelector::from_value(&selector).ok()).unwrap_or_else(LabelSelector::nothing)
 }
 
@@ -146,7 +146,7 @@ impl Controller {
         }
     }
 
-    /// The pods that the budget selects.
+    /// Returns the pods that the budget selects.
     async fn pods(&self, key: &Key, budget: &Value) -> Result<Vec<Value>, Status> {
         let selector = budget.at(&["spec", "selector"]).map(LabelSelector::from_value);
         let selector = selector.and_then(Result::ok).unwrap_or_else(LabelSelector::nothing);
@@ -162,7 +162,7 @@ impl Controller {
         Ok(pods)
     }
 
-    /// How many pods there should be, and how many of them must be healthy.
+    /// Returns the expected number of pods and how many must be healthy.
     async fn expected(&self, budget: &Value, pods: &[Value], key: &Key) -> Result<(i64, i64), String> {
         let amount = |name: &str| budget.at(&["spec", name]).filter(|value| !value.is_null());
         let read = |value: &Value| IntOrPercent::from_value(value).map_err(|error| error.to_string());

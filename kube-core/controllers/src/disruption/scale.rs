@@ -9,18 +9,18 @@ use apimachinery::{
 
 use crate::context::ControllerContext;
 
-/// The sum over all controllers.
+/// The total scale of all controllers.
 #[derive(Debug, Default)]
 pub(super) struct Scale {
     pub(super) pods: i64,
-    /// Some pods have no controller.
+    /// Whether any pod has no controller.
     pub(super) has_unmanaged: bool,
 }
 
-/// Looks for the controller of each pod.
+/// Finds each pod's controller and sums their scales.
 pub(super) async fn of_all(shared: &ControllerContext, pods: &[Value], namespace: &str) -> Result<Scale, String> {
     let mut scale = Scale::default();
-    // What controls them by the uid that the pods name; several of these may have one controller themselves.
+    // Maps the controller UID in a pod to the controller that scales it. Several may share one.
     let mut seen: HashMap<Str, Str> = HashMap::new();
     let mut wanted: HashMap<Str, i64> = HashMap::new();
     for pod in pods {
@@ -42,7 +42,7 @@ pub(super) async fn of_all(shared: &ControllerContext, pods: &[Value], namespace
     Ok(scale)
 }
 
-/// Who scales the pods of a controller, by uid, and how many it wants.
+/// Returns the UID and desired replicas of the object that scales a controller's pods.
 async fn find(
     shared: &ControllerContext,
     controller: OwnerReference<'_>,
@@ -71,7 +71,7 @@ async fn find(
     of_subresource(shared, controller, namespace).await
 }
 
-/// The object that a reference means, if it is there.
+/// Returns the referenced object, if it exists.
 async fn owner(
     shared: &ControllerContext,
     resource: GrRef<'static>,
@@ -90,7 +90,7 @@ fn replicas_of(object: &Value) -> (Str, i64) {
     (Meta::of(object).uid().into(), replicas.unwrap_or(1))
 }
 
-/// Asks the scale of any other controller.
+/// Reads the scale subresource of any other controller.
 async fn of_subresource(
     shared: &ControllerContext,
     controller: OwnerReference<'_>,

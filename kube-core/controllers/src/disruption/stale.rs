@@ -16,13 +16,13 @@ const TARGET: &str = "DisruptionTarget";
 /// Seconds until a condition is stale.
 const TIMEOUT: i64 = 120;
 
-/// Whether a pod has the condition, by its text.
+/// Returns whether a pod may have the condition, by scanning its raw bytes.
 pub(super) fn may_be(pod: &Object) -> bool {
     let conditions = scan::field(pod.bytes(), &["status", "conditions"]).unwrap_or_default();
     conditions.windows(TARGET.len()).any(|part| part == TARGET.as_bytes())
 }
 
-/// Seconds until the pod's condition is stale; none if it has none.
+/// Returns the seconds until the pod's condition is stale, or `None` if it has none.
 fn left(pod: &Value, now: i64) -> Option<i64> {
     if Meta::of(pod).is_terminating() || matches!(pod.str_at(&["status", "phase"]), Some("Succeeded" | "Failed")) {
         return None;
@@ -36,7 +36,7 @@ fn left(pod: &Value, now: i64) -> Option<i64> {
     Some(since.seconds().saturating_add(TIMEOUT).saturating_sub(now))
 }
 
-/// Takes it back in time.
+/// Resets the condition once it is stale.
 pub(super) async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(mut pod) = objects::read(shared, GrRef::new("", "pods"), key).await? else { return Ok(Outcome::Done) };
     let now = Timestamp::now();

@@ -8,25 +8,25 @@ use apimachinery::{
     object,
 };
 
-/// Seconds that an eviction has until its pod must be on its way out.
+/// Seconds after an eviction within which its pod must start terminating.
 const DELETION_TIMEOUT: i64 = 120;
 const ALLOWED: &str = "DisruptionAllowed";
 
-/// What was counted.
+/// The pod counts of a budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Counts {
-    /// Pods that are healthy.
+    /// Number of healthy pods.
     pub(super) current: i64,
-    /// How many must be.
+    /// Number of pods that must be healthy.
     pub(super) desired: i64,
-    /// How many there should be.
+    /// Number of pods that should exist.
     pub(super) expected: i64,
 }
 
-/// Pods that are to be evicted, by name and since when.
+/// The eviction times of pods pending eviction, by name.
 pub(super) type Disrupted = BTreeMap<Str, Str>;
 
-/// The evictions that are still on their way, and the seconds until the first of them has taken too long.
+/// Returns the pending evictions and the seconds until the first one times out.
 pub(super) fn disrupted(budget: &Value, pods: &[Value], now: i64) -> (Disrupted, Option<i64>) {
     let (mut left, mut recheck) = (Disrupted::new(), None);
     let Some(noted) = budget.at(&["status", "disruptedPods"]).and_then(Value::as_object) else {
@@ -44,7 +44,7 @@ pub(super) fn disrupted(budget: &Value, pods: &[Value], now: i64) -> (Disrupted,
     (left, recheck)
 }
 
-/// How many pods are ready, and neither go nor are to be evicted.
+/// Counts the pods that are ready and neither terminating nor pending eviction.
 pub(super) fn healthy(pods: &[Value], disrupted: &Disrupted) -> i64 {
     let is_ready = |pod: &Value| {
         let conditions = pod.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
@@ -58,7 +58,7 @@ pub(super) fn healthy(pods: &[Value], disrupted: &Disrupted) -> i64 {
     i64::try_from(pods.iter().filter(counts).count()).unwrap_or(i64::MAX)
 }
 
-/// The status that the budget is to have; none if it has it.
+/// Returns the budget's new status, or `None` if it is unchanged.
 pub(super) fn written(budget: &Value, counts: Counts, disrupted: Disrupted, now: Timestamp) -> Option<Value> {
     let left = (counts.current - counts.desired).max(0);
     let allowed = if counts.expected <= 0 { 0 } else { left };
@@ -75,7 +75,7 @@ pub(super) fn written(budget: &Value, counts: Counts, disrupted: Disrupted, now:
     (budget.get("status") != Some(&status)).then_some(status)
 }
 
-/// The same when nothing can be counted: no disruption is allowed.
+/// Like `written`, but for when counting failed: no disruptions are allowed.
 pub(super) fn failed(budget: &Value, why: &str, now: Timestamp) -> Option<Value> {
     let mut status = budget.get("status").cloned().unwrap_or_else(Value::object);
     let observed = status.get("observedGeneration").and_then(Value::as_i64).unwrap_or(0);

@@ -36,7 +36,7 @@ use crate::{
 const NAME: &str = "endpoint-controller";
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// Services that are looked at at once (`--concurrent-endpoint-syncs`).
+/// Number of services synced concurrently (`--concurrent-endpoint-syncs`).
 const WORKERS: usize = 5;
 
 struct Controller {
@@ -46,7 +46,7 @@ struct Controller {
     pods: Pods,
 }
 
-/// Keeps Endpoints as services and pods are.
+/// Keeps Endpoints in sync with services and pods.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint", Backoff::default(), &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
@@ -60,7 +60,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
             added.add(Key::of(service));
         }
     };
-    // Those that are there at the start are looked at, for services may have gone meanwhile.
+    // Endpoints that exist at startup are synced, because their services may have been deleted meanwhile.
     let started = Arc::new(AtomicBool::new(false));
     let is_started = started.clone();
     let endpoints_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| match (old, new) {
@@ -128,7 +128,7 @@ impl Controller {
         });
         let (service, (pods, known), change) = computed.await??;
         self.pods.keep(key, known);
-        // Whether or not something is written, what was seen is seen.
+        // Record the observed state whether or not anything is written.
         let time = self.times.at_sync(key, &service, &pods);
         let Some((current, subsets, is_truncated)) = change else { return Ok(Outcome::Done) };
         let new = written(key, current, &service, subsets, (is_truncated, time));
@@ -177,13 +177,13 @@ impl Controller {
     }
 }
 
-/// Whether Endpoints are as they should be.
+/// Returns whether the Endpoints are up to date.
 fn is_right(current: &Value, service: &Service, subsets: &[Value], is_truncated: bool) -> bool {
     let annotation = Meta::of(current).annotation(OVER_CAPACITY).is_some();
     has_labels(current, service) && annotation == is_truncated && subsets::same(current, subsets)
 }
 
-/// Whether the labels are the service's and the controller's. Whether it is headless counts when they are written alone.
+/// Returns whether the labels match the service's and the controller's. The headless label matters only when writing.
 fn has_labels(current: &Value, service: &Service) -> bool {
     let of = |meta: Meta<'_>| {
         let labels = meta.labels().into_iter().flat_map(|labels| labels.iter());

@@ -10,7 +10,7 @@ use super::{items, text};
 const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
 const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 
-/// The hash of a text.
+/// Hashes a string.
 pub(super) fn hash(text: &str) -> u128 {
     text.bytes().fold(OFFSET, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME))
 }
@@ -23,7 +23,7 @@ fn pointer(value: Option<&Value>, kind: &str) -> String {
     }
 }
 
-/// A port of an EndpointSlice.
+/// Formats an EndpointSlice port for hashing.
 pub(super) fn slice_port(port: &Value) -> String {
     format!(
         "(v1.EndpointPort){{Name:{} Protocol:{} Port:{} AppProtocol:{}}}",
@@ -41,7 +41,7 @@ fn port_members(port: &Value) -> String {
     format!("{{Name:(string){name} Port:(int32){number} Protocol:(v1.Protocol){protocol} AppProtocol:{app}}}")
 }
 
-/// A port of Endpoints.
+/// Formats an Endpoints port for hashing.
 pub(super) fn port(port: &Value) -> String {
     format!("(v1.EndpointPort){}", port_members(port))
 }
@@ -82,7 +82,7 @@ fn list(out: &mut String, values: &[Value], members: fn(&Value) -> String) {
     out.push(']');
 }
 
-/// A subset of Endpoints.
+/// Formats an Endpoints subset for hashing.
 pub(super) fn subset(subset: &Value) -> String {
     let mut out = "(v1.EndpointSubset){Addresses:([]v1.EndpointAddress)".to_owned();
     list(&mut out, items(subset, &["addresses"]), address_members);

@@ -1,8 +1,8 @@
 //! Endpoint controllers: maintain Endpoints and EndpointSlices for services that select pods, and mirror manually
 //! created Endpoints into EndpointSlices.
 //!
-//! Each sync reads the latest state of what it needs, computes what should be there away from the reactor, and writes what
-//! differs. Differs: no resource versions are tracked against stale caches, since nothing is computed from one.
+//! Each sync reads the latest state of its inputs, computes the desired state off the reactor, and writes the
+//! difference. Differs: resource versions are not tracked to detect stale caches, since nothing is computed from one.
 
 mod controller;
 mod go_hash;
@@ -30,23 +30,23 @@ use storage::cache::{CacheEntry, Object, ReadAt, Snapshot, Term};
 const SERVICES: GrRef<'static> = GrRef::new("", "services");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");
 const SLICES: GrRef<'static> = GrRef::new("discovery.k8s.io", "endpointslices");
-/// When what an object of endpoints tells has last changed.
+/// The annotation with the time of the last change reflected in an endpoints object.
 const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
-/// The label of what belongs to a service without an address.
+/// The label on objects that belong to a service without a cluster IP.
 const HEADLESS: &str = "service.kubernetes.io/headless";
-/// Once a leader was elected by an annotation of Endpoints.
+/// The Endpoints annotation formerly used for leader election.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
-/// So many labels are looked for in the index: the rarest of these is rare enough.
+/// Maximum number of labels looked up in the index. The rarest of these is selective enough.
 const MAX_TERMS: usize = 8;
 
-/// The latest state of a resource.
+/// Returns the latest snapshot of a resource.
 async fn latest(lister: &Lister) -> Result<Snapshot, Status> {
     let read = lister.cache().read(ReadAt::Latest).await;
     read.map_err(|error| Status::internal_error(error.to_string()))
 }
 
-/// The objects of a namespace that have all of these labels.
+/// Returns the objects in a namespace that have all of these labels.
 fn labelled<'a>(
     lister: &Lister,
     snapshot: &'a Snapshot,
@@ -63,17 +63,17 @@ fn labelled<'a>(
     }
 }
 
-/// Does work that may take long for a service with many pods.
+/// Runs work on a blocking thread, since it may be slow for a service with many pods.
 async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     tokio::task::spawn_blocking(work).await.map_err(Status::internal_error)
 }
 
-/// The text of a member; absent and null ones are empty.
+/// Returns a string member, or an empty string if it is absent or null.
 fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
     value.str_at(path).unwrap_or_default()
 }
 
-/// The items of a member; absent and null ones are none.
+/// Returns a member's items, or an empty slice if it is absent or null.
 fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
     value.at(path).and_then(Value::as_array).unwrap_or_default()
 }

@@ -18,11 +18,11 @@ use storage::cache::Object;
 use super::{items, service::Service, text, trigger_time};
 use crate::objects::Key;
 
-/// A pod. Clones are handles to the same one.
+/// A pod, shared between clones.
 #[derive(Clone)]
 pub(super) struct Pod(Arc<Facts>);
 
-/// What counts of it.
+/// The relevant fields of a pod.
 struct Facts {
     namespace: Str,
     name: Str,
@@ -32,10 +32,10 @@ struct Facts {
     subdomain: Str,
     is_terminating: bool,
     is_ready: bool,
-    /// When it has become ready or ceased to be.
+    /// The time its readiness last changed.
     ready_since: Option<Timestamp>,
     is_reachable: bool,
-    /// The family of the address that it has had first.
+    /// The IP family of its primary address.
     family: Option<Family>,
     addresses: Vec<IpAddr>,
     /// The ports of containers and sidecars: name, protocol, number.
@@ -83,34 +83,34 @@ impl Pod {
         self.0.is_ready
     }
 
-    /// When it has become ready or ceased to be.
+    /// Returns the time the pod's readiness last changed.
     pub(super) fn ready_since(&self) -> Option<Timestamp> {
         self.0.ready_since
     }
 
-    /// Whether endpoints may tell of it: it runs, and has an address.
+    /// Returns whether the pod may appear in endpoints: it is running and has an address.
     pub(super) fn is_reachable(&self) -> bool {
         self.0.is_reachable
     }
 
-    /// Its addresses of a family, as they are written canonically.
+    /// Returns the pod's addresses of an IP family, in canonical form.
     pub(super) fn addresses(&self, family: Family) -> impl Iterator<Item = String> + '_ {
         let of_family = self.0.addresses.iter().filter(move |ip| ip::family(**ip) == family);
         of_family.map(|ip| ip.to_canonical().to_string())
     }
 
-    /// The family of the address that it has had first.
+    /// Returns the IP family of the pod's primary address.
     pub(super) fn family(&self) -> Option<Family> {
         self.0.family
     }
 
-    /// The host name that it has in a service.
+    /// Returns the pod's hostname within a service.
     pub(super) fn hostname_in(&self, service: &Service) -> Option<&str> {
         let is_there = self.0.subdomain == service.meta().name();
         Some(self.0.hostname.as_str()).filter(|name| is_there && !name.is_empty())
     }
 
-    /// The ports that a service's ports lead to.
+    /// Resolves a service's target ports on this pod.
     pub(super) fn ports(&self, service: &Service) -> Vec<Option<i64>> {
         let is_named = |port: &Value| matches!(port.get("targetPort"), Some(Value::String(_)));
         let named = if service.ports().iter().any(is_named) { self.named_ports() } else { HashMap::new() };
@@ -122,7 +122,7 @@ impl Pod {
         service.ports().iter().map(number).collect()
     }
 
-    /// The ports by name and protocol; the first one counts.
+    /// Returns the ports by name and protocol. The first duplicate wins.
     fn named_ports(&self) -> HashMap<(&str, &str), i64> {
         let mut named = HashMap::new();
         for (name, protocol, number) in &self.0.ports {
@@ -131,7 +131,7 @@ impl Pod {
         named
     }
 
-    /// The reference that endpoints have to it.
+    /// Builds the reference from an endpoint to this pod.
     pub(super) fn reference(&self) -> Value {
         let Facts { namespace, name, uid, .. } = &*self.0;
         object! { "kind" => "Pod", "namespace" => namespace.clone(), "name" => name.clone(), "uid" => uid.clone() }
@@ -149,7 +149,7 @@ fn ports_of(pod: &Value) -> Vec<(Str, Str, i64)> {
     containers.flat_map(|container| items(container, &["ports"])).filter_map(port).collect()
 }
 
-/// The pods of each service as they were in its last sync: those that have not changed since are not read again.
+/// Each service's pods as of its last sync, so that unchanged pods are not decoded again.
 #[derive(Default)]
 pub(super) struct Pods(Mutex<HashMap<Key, Known>>);
 
@@ -157,12 +157,12 @@ pub(super) struct Pods(Mutex<HashMap<Key, Known>>);
 type Known = HashMap<Str, (u64, Pod)>;
 
 impl Pods {
-    /// What is known of a service's pods. One worker at a time has it: it is given back by [`Self::keep`].
+    /// Takes a service's cached pods for exclusive use by one worker, which returns them with [`Self::keep`].
     pub(super) fn take(&self, service: &Key) -> Known {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(service).unwrap_or_default()
     }
 
-    /// Keeps these pods as those of a service.
+    /// Caches a service's pods.
     pub(super) fn keep(&self, service: &Key, known: Known) {
         if !known.is_empty() {
             self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service.clone(), known);
@@ -170,7 +170,7 @@ impl Pods {
     }
 }
 
-/// Reads pods of one namespace, but for those that are known as they are.
+/// Decodes pods of one namespace, reusing cached ones that are unchanged.
 pub(super) fn read(known: &mut Known, pods: &[&Arc<Object>], lister: &Lister) -> Result<Vec<Pod>, Status> {
     read_by(known, pods.iter().map(|pod| (pod.name(), pod.revision(), *pod)), |pod| lister.decode(pod.bytes()))
 }
@@ -193,7 +193,7 @@ fn read_by<'a, T>(
     Ok(all)
 }
 
-/// Whether a change of a pod may change endpoints of services that select it all the time.
+/// Returns whether a pod update may change the endpoints of services that select it both before and after.
 pub(super) fn differs(old: &Object, new: &Object) -> bool {
     const PATHS: [&[&str]; 7] = [
         &["metadata", "deletionTimestamp"],

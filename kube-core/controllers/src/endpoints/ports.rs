@@ -6,21 +6,21 @@ use apimachinery::{Map, Str, Value, object};
 
 use super::{go_hash, pod::Pod, service::Service, text};
 
-/// What slices are grouped by.
+/// The key that slices are grouped by.
 pub(super) type PortKey = String;
 
-/// Puts ports into the order in which they are written, and tells their group.
+/// Sorts ports into output order and returns their group key.
 pub(super) fn order(ports: &mut [Value]) -> PortKey {
     ports.sort_by_cached_key(|port| go_hash::hash(&go_hash::slice_port(port)));
     ports.iter().map(go_hash::slice_port).collect::<Vec<_>>().join("\n")
 }
 
-/// The ports of all groups of a service together are so many at most: with named ports each pod may have others.
+/// Maximum total number of ports across a service's groups. With named ports, every pod may differ.
 const MAX_PORTS: usize = 100_000;
 
-/// Something of each group of pods, in the order in which they are met.
+/// One value per group of pods, in first-seen order.
 pub(super) struct Groups<T> {
-    /// The number that each port of the service has there; none where it has none.
+    /// Group indexes, keyed by the number each service port resolves to, or `None` if it does not resolve.
     known: HashMap<Vec<Option<i64>>, usize>,
     groups: Vec<T>,
     ports: usize,
@@ -33,7 +33,7 @@ impl<T> Default for Groups<T> {
 }
 
 impl<T: Default> Groups<T> {
-    /// That of a pod's group; none if there would be too many ports.
+    /// Returns the value for a pod's group, or `None` if there would be too many ports.
     pub(super) fn of(&mut self, service: &Service, pod: &Pod) -> Option<&mut T> {
         let numbers = pod.ports(service);
         let at = match self.known.get(&numbers) {
@@ -51,7 +51,7 @@ impl<T: Default> Groups<T> {
         self.groups.get_mut(at)
     }
 
-    /// Each with the numbers of its ports.
+    /// Returns each group with its port numbers.
     pub(super) fn all(self) -> impl Iterator<Item = (Vec<Option<i64>>, T)> {
         let mut numbers: Vec<Vec<Option<i64>>> = self.groups.iter().map(|_| Vec::new()).collect();
         self.known.into_iter().for_each(|(of, at)| numbers[at] = of);
@@ -59,7 +59,7 @@ impl<T: Default> Groups<T> {
     }
 }
 
-/// The ports of slices of a group of pods.
+/// Builds the slice ports for a group of pods.
 pub(super) fn of_slice(service: &Service, numbers: &[Option<i64>]) -> Vec<Value> {
     let port = |(port, number): (&Value, &Option<i64>)| {
         Some(slice_port(text(port, &["name"]), (*number)?, text(port, &["protocol"]), port.get("appProtocol")))
@@ -67,12 +67,12 @@ pub(super) fn of_slice(service: &Service, numbers: &[Option<i64>]) -> Vec<Value>
     service.ports().iter().zip(numbers).filter_map(port).collect()
 }
 
-/// A port of a slice.
+/// Builds an EndpointSlice port.
 pub(super) fn slice_port(name: &str, number: i64, protocol: &str, app: Option<&Value>) -> Value {
     with_app(object! { "name" => name, "port" => number, "protocol" => protocol }, app)
 }
 
-/// A port of Endpoints.
+/// Builds an Endpoints port.
 pub(super) fn endpoint_port(port: &Value, number: i64) -> Value {
     let mut members = Map::new();
     if let Some(name) = port.get("name").filter(|name| name.as_str().is_some_and(|name| !name.is_empty())) {

@@ -11,7 +11,7 @@ use storage::cache::{Labels, Object};
 use super::pod;
 use crate::{objects::Key, workqueue::Queue};
 
-/// The services that select pods. Each is found by one of the labels that it asks for.
+/// The services that select pods, each indexed by one of its selector labels.
 #[derive(Default)]
 pub(super) struct Selecting(Mutex<HashMap<Str, Namespace>>);
 
@@ -24,7 +24,7 @@ struct Namespace {
 }
 
 impl Selecting {
-    /// Takes note of a service that has changed.
+    /// Updates the index for a changed service.
     pub(super) fn service_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(service) = new.or(old) else { return };
         let labels = new.map(|service| selector_of(service)).unwrap_or_default();
@@ -48,7 +48,7 @@ impl Selecting {
         }
     }
 
-    /// The services that select what has these labels.
+    /// Returns the services whose selectors match these labels.
     fn of(&self, namespace: &str, labels: &Labels) -> HashSet<Str> {
         let namespaces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(known) = namespaces.get(namespace) else { return HashSet::new() };
@@ -60,7 +60,7 @@ impl Selecting {
         candidates.flatten().filter(selects).cloned().collect()
     }
 
-    /// Queues the services whose endpoints a change of a pod may change.
+    /// Queues the services whose endpoints a pod change may affect.
     pub(super) fn pod_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>, queue: &Queue<Key>) {
         let Some(namespace) = new.or(old).and_then(|pod| pod.namespace()) else { return };
         let of = |pod: Option<&Arc<Object>>| pod.map(|pod| self.of(namespace, pod.labels())).unwrap_or_default();

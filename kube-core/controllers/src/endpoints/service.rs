@@ -15,13 +15,13 @@ impl Service {
         Meta::of(&self.0)
     }
 
-    /// The labels that its pods have; none if it selects none. An empty selector is none, as in the protobuf that
+    /// Returns the pod selector, if any. An empty selector counts as absent, as in the protobuf that
     /// kube-controller-manager reads.
     pub(super) fn selector(&self) -> Option<&Map> {
         selector(&self.0)
     }
 
-    /// Whether this server's controllers make its endpoints.
+    /// Returns whether this server's controllers manage the service's endpoints.
     pub(super) fn is_served(&self) -> bool {
         text(&self.0, &["spec", "type"]) != "ExternalName" && self.selector().is_some()
     }
@@ -34,12 +34,12 @@ impl Service {
         text(&self.0, &["spec", "clusterIP"])
     }
 
-    /// Whether it is without an address on purpose.
+    /// Returns whether the service is explicitly headless.
     pub(super) fn is_headless(&self) -> bool {
         self.cluster_ip() == "None"
     }
 
-    /// Whether it has an address.
+    /// Returns whether the service has a cluster IP.
     pub(super) fn has_ip(&self) -> bool {
         !matches!(self.cluster_ip(), "" | "None")
     }
@@ -48,7 +48,7 @@ impl Service {
         items(&self.0, &["spec", "ports"])
     }
 
-    /// The families of its addresses, the first one first; none if that is not said.
+    /// Returns the service's IP families, primary first, or an empty list if unspecified.
     pub(super) fn families(&self) -> Vec<Family> {
         let family = |text: &Value| match text.as_str() {
             Some("IPv4") => Some(Family::V4),
@@ -58,7 +58,7 @@ impl Service {
         items(&self.0, &["spec", "ipFamilies"]).iter().filter_map(family).collect()
     }
 
-    /// The family of its address.
+    /// Returns the IP family of the cluster IP.
     pub(super) fn family_of_ip(&self) -> Option<Family> {
         ip::parse_sloppy(self.cluster_ip()).map(ip::family)
     }
@@ -68,7 +68,7 @@ impl Service {
     }
 }
 
-/// The labels that a service selects pods by.
+/// Returns a service's pod selector.
 pub(super) fn selector(service: &Value) -> Option<&Map> {
     service.at(&["spec", "selector"]).and_then(Value::as_object).filter(|selector| !selector.is_empty())
 }

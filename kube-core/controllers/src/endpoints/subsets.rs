@@ -6,13 +6,13 @@ use apimachinery::{Map, Str, Value, meta::Meta, object};
 
 use super::{go_hash, items, pod::Pod, ports, service::Service, text};
 
-/// So many addresses are in Endpoints at most.
+/// Maximum number of addresses in an Endpoints object.
 const CAPACITY: usize = 1000;
-/// So many addresses are in all subsets together at most, each as often as it is there.
+/// Maximum total number of addresses across all subsets, counting repeats.
 const MAX_ADDRESSES: usize = 200_000;
 const LISTS: [&str; 2] = ["addresses", "notReadyAddresses"];
 
-/// The subsets of a service; none if they would be too many.
+/// Builds a service's subsets, or `None` if there would be too many.
 pub(super) fn of_service(service: &Service, pods: &[Pod]) -> Option<Vec<Value>> {
     let all = service.publishes_not_ready();
     let mut groups = ports::Groups::<[Vec<Value>; 2]>::default();
@@ -28,14 +28,14 @@ pub(super) fn of_service(service: &Service, pods: &[Pod]) -> Option<Vec<Value>> 
         let ports =
             service.ports().iter().zip(ports).filter_map(|(port, number)| Some(ports::endpoint_port(port, number?)));
         let ports: Vec<Value> = ports.collect();
-        // Of a service with ports, pods that have none of them are nowhere.
+        // If the service has ports, pods with none of them are omitted.
         let is_there = service.ports().is_empty() || !ports.is_empty();
         is_there.then(|| object! { LISTS[0] => ready, LISTS[1] => others, "ports" => ports })
     };
     repack(&groups.all().filter_map(subset).collect::<Vec<_>>())
 }
 
-/// A pod's address, of the service's first family.
+/// Builds a pod's address in the service's primary IP family.
 fn address(service: &Service, pod: &Pod) -> Option<Value> {
     let known = service.families().into_iter().next().or_else(|| service.family_of_ip());
     let ip = pod.addresses(known.or_else(|| pod.family())?).next()?;
@@ -46,15 +46,15 @@ fn address(service: &Service, pod: &Pod) -> Option<Value> {
     Some(address)
 }
 
-/// The canonical form: every port's addresses are put together, and then the ports that have the same ones. None if that is too much:
-/// few ports and addresses can make many subsets of many addresses.
+/// Canonicalizes subsets: collects each port's addresses, then merges ports with the same addresses. Returns `None` if
+/// the result is too large, since a few ports and addresses can yield many large subsets.
 pub(super) fn repack(subsets: &[Value]) -> Option<Vec<Value>> {
     // Ports that are in the same subsets have the same addresses.
     let mut places: Vec<(Option<&Value>, Vec<usize>)> = Vec::new();
     let mut numbers: HashMap<String, usize> = HashMap::new();
     for (at, subset) in subsets.iter().enumerate() {
         let ports = items(subset, &["ports"]);
-        // Addresses without ports stay.
+        // Keep addresses that have no ports.
         let ports: Vec<Option<&Value>> = if ports.is_empty() { vec![None] } else { ports.iter().map(Some).collect() };
         for port in ports {
             let port = port.filter(|port| port.get("port").and_then(Value::as_i64).unwrap_or(0) > 0);
@@ -83,7 +83,7 @@ pub(super) fn repack(subsets: &[Value]) -> Option<Vec<Value>> {
         for subset in places.iter().map(|at| &subsets[*at]) {
             for (list, is_ready) in [(LISTS[0], true), (LISTS[1], false)] {
                 for address in items(subset, &[list]) {
-                    // Not ready anywhere is not ready.
+                    // An address is ready only if it is ready in every subset.
                     members.entry(known[&key(address)]).and_modify(|ready| *ready &= is_ready).or_insert(is_ready);
                 }
             }
@@ -99,10 +99,10 @@ pub(super) fn repack(subsets: &[Value]) -> Option<Vec<Value>> {
     Some(packed)
 }
 
-/// Which address it is: two pods may have one IP.
+/// The identity of an address, since two pods may share an IP.
 type AddressKey<'a> = (&'a str, &'a str);
 
-/// All addresses, each once as it is met first, and their numbers.
+/// Returns the distinct addresses, each as first seen, and their indexes.
 fn addresses(subsets: &[Value]) -> (Vec<&Value>, HashMap<AddressKey<'_>, usize>) {
     let (mut addresses, mut known): (Vec<&Value>, HashMap<AddressKey<'_>, usize>) = Default::default();
     for address in subsets.iter().flat_map(|subset| LISTS.iter().flat_map(|list| items(subset, &[list]))) {
@@ -118,7 +118,7 @@ fn key(address: &Value) -> AddressKey<'_> {
     (text(address, &["ip"]), text(address, &["targetRef", "uid"]))
 }
 
-/// The order of addresses: of one IP those of nobody come first.
+/// Returns an address's sort key. For equal IPs, addresses without a target come first.
 fn place(address: &Value) -> (&str, Option<&str>) {
     let reference = address.get("targetRef").filter(|reference| !reference.is_null());
     (text(address, &["ip"]), reference.map(|reference| text(reference, &["uid"])))
@@ -141,7 +141,8 @@ fn packed(addresses: &[&Value], members: &[(usize, bool)], mut ports: Vec<Value>
     subset.into()
 }
 
-/// Leaves as many addresses as there may be, ready ones first, each subset its share; whether there were more.
+/// Truncates the addresses to capacity, preferring ready ones and giving each subset its share. Returns whether any
+/// were dropped.
 pub(super) fn truncate(subsets: &mut [Value]) -> bool {
     let count = |list: &str| subsets.iter().map(|subset| items(subset, &[list]).len()).sum::<usize>();
     let (ready, others) = (count(LISTS[0]), count(LISTS[1]));
@@ -170,7 +171,7 @@ fn shorten(subset: &mut Value, list: &str, length: usize) {
     }
 }
 
-/// Whether Endpoints have these subsets, in whatever order, and whatever versions of pods they name.
+/// Returns whether the Endpoints have these subsets, ignoring order and pod resourceVersions.
 pub(super) fn same(endpoints: &Value, subsets: &[Value]) -> bool {
     let current: Vec<Value> = items(endpoints, &["subsets"]).iter().map(without_versions).collect();
     let equal = |a: &[Value], b: &[Value]| a.len() == b.len() && a.iter().zip(b).all(|(a, b)| a.semantic_eq(b));
@@ -188,7 +189,7 @@ fn without_versions(subset: &Value) -> Value {
     subset
 }
 
-/// The name of what events are about.
+/// Returns the UID that events refer to.
 pub(super) fn uid_of(endpoints: &Value) -> &str {
     Meta::of(endpoints).uid()
 }

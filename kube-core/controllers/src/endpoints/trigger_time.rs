@@ -13,7 +13,7 @@ use apimachinery::{
 use super::{pod::Pod, service::Service};
 use crate::objects::Key;
 
-/// What was seen of each service.
+/// The last observed state of each service.
 #[derive(Default)]
 pub(super) struct TriggerTimes(Mutex<HashMap<Key, Seen>>);
 
@@ -24,7 +24,7 @@ struct Seen {
 }
 
 impl TriggerTimes {
-    /// The time of the change that a sync answers to; of a service that is new here, when it was made.
+    /// Returns the time of the change that triggered a sync, or the creation time of a newly seen service.
     pub(super) fn at_sync(&self, key: &Key, service: &Service, pods: &[Pod]) -> Option<Timestamp> {
         let made = service.made_at();
         let since = pods.iter().filter_map(|pod| Some((pod.name().clone(), pod.ready_since()?)));
@@ -49,12 +49,12 @@ impl TriggerTimes {
     }
 }
 
-/// A time of an object.
+/// Parses an object's timestamp.
 pub(super) fn parse(text: &str) -> Option<Timestamp> {
     Timestamp::parse(text, TimeForm::Seconds).ok()
 }
 
-/// The text of the annotation.
+/// Formats the annotation value.
 pub(super) fn written(time: Timestamp) -> String {
     time.text(TimeForm::Seconds)
 }

@@ -26,18 +26,18 @@ use crate::{
     workqueue::Outcome,
 };
 
-/// So many dependents forget an owner at once.
+/// Number of dependents orphaned concurrently.
 const ORPHAN_CONCURRENCY: usize = 20;
-/// So often a write is tried whose object has changed meanwhile.
+/// Maximum attempts for a write that conflicts.
 const MAX_ATTEMPTS: usize = 5;
 
-/// So long an owner waits for a dependent that its own finalizers hold before that is told.
+/// Delay before warning that an owner is waiting for a dependent held by its own finalizers.
 const FINALIZER_WARNING_DELAY: Duration = Duration::from_secs(10);
 
-/// When servers that are down are asked again for dependents that are to be orphaned.
+/// Delay before querying unavailable servers again for dependents to orphan.
 const REMOTE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Acts.
+/// Performs deletion and orphaning.
 pub(super) struct Collector {
     client: Client,
     monitors: Arc<Monitors>,
@@ -47,7 +47,7 @@ pub(super) struct Collector {
     warnings: Arc<Warnings>,
 }
 
-/// The owners of an object by what has become of them.
+/// An object's owners, classified by state.
 #[derive(Default)]
 struct Classes<'a> {
     solid: Vec<&'a Reference>,
@@ -55,7 +55,7 @@ struct Classes<'a> {
     waiting: Vec<&'a Reference>,
 }
 
-/// A dependent as events name it.
+/// Formats a dependent for event messages.
 fn shown_dependent(Place { kind, namespace, name }: &Place<Source>, uid: &str) -> String {
     format!("[{}/{}, namespace: {namespace}, name: {name}, uid: {uid}]", kind.api_version(), kind.kind())
 }
@@ -72,7 +72,7 @@ impl Collector {
         Collector { client: shared.client(), monitors, remotes, queues, owners, warnings }
     }
 
-    /// Looks at an object; if it cannot be deleted, its owners that wait for it tell.
+    /// Processes an object. If it cannot be deleted, emits a warning on the owners waiting for it.
     pub(super) async fn attempt_to_delete(&self, uid: &Str) -> Result<Outcome, Status> {
         let result = self.delete_or_let_go(uid).await;
         if let Err(status) = &result {
@@ -96,11 +96,11 @@ impl Collector {
         }
     }
 
-    /// Deletes an object that no owner is left of, or lets one go that has waited for its dependents.
+    /// Deletes an object with no remaining owners, or releases one that was waiting for its dependents.
     async fn delete_or_let_go(&self, uid: &Str) -> Result<Outcome, Status> {
         let Some(node) = self.monitors.graph().node(uid).cloned() else { return Ok(Outcome::Done) };
         if node.facts.deleting && !node.facts.waits() {
-            return Ok(Outcome::Done); // it goes, and then its dependents are looked at
+            return Ok(Outcome::Done); // its dependents are processed once it is gone
         }
         let Some(latest) = self.read(&node.place, uid).await? else {
             self.gone(uid);
@@ -116,7 +116,7 @@ impl Collector {
         let classes = match self.classify(&facts.owners, &node.place, uid).await {
             Ok(classes) => classes,
             Err(Unresolved::Failed(status)) => return Err(status),
-            Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // it may come, and it is told
+            Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // the kind may appear later, and is reported
             Err(Unresolved::InNamespace) => return Ok(Outcome::Done),
         };
         if !classes.solid.is_empty() {
@@ -139,7 +139,7 @@ impl Collector {
         self.delete(&node.place, uid, &latest, propagation).await
     }
 
-    /// The live state of an object; none if it is gone.
+    /// Returns an object's live state, or `None` if it is gone.
     async fn read(&self, place: &Place<Source>, uid: &str) -> Result<Option<Live>, Status> {
         Live::read(&self.client, place, uid).await
     }
@@ -170,7 +170,7 @@ impl Collector {
         Ok(classes)
     }
 
-    /// Why an object stays whose owner cannot be looked for. One in the wrong namespace is told where it is found.
+    /// Reports why an object with an unresolvable owner is kept. A namespace mismatch is reported where it is detected.
     async fn tell_unresolved(&self, reference: &Reference, place: &Place<Source>, uid: &str, why: &Unresolved) {
         let owner = shown(reference, &place.namespace);
         match why {
@@ -186,10 +186,10 @@ impl Collector {
         }
     }
 
-    /// An owner that waits goes once nothing blocks it; until then, what blocks it is looked at.
+    /// Releases a waiting owner once nothing blocks it. Until then, processes the blocking dependents.
     async fn let_go(&self, place: &Place<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
         if !self.monitors.catch_up().await {
-            return Ok(Outcome::Retry); // what is not known may block it
+            return Ok(Outcome::Retry); // an unseen object may block it
         }
         let blocking: Vec<(Str, bool)> = {
             let graph = self.monitors.graph();
@@ -231,8 +231,8 @@ impl Collector {
         Ok(Outcome::Done)
     }
 
-    /// Deletes an object whose owner waits for it and that has dependents itself. If one of these waits already, they may
-    /// wait for each other: then it no longer blocks its owners.
+    /// Deletes an object that has dependents and whose owner is waiting for it. If a dependent is already waiting,
+    /// there may be a cycle, so the object stops blocking its owners.
     async fn delete_in_foreground(&self, node: &Node<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
         let is_cycle = self.monitors.graph().dependents(uid).any(|(_, dependent)| dependent.facts.waits());
         if is_cycle {
@@ -280,7 +280,7 @@ impl Collector {
         }
     }
 
-    /// An object that changes all the time goes as well, as long as its owners stay the same.
+    /// Deletes an object even if it keeps changing, as long as its owners stay the same.
     async fn delete_changed(
         &self,
         place: &Place<Source>,
@@ -303,7 +303,7 @@ impl Collector {
         }
     }
 
-    /// Takes the other owners out of an object's references.
+    /// Removes the owner references that do not match `keep`.
     async fn keep_owners(
         &self,
         place: &Place<Source>,
@@ -321,7 +321,7 @@ impl Collector {
         }
     }
 
-    /// Changes the metadata of an object, if it is still as it was seen.
+    /// Patches an object's metadata, if the object is unchanged since it was read.
     async fn patch(&self, place: &Place<Source>, seen: &Value, mut metadata: Value) -> Result<Value, Status> {
         let meta = Meta::of(seen);
         metadata.set(&["uid"], meta.uid());
@@ -350,10 +350,10 @@ impl Collector {
         Ok(Outcome::Retry)
     }
 
-    /// Has the dependents of an object forget it, and then lets it go.
+    /// Removes an object from its dependents' owner references, then releases it.
     pub(super) async fn attempt_to_orphan(&self, uid: &Str) -> Result<Outcome, Status> {
         if !self.monitors.catch_up().await {
-            return Ok(Outcome::Retry); // what is not known may be its dependent, and would be deleted
+            return Ok(Outcome::Retry); // an unseen object may be a dependent, and would be deleted
         }
         if let Err(why) = self.remotes.catch_up().await {
             let Some(place) = self.monitors.graph().node(uid).map(|node| node.place.clone()) else {

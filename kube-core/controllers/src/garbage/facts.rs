@@ -7,19 +7,19 @@ use apimachinery::{
     meta::{Meta, accessor::OwnerReference},
 };
 
-/// Keeps an object until its dependents no longer name it.
+/// The finalizer that holds an object until its dependents no longer reference it.
 pub(super) const ORPHAN: &str = "orphan";
-/// Keeps an object until the dependents that block its deletion are gone.
+/// The finalizer that holds an object until its blocking dependents are gone.
 pub(super) const FOREGROUND: &str = "foregroundDeletion";
 
-/// An owner as a dependent names it.
+/// A dependent's reference to an owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reference {
     pub(super) api_version: Str,
     pub(super) kind: Str,
     pub(super) name: Str,
     pub(super) uid: Str,
-    /// Whether the owner's deletion in the foreground waits for the dependent.
+    /// Whether the owner's foreground deletion waits for the dependent.
     pub(super) blocks: bool,
 }
 
@@ -35,20 +35,20 @@ impl Reference {
     }
 }
 
-/// What counts of an object.
+/// The fields of an object relevant to garbage collection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Facts {
     pub(super) uid: Str,
     pub(super) owners: Vec<Reference>,
     pub(super) deleting: bool,
-    /// It has the finalizer for dependents that are to stay.
+    /// Whether it has the orphan finalizer.
     pub(super) orphan: bool,
-    /// It has the finalizer for dependents that are to go first.
+    /// Whether it has the foreground deletion finalizer.
     pub(super) foreground: bool,
 }
 
 impl Facts {
-    /// Reads an object's text, of which only the metadata is looked at.
+    /// Extracts the facts from an encoded object, scanning only its metadata.
     pub(super) fn read(object: &[u8]) -> Self {
         const PATHS: [&[&str]; 2] = [&["metadata", "ownerReferences"], &["metadata", "finalizers"]];
         let Some((meta, fields)) = scan::metadata_and_fields(object, &PATHS) else { return Facts::default() };
@@ -65,7 +65,7 @@ impl Facts {
         }
     }
 
-    /// The same of an object that is decoded.
+    /// Extracts the facts from a decoded object.
     pub(super) fn of(object: &Value) -> Self {
         let meta = Meta::of(object);
         Facts {
@@ -77,12 +77,12 @@ impl Facts {
         }
     }
 
-    /// It is in deletion and its dependents are to stay.
+    /// Returns whether the object is terminating and orphans its dependents.
     pub(super) fn orphans(&self) -> bool {
         self.deleting && self.orphan
     }
 
-    /// It is in deletion and waits for its dependents.
+    /// Returns whether the object is terminating and waits for its dependents.
     pub(super) fn waits(&self) -> bool {
         self.deleting && self.foreground
     }

@@ -7,7 +7,7 @@ use apimachinery::Str;
 
 use super::facts::{Facts, Reference};
 
-/// Where an object is.
+/// The location of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place<K> {
     pub(super) kind: K,
@@ -15,26 +15,26 @@ pub(super) struct Place<K> {
     pub(super) name: Str,
 }
 
-/// An object that is held.
+/// An object in the graph.
 #[derive(Clone, Debug)]
 pub(super) struct Node<K> {
     pub(super) place: Place<K>,
     pub(super) facts: Facts,
 }
 
-/// Which objects are to be looked at, by uid.
+/// An object to process, by UID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Work {
-    /// Whether it is to be deleted, or waits no longer.
+    /// Check whether it should be deleted or can stop waiting.
     Delete(Str),
-    /// Its dependents are to forget it.
+    /// Orphan its dependents.
     Orphan(Str),
 }
 
-/// The graph.
+/// The ownership graph.
 pub(super) struct Graph<K> {
     nodes: HashMap<Str, Node<K>>,
-    /// Dependents by the uid of an owner, whether it is known or not.
+    /// Dependents by owner UID, whether or not the owner is known.
     dependents: HashMap<Str, Dependents>,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Graph<K> {
 #[derive(Default)]
 struct Dependents {
     uids: BTreeSet<Str>,
-    /// How many of them its deletion waits for.
+    /// Number of dependents that block the owner's deletion.
     blocking: usize,
 }
 
@@ -53,29 +53,30 @@ impl<K> Default for Graph<K> {
 }
 
 impl<K: Clone + PartialEq> Graph<K> {
-    /// What is held of an object.
+    /// Returns an object's node.
     pub(super) fn node(&self, uid: &str) -> Option<&Node<K>> {
         self.nodes.get(uid)
     }
 
-    /// How many objects are held.
+    /// Returns the number of nodes.
     #[cfg(test)]
     fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// The dependents of an object.
+    /// Returns an object's dependents.
     pub(super) fn dependents<'a>(&'a self, uid: &str) -> impl Iterator<Item = (&'a Str, &'a Node<K>)> + use<'a, K> {
         let uids = self.dependents.get(uid).map(|dependents| dependents.uids.iter()).into_iter().flatten();
         uids.filter_map(|uid| self.nodes.get_key_value(uid))
     }
 
-    /// Those that its deletion waits for.
+    /// Returns the dependents that block an object's deletion.
     pub(super) fn blocking<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (&'a Str, &'a Node<K>)> + use<'a, K> {
         self.dependents(uid).filter(move |(_, node)| node.facts.owners.iter().any(|o| o.uid == uid && o.blocks))
     }
 
-    /// An object is there, or has changed. `is_known` says whether an owner certainly exists; others are looked for.
+    /// Records an added or updated object. `is_known` returns whether an owner definitely exists; other owners are
+    /// looked up.
     pub(super) fn observe(
         &mut self,
         place: Place<K>,
@@ -108,7 +109,7 @@ impl<K: Clone + PartialEq> Graph<K> {
         }
     }
 
-    /// Enters an object as a dependent of its owners, and says which of them nothing blocks any more.
+    /// Registers an object as a dependent of its owners, and queues the owners that are no longer blocked.
     fn change_owners(&mut self, uid: &Str, old: &[Reference], new: &[Reference], work: &mut Vec<Work>) {
         if old == new {
             return;
@@ -126,7 +127,7 @@ impl<K: Clone + PartialEq> Graph<K> {
             if is_empty {
                 self.dependents.remove(*owner);
             }
-            // One that others block still is looked at when the last of them is gone.
+            // An owner still blocked by others is processed when the last of them is gone.
             if unblocks && is_free && self.nodes.get(*owner).is_some_and(|owner| owner.facts.waits()) {
                 work.push(Work::Delete((*owner).clone()));
             }
@@ -138,7 +139,7 @@ impl<K: Clone + PartialEq> Graph<K> {
         }
     }
 
-    /// An object is gone, whether it was held or not.
+    /// Records an object's deletion, whether or not it was in the graph.
     pub(super) fn remove(&mut self, uid: &str, work: &mut Vec<Work>) {
         if let Some((uid, node)) = self.nodes.remove_entry(uid) {
             self.change_owners(&uid, &node.facts.owners, &[], work);
@@ -146,7 +147,7 @@ impl<K: Clone + PartialEq> Graph<K> {
         work.extend(self.dependents(uid).map(|(dependent, _)| Work::Delete(dependent.clone())));
     }
 
-    /// A kind is no longer served: nothing is known of its objects.
+    /// Forgets the objects of a kind that is no longer served.
     pub(super) fn forget_kind(&mut self, is_kind: impl Fn(&K) -> bool, work: &mut Vec<Work>) {
         let gone: Vec<Str> =
             self.nodes.iter().filter(|(_, node)| is_kind(&node.place.kind)).map(|(uid, _)| uid.clone()).collect();
@@ -157,14 +158,14 @@ impl<K: Clone + PartialEq> Graph<K> {
         }
     }
 
-    /// Says which objects have owners that are not known: after changes were missed.
+    /// Queues the objects with unknown owners, after changes were missed.
     pub(super) fn recheck(&self, is_known: impl Fn(&Reference, &Place<K>) -> bool, work: &mut Vec<Work>) {
         let unsure = |node: &Node<K>| node.facts.owners.iter().any(|owner| !is_known(owner, &node.place));
         work.extend(self.nodes.iter().filter(|(_, node)| unsure(node)).map(|(uid, _)| Work::Delete(uid.clone())));
     }
 }
 
-/// Owners by uid, and whether an object with these references blocks their deletion.
+/// Maps each owner UID to whether these references block its deletion.
 fn blocks_by_owner(references: &[Reference]) -> HashMap<&Str, bool> {
     let mut owners = HashMap::new();
     for reference in references {
@@ -177,7 +178,7 @@ fn blocks_by_owner(references: &[Reference]) -> HashMap<&Str, bool> {
 mod tests {
     use super::*;
 
-    /// A graph of kinds that are words, and what it has said.
+    /// A graph with strings as kinds, and the work it has emitted.
     #[derive(Default)]
     struct Fixture {
         graph: Graph<&'static str>,

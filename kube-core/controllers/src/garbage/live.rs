@@ -11,20 +11,20 @@ use storage::cache::{Object, ReadAt};
 use super::{facts::Facts, graph::Place, source::Source};
 use crate::{client::Client, kinds::StoredKind};
 
-/// An object.
+/// The live state of an object.
 pub(super) struct Live {
     pub(super) facts: Facts,
     form: Form,
 }
 
 enum Form {
-    /// As it is stored: it is decoded when it is to be changed.
+    /// The stored form, decoded when the object must be modified.
     Stored(Arc<StoredKind>, Arc<Object>),
     Decoded(Value),
 }
 
 impl Live {
-    /// Reads the object with this uid; none if it is gone, or another one has its name.
+    /// Reads the object with this UID. Returns `None` if it is gone or another object has its name.
     pub(super) async fn read(client: &Client, place: &Place<Source>, uid: &str) -> Result<Option<Live>, Status> {
         let read = match &place.kind {
             Source::Own(kind) => {
@@ -44,7 +44,7 @@ impl Live {
         }
     }
 
-    /// Its resourceVersion.
+    /// Returns the resourceVersion.
     pub(super) fn version(&self) -> Str {
         match &self.form {
             Form::Stored(_, object) => object.revision().to_string().into(),
@@ -52,7 +52,7 @@ impl Live {
         }
     }
 
-    /// The object; what another server has sent may be its metadata alone.
+    /// Returns the decoded object. One from an aggregated server may contain only metadata.
     pub(super) fn decode(&self) -> Result<Value, Status> {
         match &self.form {
             Form::Stored(kind, object) => kind.lister.decode(object.bytes()),

@@ -4,10 +4,10 @@
 //! watch caches ──▶ monitors ──▶ graph (who depends on whom) ──▶ queues ──▶ collector ──▶ deletes, patches
 //! ```
 //!
-//! A monitor follows one kind; monitors come and go with custom resources. Resources of other servers are listed and watched through the
-//! aggregator (`remotes`). What the graph finds worth a look is decided on
-//! the live state of the object and of its owners, never on the graph's. Before an owner lets go of its dependents all monitors
-//! are brought up to date, so that a dependent that was written before is not missed.
+//! Each monitor follows one kind, and monitors start and stop with custom resources. Resources of aggregated servers
+//! are listed and watched through the aggregator (`remotes`). The graph only selects candidates: decisions always use
+//! the live state of the object and its owners. Before an owner releases its dependents, all monitors catch up, so that
+//! no previously written dependent is missed.
 
 mod collector;
 mod facts;
@@ -33,10 +33,10 @@ use crate::{
     workqueue::{Backoff, Queue},
 };
 
-/// Objects that are looked at at once (`--concurrent-gc-syncs`).
+/// Number of objects processed concurrently (`--concurrent-gc-syncs`).
 const WORKERS: usize = 20;
 
-/// What is to be looked at.
+/// The work queues.
 #[derive(Clone)]
 struct Queues {
     delete: Queue<Str>,
@@ -54,7 +54,7 @@ impl Queues {
     }
 }
 
-/// Collects garbage.
+/// Runs the garbage collector.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = |name| Queue::new(name, Backoff::default(), &shared.metrics);
     let queues = Queues {

@@ -23,13 +23,13 @@ use super::{
 };
 use crate::kinds::{Kinds, List, StoredKind};
 
-/// So many objects are looked at before others get their turn.
+/// Number of objects processed before yielding to other tasks.
 const BATCH: usize = 128;
-/// When a kind's cache has ended, its successor is looked for so often, so many times.
+/// Poll interval and maximum attempts for finding the successor of a kind's stopped cache.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_LOOKS: usize = 100;
 
-/// The graph, and who feeds it.
+/// The graph and the monitors that feed it.
 pub(super) struct Monitors {
     kinds: Arc<Kinds>,
     queues: Queues,
@@ -37,14 +37,14 @@ pub(super) struct Monitors {
     running: Mutex<HashMap<GroupResource, Arc<Monitor>>>,
 }
 
-/// One kind's.
+/// The monitor for one kind.
 struct Monitor {
     kind: Arc<StoredKind>,
-    /// What the graph has been told of.
+    /// The last snapshot applied to the graph.
     told: tokio::sync::Mutex<Option<Snapshot>>,
 }
 
-/// Events are not collected, and own nothing.
+/// Returns whether a kind is monitored. Events are not collected and own nothing.
 fn is_monitored(kind: &StoredKind) -> bool {
     let verbs = [Verb::Delete, Verb::List, Verb::Watch];
     kind.plural != "events" && verbs.into_iter().all(|verb| kind.verbs.contains(verb))
@@ -55,7 +55,7 @@ impl Monitors {
         Monitors { kinds, queues, graph: Mutex::default(), running: Mutex::default() }
     }
 
-    /// The graph, for a moment.
+    /// Locks the graph. Hold the guard only briefly.
     pub(super) fn graph(&self) -> MutexGuard<'_, Graph<Source>> {
         self.graph.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -64,7 +64,8 @@ impl Monitors {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Brings the graph up to date with the store. Whether it is: a cache may have lost its store for a while.
+    /// Brings the graph up to date with the store. Returns whether it succeeded, since a cache may be temporarily
+    /// disconnected.
     pub(super) async fn catch_up(&self) -> bool {
         let all: Vec<_> = self.running().values().cloned().collect();
         for monitor in all {
@@ -76,31 +77,31 @@ impl Monitors {
         true
     }
 
-    /// An object of another server is there, or has changed.
+    /// Records an added or updated object of an aggregated server.
     pub(super) fn observe(&self, place: Place<Source>, facts: Facts) {
         let (list, mut work) = (self.kinds.list(), Vec::new());
         self.graph().observe(place, facts, |reference, place| is_known(&list, reference, place), &mut work);
         self.queues.add(work);
     }
 
-    /// A kind is no longer served.
+    /// Forgets a kind that is no longer served.
     pub(super) fn forget_kind(&self, name: GrRef<'_>) {
         let mut work = Vec::new();
         self.graph().forget_kind(|source| source.name() == name, &mut work);
         self.queues.add(work);
     }
 
-    /// An object was found to be gone.
+    /// Records that an object was found to be deleted.
     pub(super) fn removed(&self, uid: &str) {
         let mut work = Vec::new();
         self.graph().remove(uid, &mut work);
         self.queues.add(work);
     }
 
-    /// Monitors all kinds, as they come and go with definitions. `synced` is called when all objects are in the graph.
+    /// Monitors all kinds as CRDs are added and removed. Calls `synced` once all objects are in the graph.
     pub(super) async fn run(self: &Arc<Self>, definitions: &Lister, synced: impl FnOnce()) {
         for kind in self.kinds.list().all().iter().filter(|kind| is_monitored(kind)) {
-            let _ = kind.lister.cache().ready().await; // one that was stopped has a successor
+            let _ = kind.lister.cache().ready().await; // a stopped cache has a successor
         }
         let (ended, mut ends) = mpsc::unbounded_channel::<Arc<StoredKind>>();
         let mut tasks = JoinSet::new();
@@ -119,7 +120,7 @@ impl Monitors {
                 Some(kind) = ends.recv() => {
                     let (monitors, again) = (self.clone(), ended.clone());
                     if self.is_served(&kind) {
-                        // Its table is about to be exchanged.
+                        // The kind's table is about to be replaced.
                         tasks.spawn(async move { monitors.look_for_successor(kind, again).await });
                     } else {
                         self.adapt(&mut tasks, &ended);
@@ -145,7 +146,7 @@ impl Monitors {
         }
     }
 
-    /// Starts monitors of kinds that are new, and ends those of kinds that are gone.
+    /// Starts monitors for new kinds and stops those for removed kinds.
     fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>, ended: &mpsc::UnboundedSender<Arc<StoredKind>>) {
         let list = self.kinds.list();
         let mut running = self.running();
@@ -183,7 +184,7 @@ impl Monitors {
         let mut is_first = true;
         while let Some(followed) = follower.next().await {
             match followed {
-                // It may have come and gone between two looks at the cache.
+                // The object may have been created and deleted between two cache reads.
                 Followed::Event(WatchEvent::Object { kind: EventType::Deleted, object, .. }) => {
                     let uid = scan::text(object.bytes(), &["metadata", "uid"]);
                     self.removed(&uid.unwrap_or_default());
@@ -202,7 +203,7 @@ impl Monitors {
         self.queues.add(work);
     }
 
-    /// Tells the graph what has changed in a cache since the last time.
+    /// Applies a cache's changes since the last call to the graph.
     async fn pull(&self, monitor: &Monitor) {
         let mut told = monitor.told.lock().await;
         let latest = monitor.kind.lister.cache().latest();
@@ -237,7 +238,7 @@ impl Monitors {
     ) {
         let new = match new {
             Some(CacheEntry::Object(new)) => Some((new, Facts::read(new.bytes()))),
-            Some(CacheEntry::Broken(_)) => return, // nothing is known of it, but it is not gone
+            Some(CacheEntry::Broken(_)) => return, // unreadable, but not deleted
             None => None,
         };
         if let Some(CacheEntry::Object(old)) = old {
@@ -257,7 +258,7 @@ impl Monitors {
     }
 }
 
-/// Whether an owner is in its cache.
+/// Returns whether an owner is in its cache.
 fn is_known(list: &List, reference: &Reference, place: &Place<Source>) -> bool {
     let Some(kind) = list.find(&reference.api_version, &reference.kind) else { return false };
     let namespace = if kind.namespaced { place.namespace.as_str() } else { "" };

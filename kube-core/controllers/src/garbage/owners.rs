@@ -26,39 +26,39 @@ use crate::{
     kinds::{Kinds, StoredKind, collection},
 };
 
-/// All namespaces are searched for a misplaced owner no more often, whatever the number of its dependents.
+/// Minimum interval between searches of all namespaces for a misplaced owner, however many dependents it has.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
-/// So many owners that were searched for are remembered.
+/// Maximum number of owner searches remembered.
 const SEARCHED: usize = 1024;
 
-/// An owner.
+/// The state of an owner.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// It is not there, or another object has its name.
+    /// The owner does not exist, or another object has its name.
     Absent,
-    /// It is there and stays, or goes without waiting.
+    /// The owner exists, and is either not terminating or not waiting for dependents.
     Solid,
-    /// It is being deleted and waits for its dependents.
+    /// The owner is terminating and waiting for its dependents.
     Waiting,
 }
 
-/// Why an owner cannot be looked for.
+/// Why an owner cannot be looked up.
 #[derive(Debug)]
 pub(super) enum Unresolved {
-    /// No kind of this name is served in this version; it may come.
+    /// The kind is not served in this version, but may be later.
     NoKind,
-    /// An object of the cluster names an owner in a namespace, which does not help it.
+    /// A cluster-scoped object references a namespaced owner, which cannot be resolved.
     InNamespace,
-    /// The request has failed.
+    /// The request failed.
     Failed(Status),
 }
 
-/// Looks for owners.
+/// Looks up owners.
 pub(super) struct Owners {
     client: Client,
     kinds: Arc<Kinds>,
     warnings: Arc<Warnings>,
-    /// By uid: when an owner was searched for in all namespaces, and whether it was found.
+    /// When each owner was searched for in all namespaces and whether it was found, by UID.
     searched: Mutex<HashMap<Str, (Instant, bool)>>,
 }
 
@@ -67,7 +67,7 @@ impl Owners {
         Owners { client, kinds, warnings, searched: Mutex::default() }
     }
 
-    /// What has become of an owner of the object at this place, whose uid is `dependent`.
+    /// Returns the state of an owner of the object at `place`, whose UID is `dependent`.
     pub(super) async fn find(
         &self,
         reference: &Reference,
@@ -105,7 +105,7 @@ impl Owners {
         }
     }
 
-    /// Asks the aggregated server that has the kind.
+    /// Reads an owner from the aggregated server that serves its kind.
     async fn read_remote(&self, reference: &Reference, namespace: &str) -> Result<Option<Facts>, Unresolved> {
         let Some((group, version)) = reference.api_version.split_once('/') else { return Err(Unresolved::NoKind) };
         if self.kinds.has_version(group, version) {
@@ -137,7 +137,7 @@ impl Owners {
         }
     }
 
-    /// Tells by an event that an owner is in another namespace, if it is.
+    /// Emits an event if an owner is in another namespace.
     async fn tell_misplaced(&self, kind: &StoredKind, reference: &Reference, place: &Place<Source>, dependent: &str) {
         if !self.is_elsewhere(kind, reference) {
             return;

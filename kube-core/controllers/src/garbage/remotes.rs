@@ -1,7 +1,8 @@
 //! Tracks objects of aggregated API servers, with one follower per resource that lists and watches like any client.
 //!
-//! Without an APIService of another server nothing runs and nobody is asked. What a server has told stays in the graph while it
-//! is down: nothing is concluded from what cannot be seen. Objects are orphaned only when all servers were asked.
+//! Nothing runs and no requests are sent unless an APIService points to another server. A server's objects stay in the
+//! graph while it is down, so nothing is inferred from an outage. Objects are orphaned only after all servers have been
+//! queried.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -28,25 +29,25 @@ use crate::{
     remote::{self, Resource},
 };
 
-/// What can be collected (upstream: the same).
+/// The verbs a resource needs to be collected (same as upstream).
 const WANTED: &[Verb] = &[Verb::Delete, Verb::List, Verb::Watch];
-/// How often servers are asked what they have (upstream: the same).
+/// Interval between discovery requests (same as upstream).
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// A watch is ended and begun anew after so long,
+/// Duration after which a watch is restarted.
 const WATCH: Duration = Duration::from_secs(300);
-/// and given up when it says nothing at all for longer than that.
+/// Additional time after which a silent watch is abandoned.
 const GRACE: Duration = Duration::from_secs(30);
-/// Between attempts, and twice as long after each failure, up to
+/// Initial delay between attempts, doubled after each failure.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// so long.
+/// Maximum delay between attempts.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
-/// All servers together may take so long to be asked before an object is orphaned.
+/// Total timeout for querying all servers before an object is orphaned.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The uids of the objects that the graph was told of: those that a list has no more are gone.
+/// The UIDs reported to the graph. Those missing from a later list have been deleted.
 type Known = Arc<tokio::sync::Mutex<HashSet<Str>>>;
 
-/// The followers.
+/// The followers of aggregated resources.
 pub(super) struct Remotes {
     client: Client,
     kinds: Arc<Kinds>,
@@ -73,7 +74,7 @@ impl Remotes {
         self.kinds.list().resource(GrRef::new("apiregistration.k8s.io", "apiservices")).cloned()
     }
 
-    /// Whether any APIService is of another server.
+    /// Returns whether any APIService points to another server.
     fn has_others(&self) -> bool {
         let is_other = |object: &Arc<storage::cache::Object>| {
             scan::field(object.bytes(), &["spec", "service"]).is_some_and(|service| service.starts_with(b"{"))
@@ -82,7 +83,7 @@ impl Remotes {
         services.lister.cache().latest().range("", None).filter_map(CacheEntry::object).any(is_other)
     }
 
-    /// Follows what other servers have, as they come and go.
+    /// Follows the resources of aggregated servers as they are added and removed.
     pub(super) async fn run(self: &Arc<Self>) {
         let Some(services) = self.services() else { return std::future::pending().await };
         let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
@@ -113,7 +114,7 @@ impl Remotes {
         }
     }
 
-    /// Starts followers of what is new, and ends those of what is served no more.
+    /// Starts followers for new resources and stops those for resources no longer served.
     async fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         let found = match self.discover().await {
             Ok(found) => found,
@@ -165,9 +166,9 @@ impl Remotes {
         }
     }
 
-    /// Tells the graph of all objects, and of those that are gone; the version of the list.
+    /// Reports all current and deleted objects to the graph. Returns the list's resourceVersion.
     async fn list(&self, resource: &Arc<Resource>, known: &Known) -> Result<String, Status> {
-        // Of two lists the older one must not be told last.
+        // Serialize lists, so that an older one is never applied last.
         let mut known = known.lock().await;
         let (path, mut seen, mut token) = (resource.collection(""), HashSet::new(), String::new());
         let version = loop {
@@ -187,7 +188,7 @@ impl Remotes {
         Ok(version)
     }
 
-    /// Tells the graph what happens, until it has to be listed anew.
+    /// Applies watch events to the graph until a relist is needed.
     async fn watch(&self, resource: &Arc<Resource>, known: &Known, mut version: String) {
         let path = resource.collection("");
         loop {
@@ -207,18 +208,18 @@ impl Remotes {
                         self.monitors.removed(uid);
                     }
                     Some("BOOKMARK") => {}
-                    _ => return, // the version is too old, or nothing that is known
+                    _ => return, // expired version or unknown event type
                 }
                 Meta::of(object).resource_version().clone_into(&mut version);
             }
-            // One that ends each watch at once is asked for no others at once.
+            // Do not reconnect immediately to a server that ends each watch immediately.
             if began.elapsed() < BACKOFF {
                 return;
             }
         }
     }
 
-    /// Tells the graph of an object; its uid.
+    /// Reports an object to the graph and returns its UID.
     fn observe(&self, resource: &Arc<Resource>, object: &Value) -> Str {
         let (meta, facts) = (Meta::of(object), Facts::of(object));
         let uid = facts.uid.clone();
@@ -229,7 +230,7 @@ impl Remotes {
         uid
     }
 
-    /// Brings the graph up to date with all other servers. Fails with what cannot be known now.
+    /// Brings the graph up to date with all aggregated servers. The error describes what is currently unavailable.
     pub(super) async fn catch_up(&self) -> Result<(), String> {
         let all = async {
             let found = self.discover().await.map_err(|status| status.message)?;

@@ -9,13 +9,13 @@ use crate::{kinds::StoredKind, remote::Resource};
 /// A kind whose objects are collected.
 #[derive(Clone)]
 pub(super) enum Source {
-    /// It is read from its watch cache.
+    /// A kind read from its watch cache.
     Own(Arc<StoredKind>),
-    /// Another server is asked.
+    /// A kind read from an aggregated server.
     Remote(Arc<Resource>),
 }
 
-/// Whatever the version.
+/// Equality ignores the version.
 impl PartialEq for Source {
     fn eq(&self, other: &Self) -> bool {
         self.name() == other.name()
@@ -23,7 +23,7 @@ impl PartialEq for Source {
 }
 
 impl Source {
-    /// Its resource, whatever the version.
+    /// Returns the group and resource.
     pub(super) fn name(&self) -> GrRef<'_> {
         match self {
             Source::Own(kind) => GrRef::new(&kind.group, &kind.plural),
@@ -31,7 +31,7 @@ impl Source {
         }
     }
 
-    /// The kind.
+    /// Returns the kind.
     pub(super) fn kind(&self) -> &Str {
         match self {
             Source::Own(kind) => &kind.kind,
@@ -39,7 +39,7 @@ impl Source {
         }
     }
 
-    /// `v1` or `apps/v1`.
+    /// Returns the apiVersion, such as `v1` or `apps/v1`.
     pub(super) fn api_version(&self) -> Str {
         match self {
             Source::Own(kind) => kind.api_version(),
@@ -47,7 +47,7 @@ impl Source {
         }
     }
 
-    /// The path of an object.
+    /// Returns the path of an object.
     pub(super) fn path(&self, namespace: &str, name: &str) -> String {
         match self {
             Source::Own(kind) => kind.path(namespace, name),

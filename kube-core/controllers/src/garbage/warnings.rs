@@ -10,16 +10,16 @@ use apimachinery::Str;
 use super::{facts::Reference, graph::Place, source::Source};
 use crate::events::{About, Events};
 
-/// So many are remembered; when there are more nothing new is told.
+/// Maximum number of warnings remembered. Beyond it, new ones are suppressed.
 const REMEMBERED: usize = 1024;
 
-/// Who tells.
+/// Emits warning events.
 pub(super) struct Warnings {
     events: Events,
     once: Mutex<HashSet<(Str, &'static str)>>,
 }
 
-/// An owner as events name it.
+/// Formats an owner for event messages.
 pub(super) fn shown(reference: &Reference, namespace: &str) -> String {
     let Reference { api_version, kind, name, uid, .. } = reference;
     format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]")
@@ -30,7 +30,7 @@ impl Warnings {
         Warnings { events, once: Mutex::default() }
     }
 
-    /// Tells by a warning about the object with this uid at this place.
+    /// Emits a warning for the object with this UID at `place`.
     pub(super) async fn about(&self, place: &Place<Source>, uid: &str, reason: &'static str, message: &str) {
         let about = About {
             api_version: &place.kind.api_version(),
@@ -42,7 +42,7 @@ impl Warnings {
         self.events.make(&about, "Warning", reason, message).await;
     }
 
-    /// The same, but once.
+    /// Emits a warning only once per object and reason.
     pub(super) async fn once(&self, place: &Place<Source>, uid: &str, reason: &'static str, message: &str) {
         let is_new = {
             let mut once = self.once.lock().unwrap_or_else(PoisonError::into_inner);
@@ -53,7 +53,7 @@ impl Warnings {
         }
     }
 
-    /// An object is gone: if one comes again that is like it, it is told again.
+    /// Forgets a deleted object, so that warnings are emitted again if it reappears.
     pub(super) fn forget(&self, uid: &str) {
         let mut once = self.once.lock().unwrap_or_else(PoisonError::into_inner);
         if !once.is_empty() {

@@ -33,7 +33,8 @@ impl Lease {
         self.value.at(&["spec", "leaseDurationSeconds"]).and_then(Value::as_i64).unwrap_or(0).max(0)
     }
 
-    /// Whether it has run out by what it says itself. Clocks differ, so that is believed of one that nobody renews.
+    /// Returns whether the lease has expired by its own timestamps. Because of clock skew, this is trusted only for a
+    /// lease not seen to be renewed.
     fn is_past(&self, clock: Timestamp) -> bool {
         let renewed = self.value.str_at(&["spec", "renewTime"]);
         let renewed = renewed.and_then(|text| Timestamp::parse(text, TimeForm::Micros).ok());
@@ -41,7 +42,7 @@ impl Lease {
     }
 }
 
-/// A lease as it was seen last.
+/// The last observed state of a lease.
 #[derive(Default)]
 pub(super) struct Seen {
     holder: Str,
@@ -50,7 +51,7 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    /// Notes the lease as it is now.
+    /// Records the lease's current state.
     pub(super) fn look(&mut self, lease: Option<&Lease>, now: Instant, clock: Timestamp) {
         let Some(lease) = lease else {
             *self = Seen::default();
@@ -66,7 +67,7 @@ impl Seen {
         *self = Seen { holder: lease.holder().into(), revision: lease.revision, until };
     }
 
-    /// Until when it is held if nobody renews it.
+    /// Returns when the lease expires unless renewed.
     pub(super) fn held_until(&self) -> Option<Instant> {
         self.until
     }
@@ -76,7 +77,7 @@ impl Seen {
     }
 }
 
-/// Takes the servers' lease, or renews it, unless it has changed since it was read.
+/// Acquires or renews the servers' lease, unless it has changed since it was read.
 pub(super) async fn acquire(client: &Client, current: Option<&Value>, identity: &str) -> Result<(), Status> {
     let leases = collection(GvrRef::new("coordination.k8s.io", "v1", "leases"), NAMESPACE);
     let now = Timestamp::now().text(TimeForm::Micros);

@@ -16,14 +16,14 @@ use crate::{client::segment, context::ControllerContext};
 const MANAGER: &str = "migration-runner-controller";
 const MIGRATING: &str = "StorageMigrating";
 
-/// The definition of a resource; none of one that has none.
+/// Returns a resource's CRD, if it has one.
 async fn find(shared: &ControllerContext, resource: &Resource) -> Result<Option<Value>, Status> {
     let name = format!("{}.{}", resource.plural, resource.group);
     let Some(definition) = shared.definitions.find("", &name).await? else { return Ok(None) };
     shared.definitions.decode(definition.bytes()).map(Some)
 }
 
-/// Says that a migration runs.
+/// Records on the CRD that a migration is running.
 pub(super) async fn begin(shared: &ControllerContext, resource: &Resource, migration: &str) -> Result<(), Status> {
     let Some(definition) = find(shared, resource).await? else { return Ok(()) };
     let message = format!("Migration {migration} is running");
@@ -31,7 +31,7 @@ pub(super) async fn begin(shared: &ControllerContext, resource: &Resource, migra
     apply(shared, &definition, status).await
 }
 
-/// Says how it went. Versions are forgotten if the definition is as it was when it began.
+/// Records a migration's outcome. On success, old stored versions are dropped if the CRD is unchanged since the start.
 pub(super) async fn end(shared: &ControllerContext, resource: &Resource, succeeded: bool) -> Result<(), Status> {
     let Some(definition) = find(shared, resource).await? else { return Ok(()) };
     let status = ended(&definition, succeeded);
@@ -68,7 +68,7 @@ fn condition(definition: &Value, status: &str, reason: &str, message: &str) -> V
     }
 }
 
-/// Applies a status, if the definition has not changed.
+/// Applies a status if the CRD has not changed.
 async fn apply(shared: &ControllerContext, definition: &Value, status: Value) -> Result<(), Status> {
     let meta = Meta::of(definition);
     let config = object! {

@@ -1,8 +1,8 @@
 //! The storage-version-migrator-controller: rewrites objects unchanged so that they are stored in the current storage
 //! version. Migrations of the same resource run one at a time, oldest first.
 //!
-//! Differs: objects are those of the watch cache, at the revision that the status names. Resources of aggregated servers
-//! are not migrated: their migrations fail.
+//! Differs: objects come from the watch cache, at the revision in the status. Resources of aggregated servers are not
+//! migrated, and their migrations fail.
 
 mod definition;
 mod objects;
@@ -28,13 +28,13 @@ use crate::{
 
 const MIGRATIONS: GrRef<'static> = GrRef::new("storagemigration.k8s.io", "storageversionmigrations");
 const NAME: &str = "storage-version-migrator-controller";
-/// Resources that are migrated at once.
+/// Number of resources migrated concurrently.
 const WORKERS: usize = 5;
-/// Seconds in which a resource may still come.
+/// Seconds to wait for a resource to appear.
 const TIMEOUT_SECONDS: i64 = 60;
 const RETRY: Duration = Duration::from_secs(5);
 
-/// A resource that is to be migrated.
+/// A resource to migrate.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Resource {
     group: Str,
@@ -67,7 +67,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
 }
 
-/// The migrations of a resource.
+/// Returns the migrations for a resource.
 async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Value>, Status> {
     let lister = shared.lister(MIGRATIONS.group, MIGRATIONS.resource);
     let snapshot = lister.cache().read(ReadAt::Latest).await;
@@ -82,7 +82,7 @@ async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Valu
     Ok(migrations.into_iter().filter(is_its).collect())
 }
 
-/// Does the next step for a resource. What it writes calls for the one after it.
+/// Performs the next step for a resource. Its write triggers the following step.
 async fn sync(shared: &ControllerContext, resource: &Resource) -> Result<Outcome, Status> {
     let migrations = all(shared, resource).await?;
     for migration in migrations.iter().filter(|migration| state::is_running(migration) && state::is_over(migration)) {
@@ -106,7 +106,7 @@ async fn sync(shared: &ControllerContext, resource: &Resource) -> Result<Outcome
     write(shared, &next).await
 }
 
-/// Whether a definition has changed at the same time, so that it is to be looked at anew.
+/// Returns whether a CRD changed concurrently and must be processed again.
 fn is_stale(result: Result<(), Status>) -> Result<bool, Status> {
     match result {
         Err(status) if status.is_conflict() => Ok(true),
@@ -126,7 +126,7 @@ async fn fail(shared: &ControllerContext, mut migration: Value, why: &str) -> Re
     write(shared, &migration).await
 }
 
-/// Goes on with the migration whose turn it is.
+/// Continues the active migration.
 async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration: Value) -> Result<Outcome, Status> {
     let kind = match objects::find(shared, resource) {
         Ok(kind) => kind,
@@ -134,7 +134,7 @@ async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration:
             let made = Meta::of(&migration)
                 .creation_timestamp()
                 .and_then(|text| Timestamp::parse(text, apimachinery::meta::TimeForm::Seconds).ok());
-            // It may be that the resource comes later.
+            // The resource may appear later.
             if made.is_some_and(|made| made.seconds() + TIMEOUT_SECONDS > Timestamp::now().seconds()) {
                 return Ok(Outcome::After(RETRY));
             }

@@ -17,13 +17,13 @@ use crate::{client::Client, context::ControllerContext, kinds::StoredKind};
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
-    /// There is none.
+    /// The resource does not exist.
     Absent,
-    /// It lacks verbs; what is said then.
+    /// The resource lacks required verbs. Holds the error message.
     Verbs(String),
 }
 
-/// The kind of a resource.
+/// Returns the kind for a resource.
 pub(super) fn find(shared: &ControllerContext, resource: &Resource) -> Result<Arc<StoredKind>, Unfit> {
     let lacks = |version: &str| {
         let place = format!("{}/{version}, Resource={}", resource.group, resource.plural);
@@ -37,15 +37,15 @@ pub(super) fn find(shared: &ControllerContext, resource: &Resource) -> Result<Ar
     if can { Ok(kind) } else { Err(lacks(&kind.version)) }
 }
 
-/// The latest state of a kind.
+/// Returns the latest snapshot of a kind.
 pub(super) async fn latest(kind: &StoredKind) -> Result<Snapshot, Status> {
     kind.lister.ready().await?;
     let read = kind.lister.cache().read(ReadAt::Latest).await;
     read.map_err(|error| Status::internal_error(error.to_string()))
 }
 
-/// Writes the objects that were written last at this revision or before; why that cannot be done, if it cannot. What has changed
-/// since needs it no more.
+/// Rewrites the objects last written at or before this revision, since later ones need no migration. Returns the reason
+/// if that fails permanently.
 pub(super) async fn migrate(
     shared: &ControllerContext,
     kind: &StoredKind,
@@ -64,12 +64,12 @@ pub(super) async fn migrate(
     Ok(None)
 }
 
-/// Whether the server has only no time for it now.
+/// Returns whether an error is transient.
 fn may_pass(status: &Status) -> bool {
     ["ServerTimeout", "TooManyRequests", "ServiceUnavailable", "InternalError", "Timeout"].iter().any(|r| status.is(r))
 }
 
-/// Applies nothing to an object that is still the same one.
+/// Sends an empty apply for an object, provided that it is unchanged.
 async fn write(client: &Client, kind: &StoredKind, object: &Object) -> Result<(), Status> {
     let value = kind.lister.decode(object.bytes())?;
     let meta = Meta::of(&value);

@@ -19,22 +19,22 @@ fn is_true(migration: &Value, kind: &str) -> bool {
     of_kind.next().is_some_and(|condition| condition.str_at(&["status"]) == Some("True"))
 }
 
-/// Whether it is its turn.
+/// Returns whether the migration is running.
 pub(super) fn is_running(migration: &Value) -> bool {
     is_true(migration, RUNNING)
 }
 
-/// Whether it has succeeded.
+/// Returns whether the migration has succeeded.
 pub(super) fn has_succeeded(migration: &Value) -> bool {
     is_true(migration, SUCCEEDED)
 }
 
-/// Whether it is over.
+/// Returns whether the migration has finished.
 pub(super) fn is_over(migration: &Value) -> bool {
     has_succeeded(migration) || is_true(migration, FAILED)
 }
 
-/// Says something, unless something is said of it already.
+/// Adds a condition, unless one of that type exists.
 pub(super) fn add(migration: &mut Value, kind: &str, reason: &str, message: &str) {
     let mut all = conditions(migration).to_vec();
     if all.iter().any(|condition| condition.str_at(&["type"]) == Some(kind)) {
@@ -47,7 +47,7 @@ pub(super) fn add(migration: &mut Value, kind: &str, reason: &str, message: &str
     migration.set(&["status", "conditions"], Value::from(all));
 }
 
-/// Says that its turn is over.
+/// Marks the migration as no longer running.
 pub(super) fn end_turn(migration: &mut Value) {
     let generation = Meta::of(migration).generation();
     let mut all = conditions(migration).to_vec();
@@ -61,7 +61,7 @@ pub(super) fn end_turn(migration: &mut Value) {
     migration.set(&["status", "conditions"], Value::from(all));
 }
 
-/// Whose turn is next: the oldest one's.
+/// Returns the next migration to run: the oldest pending one.
 pub(super) fn next(migrations: &[Value]) -> Option<&Value> {
     let waiting = migrations.iter().filter(|migration| !is_running(migration) && !is_over(migration));
     waiting.min_by_key(|migration| {

@@ -16,7 +16,7 @@ const CONTENT: &str = "NamespaceDeletionContentFailure";
 const REMAINING: &str = "NamespaceContentRemaining";
 const FINALIZERS: &str = "NamespaceFinalizersRemaining";
 
-/// Type, and reason and message when all is well, in the order in which they stand.
+/// Each condition's type with its healthy reason and message, in status order.
 const WELL: [(&str, &str, &str); 5] = [
     (DISCOVERY, "ResourcesDiscovered", "All resources successfully discovered"),
     (PARSING, "ParsedGroupVersions", "All legacy kube types successfully parsed"),
@@ -25,29 +25,29 @@ const WELL: [(&str, &str, &str); 5] = [
     (FINALIZERS, "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
 ];
 
-/// What was found while content was deleted.
+/// The findings collected while deleting content.
 #[derive(Default)]
 pub(super) struct Conditions {
     discovery: Option<String>,
     failures: Vec<String>,
-    /// Objects left.
+    /// The number of remaining objects per resource.
     remaining: BTreeMap<GroupResource, usize>,
-    /// Objects that wait, by finalizer.
+    /// The number of blocked objects per finalizer.
     finalizers: BTreeMap<Str, usize>,
 }
 
 impl Conditions {
-    /// Not all resources are known.
+    /// Records that discovery was incomplete.
     pub(super) fn discovery_failed(&mut self, message: &str) {
         self.discovery = Some(message.to_owned());
     }
 
-    /// Something cannot be deleted.
+    /// Records a failure to delete content.
     pub(super) fn content_failed(&mut self, message: &str) {
         self.failures.push(message.to_owned());
     }
 
-    /// Notes what is left of a resource.
+    /// Records the remaining objects of a resource.
     pub(super) fn remaining(&mut self, resource: GroupResource, deleted: &Deleted) {
         if deleted.remaining == 0 {
             return;
@@ -58,7 +58,8 @@ impl Conditions {
         }
     }
 
-    /// Reason and message of the condition, if it is true. While pods are waited for, nothing is said of what is left.
+    /// Returns the condition's reason and message if it is true. Remaining content is not reported while waiting for
+    /// pods.
     fn found(&self, kind: &str, waits: bool) -> Option<(&'static str, String)> {
         let sorted = |mut texts: Vec<String>| {
             texts.sort_unstable();
@@ -88,7 +89,7 @@ impl Conditions {
         }
     }
 
-    /// Brings the conditions of a namespace up to date. Times are those of changes of status.
+    /// Updates a namespace's conditions. Timestamps record status transitions.
     pub(super) fn write(&self, namespace: &mut Value, waits: bool) {
         let conditions = namespace.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
         let mut conditions = conditions.to_vec();

@@ -18,25 +18,25 @@ use crate::{
     remote::Resource,
 };
 
-/// Dependents are deleted as content, so that nothing is to wait for them.
+/// Dependents are deleted as namespace content anyway, so there is no need to wait for them.
 const BACKGROUND: Deletion<'static> = Deletion { propagation: "Background", uid: "", version: "" };
-/// How long content that waits for finalizers is given (upstream's guess).
+/// Seconds allowed for content blocked on finalizers (upstream's estimate).
 const FINALIZER_ESTIMATE: i64 = 15;
-/// So many objects of a kind are deleted at once.
+/// The maximum number of concurrent deletions per kind.
 const AT_ONCE: usize = 32;
-/// From so many on they are deleted side by side instead of as a collection, of which one goes after the other.
+/// The object count from which concurrent deletes replace a collection delete, which is sequential.
 const MANY: usize = 64;
 
-/// What came of it.
+/// The result of deleting a resource's objects.
 #[derive(Debug, Default)]
 pub(super) struct Deleted {
-    /// Seconds until what is left may be gone; 0: not known.
+    /// Estimated seconds until the remaining objects are gone, or 0 if unknown.
     pub(super) estimate: i64,
-    /// Objects that are left.
+    /// The number of remaining objects.
     pub(super) remaining: usize,
-    /// How many of these wait, by finalizer.
+    /// The number of remaining objects blocked on each finalizer.
     pub(super) finalizers: BTreeMap<Str, usize>,
-    /// What has failed.
+    /// The error, if deletion failed.
     pub(super) error: Option<String>,
 }
 
@@ -77,7 +77,7 @@ impl Content<'_> {
         deleted.judge(self.namespace, GvrRef::new(&kind.group, &kind.version, &kind.plural))
     }
 
-    /// What there is, as the store has it.
+    /// Returns the existing objects, consistent with the store.
     async fn entries(&self, kind: &StoredKind) -> Result<Vec<CacheEntry>, Status> {
         kind.lister.ready().await?;
         let snapshot = kind.lister.cache().read(ReadAt::Latest).await;
@@ -93,7 +93,7 @@ impl Content<'_> {
         self.delete_seen(kind, &entries).await
     }
 
-    /// Deletes these objects side by side, and no others of the same names.
+    /// Deletes exactly these objects concurrently, never others with the same names.
     pub(super) async fn delete_seen(&self, kind: &StoredKind, entries: &[CacheEntry]) -> Result<(), Status> {
         let path_and_uid = |object: &Arc<Object>| {
             let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default().into_owned();
@@ -102,7 +102,7 @@ impl Content<'_> {
         let objects: Vec<_> = entries.iter().filter_map(CacheEntry::object).map(path_and_uid).collect();
         let results = stream::iter(objects).map(|(path, uid)| {
             let client = self.client.clone();
-            // Tasks of their own, so that all cores take part.
+            // Spawn separate tasks to use all cores.
             let delete = async move { client.delete(&path, Deletion { uid: &uid, ..BACKGROUND }).await };
             async move { tokio::spawn(delete).await }
         });
@@ -110,14 +110,14 @@ impl Content<'_> {
         for result in results {
             match result.map_err(Status::internal_error)? {
                 Ok(()) => {}
-                Err(status) if status.is_not_found() || status.is_conflict() => {} // gone, or another one now
+                Err(status) if status.is_not_found() || status.is_conflict() => {} // deleted or replaced
                 Err(status) => return Err(status),
             }
         }
         Ok(())
     }
 
-    /// The longest that any of these pods may still take; 0 when that time is over.
+    /// Returns the longest time any of these pods may take to terminate, or 0 once it has elapsed.
     fn estimate(&self, pods: &[CacheEntry]) -> i64 {
         let grace = |entry: &CacheEntry| {
             let pod = entry.object()?.bytes();
@@ -132,7 +132,7 @@ impl Content<'_> {
         if since >= longest { 0 } else { longest }
     }
 
-    /// Deletes all objects of a resource that another server has.
+    /// Deletes all objects of a resource served by another server.
     pub(super) async fn delete_remote(&self, resource: &Resource) -> Deleted {
         let mut deleted = Deleted::default();
         if let Err(status) = self.try_delete_remote(resource, &mut deleted).await {
@@ -189,7 +189,7 @@ impl Deleted {
         }
     }
 
-    /// What is left must have a reason: time to end, or finalizers.
+    /// Checks that remaining objects are explained by a grace period or by finalizers.
     fn judge(&mut self, namespace: &str, resource: GvrRef<'_>) -> Result<(), Status> {
         if self.remaining == 0 || self.estimate != 0 {
             return Ok(());

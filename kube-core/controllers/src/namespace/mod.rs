@@ -1,8 +1,8 @@
 //! Deletes namespaces: removes pods first (with the OrderedNamespaceDeletion feature gate), then all other content,
 //! reporting progress in conditions, and then finalizes the namespace.
 //!
-//! A namespace whose objects wait for finalizers is looked at again when the last object of a kind is gone, and from time to
-//! time. One that is gone is looked at once more: a write that was admitted before the deletion may have come late.
+//! A namespace whose objects are blocked on finalizers is requeued periodically and when the last object of a kind is
+//! gone. A deleted namespace is swept once more, because a write admitted before the deletion may have landed late.
 
 mod conditions;
 mod content;
@@ -31,24 +31,24 @@ use crate::{
     workqueue::{Backoff, Outcome, Queue},
 };
 
-/// Namespaces that are worked on at once (`--concurrent-namespace-syncs`).
+/// The number of namespaces synced concurrently (`--concurrent-namespace-syncs`).
 const WORKERS: usize = 10;
 const BACKOFF: Backoff = Backoff { base: Duration::from_millis(5), max: Duration::from_secs(60) };
-/// How long other servers on the same store have to learn that a namespace is being deleted.
+/// The time allowed for other servers on the same store to observe that a namespace is terminating.
 const SETTLE: Duration = Duration::from_secs(5);
-/// When a namespace that is gone is looked at once more.
+/// The delay before the final sweep of a deleted namespace.
 const SWEEP_AFTER: Duration = Duration::from_secs(5);
-/// The finalizer that this controller takes away.
+/// The finalizer that this controller removes.
 const FINALIZER: &str = "kubernetes";
 
-/// The controller.
+/// The namespace controller.
 struct Controller {
     shared: Arc<ControllerContext>,
     client: Client,
     watchers: Watchers,
 }
 
-/// Deletes what is in namespaces that are being deleted.
+/// Deletes the content of terminating namespaces.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("namespace", BACKOFF, &shared.metrics);
     let namespaces = shared.lister("", "namespaces").clone();
@@ -74,21 +74,21 @@ fn is_terminating(namespace: &Object) -> bool {
     scan::metadata(namespace.bytes()).is_some_and(|meta| meta.deletion_timestamp.is_some())
 }
 
-/// What is left of a namespace's content.
+/// A namespace's remaining content.
 struct Left {
-    /// Seconds until it may be gone; 0 if nothing is known to be left.
+    /// Estimated seconds until it is gone, or 0 if nothing is known to remain.
     estimate: i64,
-    /// Kinds with objects that are left.
+    /// Kinds with remaining objects.
     kinds: Vec<Arc<StoredKind>>,
 }
 
-/// What one pass over a namespace's content has found.
+/// The result of one pass over a namespace's content.
 #[derive(Default)]
 struct Pass {
     conditions: Conditions,
     errors: Vec<String>,
     estimate: i64,
-    /// Kinds of this server of which something is left.
+    /// Locally served kinds with remaining objects.
     kinds: Vec<Arc<StoredKind>>,
 }
 
@@ -132,7 +132,7 @@ impl Controller {
         Ok(Outcome::Done)
     }
 
-    /// Sees to it that the phase says what goes on; the namespace as it is then.
+    /// Ensures that the phase is `Terminating` and returns the resulting namespace.
     async fn as_terminating(&self, name: &str, namespace: Value) -> Result<Option<Value>, Status> {
         if namespace.str_at(&["status", "phase"]) == Some("Terminating") {
             return Ok(Some(namespace));
@@ -140,7 +140,7 @@ impl Controller {
         self.write(name, "status", namespace, |namespace| namespace.set(&["status", "phase"], "Terminating")).await
     }
 
-    /// Writes a subresource of the namespace, and again for each newer state of it; none if the namespace is gone.
+    /// Updates a namespace subresource, retrying on conflict. Returns `None` if the namespace is gone.
     async fn write(
         &self,
         name: &str,
@@ -167,7 +167,7 @@ impl Controller {
         }
     }
 
-    /// Takes the finalizer away that has kept the namespace for its content.
+    /// Removes the finalizer that held the namespace until its content was deleted.
     async fn finalize(&self, name: &str, namespace: &Value) -> Result<(), Status> {
         let edit = |namespace: &mut Value| {
             let finalizers = namespace.at(&["spec", "finalizers"]).and_then(Value::as_array).unwrap_or_default();
@@ -183,7 +183,7 @@ impl Controller {
         self.write(name, "finalize", namespace.clone(), edit).await.map(|_| ())
     }
 
-    /// Deletes what is in the namespace, and writes down what came of it.
+    /// Deletes the namespace's content and records the result.
     async fn delete_content(&self, name: &Str, namespace: &Value, deleted_at: Timestamp) -> Result<Left, Status> {
         let content = Content { client: &self.client, namespace: name, deleted_at };
         let mut pass = Pass::default();
@@ -194,7 +194,7 @@ impl Controller {
         if let Some(pods) = list.resource(GrRef::new("", "pods")).filter(|_| pods_first) {
             kinds.retain(|kind| kind.lister.prefix() != pods.lister.prefix());
             pass.note(Some(pods), pods.group_resource(), content.delete(pods).await);
-            waits = !pass.kinds.is_empty(); // what pods use stays until they are gone
+            waits = !pass.kinds.is_empty(); // keep what pods use until they are gone
         }
         if !waits {
             for kind in &kinds {
@@ -227,8 +227,8 @@ impl Controller {
         }
     }
 
-    /// Deletes what is left of a namespace that is gone. What was seen before it was found to be gone, and that alone: it may
-    /// have come back since.
+    /// Deletes the leftovers of a deleted namespace. Only objects seen before confirming its absence are deleted,
+    /// because it may have been recreated since.
     async fn sweep(&self, name: &Str) -> Result<Outcome, Status> {
         let mut late = Vec::new();
         for kind in self.shared.kinds.list().in_namespaces() {

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::{kinds::StoredKind, workqueue::Queue};
 
-/// One watch for each kind of which a namespace has objects that wait to go.
+/// One watch per kind for which a namespace has objects pending deletion.
 pub(super) struct Watchers {
     queue: Queue<Str>,
     running: Mutex<HashMap<Str, JoinSet<()>>>,
@@ -22,12 +22,12 @@ impl Watchers {
         Watchers { queue, running: Mutex::default() }
     }
 
-    /// Ends the watches of a namespace.
+    /// Stops a namespace's watches.
     pub(super) fn forget(&self, namespace: &str) {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(namespace);
     }
 
-    /// Has the namespace looked at again when nothing is left of one of these kinds.
+    /// Requeues the namespace when any of these kinds has no objects left.
     pub(super) fn watch(&self, namespace: &Str, kinds: &[Arc<StoredKind>]) {
         let mut watches = JoinSet::new();
         for kind in kinds {

@@ -12,12 +12,12 @@ use prometheus::{
     proto::MetricFamily,
 };
 
-/// Who tells for how long work has gone on: all of it together, and the longest.
+/// A source for the total and longest duration of work in progress.
 pub(super) trait Unfinished: Send + Sync {
     fn unfinished(&self) -> (Duration, Duration);
 }
 
-/// The families; clones count into the same ones.
+/// The metric families, shared between clones.
 #[derive(Clone)]
 pub(crate) struct Metrics {
     depth: IntGaugeVec,
@@ -28,7 +28,7 @@ pub(crate) struct Metrics {
     running: Running,
 }
 
-/// One queue's.
+/// The metrics of one queue.
 pub(super) struct OfQueue {
     pub(super) depth: IntGauge,
     pub(super) adds: IntCounter,
@@ -37,7 +37,7 @@ pub(super) struct OfQueue {
     pub(super) worked: prometheus::Histogram,
 }
 
-/// What is measured when it is asked for.
+/// Gauges computed at scrape time.
 #[derive(Clone)]
 struct Running {
     unfinished: GaugeVec,
@@ -46,7 +46,7 @@ struct Running {
 }
 
 impl Metrics {
-    /// Families that are registered; none of a registry that has them already.
+    /// Creates and registers the metric families. The registry must not already contain them.
     pub(crate) fn new(registry: &Registry) -> Self {
         let buckets = prometheus::exponential_buckets(1e-8, 10.0, 10).expect("constant arguments");
         let histogram = |name: &str, help: &str| {
@@ -89,7 +89,7 @@ impl Metrics {
         metrics
     }
 
-    /// Those of a queue.
+    /// Returns the metrics for a queue.
     pub(super) fn queue(&self, name: &'static str, queue: Weak<dyn Unfinished>) -> OfQueue {
         self.running.queues.lock().unwrap_or_else(PoisonError::into_inner).insert(name, queue);
         let name = &[name];

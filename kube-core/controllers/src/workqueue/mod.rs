@@ -24,22 +24,22 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// What becomes of a key after the work on it.
+/// The result of processing a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// It is well, until something changes.
+    /// No more work until something changes.
     Done,
-    /// It is to be looked at again after a while.
+    /// Requeue after a delay.
     After(Duration),
-    /// It is to be tried again, though nothing went wrong that is worth a line in the log.
+    /// Retry without logging an error.
     Retry,
 }
 
-/// A key that can be in a queue.
+/// A work queue key.
 pub(crate) trait Key: Clone + Eq + Hash + Debug + Send + Sync + 'static {}
 impl<K: Clone + Eq + Hash + Debug + Send + Sync + 'static> Key for K {}
 
-/// A queue. Clones are handles to the same one.
+/// A work queue. Clones are handles to the same queue.
 pub(crate) struct Queue<K>(Arc<Inner<K>>);
 
 struct Inner<K> {
@@ -68,7 +68,7 @@ impl<K: Key> Inner<K> {
 }
 
 impl<K: Key> Queue<K> {
-    /// An empty queue, known to metrics by its name.
+    /// Creates an empty queue whose metrics are labeled with its name.
     pub(crate) fn new(name: &'static str, backoff: Backoff, metrics: &Metrics) -> Self {
         Queue(Arc::new_cyclic(|own: &Weak<Inner<K>>| Inner {
             name,
@@ -86,7 +86,7 @@ impl<K: Key> Queue<K> {
         }
     }
 
-    /// Adds a key after a while.
+    /// Adds a key after a delay.
     pub(crate) fn add_after(&self, key: K, delay: Duration) {
         if delay.is_zero() {
             return self.add(key);
@@ -112,7 +112,7 @@ impl<K: Key> Queue<K> {
         self.0.metrics.depth.set(state.depth() as i64);
         self.0.metrics.queued.observe(waited.as_secs_f64());
         if state.depth() > 0 || state.next_due().is_some() {
-            self.0.changed.notify_one(); // for another worker, or to wait for what is due
+            self.0.changed.notify_one(); // for another worker, or to wait for delayed items
         }
         Ok(key)
     }
@@ -157,13 +157,13 @@ impl<K: Key> Queue<K> {
         self.0.changed.notify_one();
     }
 
-    /// Works on keys as they come, with so many workers, until it is dropped. A panic harms its key alone.
+    /// Processes keys with the given number of workers until dropped. A panic affects only its key.
     pub(crate) async fn work<F, Fut>(&self, workers: usize, work: F)
     where
         F: Fn(K) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Outcome, Status>> + Send + 'static,
     {
-        // Boxed, so that there is one worker for all controllers that have such keys.
+        // Boxed so that controllers with the same key type share one instantiation of the worker.
         self.work_boxed(workers, Arc::new(move |key| Box::pin(work(key)))).await;
     }
 
@@ -190,10 +190,10 @@ impl<K: Key> Queue<K> {
     }
 }
 
-/// What is done about a key.
+/// The function that processes a key.
 type Work<K> = Arc<dyn Fn(K) -> Pin<Box<dyn Future<Output = Result<Outcome, Status>> + Send>> + Send + Sync>;
 
-/// Gives a key back whose worker has ended on the way.
+/// A guard that returns a key to the queue if its worker exits early.
 struct Working<'a, K: Key> {
     queue: &'a Queue<K>,
     key: Option<K>,
@@ -207,7 +207,7 @@ impl<K: Key> Drop for Working<'_, K> {
     }
 }
 
-/// A task that ends when this is dropped.
+/// A task that is aborted on drop.
 struct OneTask<T>(tokio::task::JoinHandle<T>);
 
 impl<T: Send + 'static> OneTask<T> {

@@ -9,41 +9,41 @@ use std::{
 
 use tokio::time::Instant;
 
-/// How long a key that fails again and again waits.
+/// The retry delay for a repeatedly failing key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backoff {
-    /// After the first failure.
+    /// The delay after the first failure.
     pub(crate) base: Duration,
-    /// At most.
+    /// The maximum delay.
     pub(crate) max: Duration,
 }
 
 impl Default for Backoff {
-    /// client-go's.
+    /// Returns client-go's defaults.
     fn default() -> Self {
         Backoff { base: Duration::from_millis(5), max: Duration::from_secs(1000) }
     }
 }
 
 impl Backoff {
-    /// The delay after so many failures before this one.
+    /// Returns the delay for the given number of previous failures.
     fn delay(&self, failures: u32) -> Duration {
         self.base.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(self.max)
     }
 }
 
-/// The keys. There is one entry a key, so it is bounded by the number of objects.
+/// The queue's state. It holds one entry per key, so it is bounded by the number of objects.
 pub(super) struct State<K> {
     backoff: Backoff,
     waiting: VecDeque<K>,
-    /// Since when keys need work: those in `waiting`, and those to be worked on again.
+    /// When each key became dirty. Covers keys in `waiting` and keys to be reprocessed.
     dirty: HashMap<K, Instant>,
-    /// Since when they are worked on.
+    /// When processing of each key started.
     processing: HashMap<K, Instant>,
     later: BinaryHeap<Reverse<(Instant, u64)>>,
-    /// By their number in `later`.
+    /// Delayed keys by their sequence number in `later`.
     numbered: HashMap<u64, K>,
-    /// When keys are to be added, and their number; an earlier time takes the place of a later one.
+    /// Each delayed key's due time and sequence number. An earlier time replaces a later one.
     due: HashMap<K, (Instant, u64)>,
     next_number: u64,
     failures: HashMap<K, u32>,
@@ -64,7 +64,7 @@ impl<K: Clone + Eq + Hash> State<K> {
         }
     }
 
-    /// Adds a key; whether it was not waiting yet. One that is being worked on comes again when that is done.
+    /// Adds a key and returns whether it was not already queued. A key being processed is requeued afterward.
     pub(super) fn add(&mut self, key: K, now: Instant) -> bool {
         if self.dirty.contains_key(&key) {
             return false;
@@ -91,7 +91,7 @@ impl<K: Clone + Eq + Hash> State<K> {
         self.due.insert(key, (at, number));
     }
 
-    /// Adds a key that has failed: later and later.
+    /// Requeues a failed key with increasing backoff.
     pub(super) fn add_failed(&mut self, key: K, now: Instant) {
         let failures = self.failures.entry(key.clone()).or_default();
         let delay = self.backoff.delay(*failures);
@@ -99,12 +99,12 @@ impl<K: Clone + Eq + Hash> State<K> {
         self.add_at(key, now + delay);
     }
 
-    /// The next failure of the key is the first one.
+    /// Resets the key's failure count.
     pub(super) fn forget(&mut self, key: &K) {
         self.failures.remove(key);
     }
 
-    /// Adds what is due; how many those are.
+    /// Adds the keys that are due and returns their count.
     pub(super) fn add_due(&mut self, now: Instant) -> usize {
         let mut added = 0;
         while let Some(Reverse((at, number))) = self.later.peek().copied() {
@@ -121,12 +121,12 @@ impl<K: Clone + Eq + Hash> State<K> {
         added
     }
 
-    /// When something is due next.
+    /// Returns when the next key is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.later.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// The next key, and since when it has waited. It is being worked on until [`State::done`].
+    /// Returns the next key and how long it waited. It is in progress until [`State::done`].
     pub(super) fn take(&mut self, now: Instant) -> Option<(K, Duration)> {
         let key = self.waiting.pop_front()?;
         let since = self.dirty.remove(&key).unwrap_or(now);
@@ -134,7 +134,7 @@ impl<K: Clone + Eq + Hash> State<K> {
         Some((key, now.saturating_duration_since(since)))
     }
 
-    /// A key is no longer worked on; for how long it was.
+    /// Marks a key as processed and returns how long that took.
     pub(super) fn done(&mut self, key: &K, now: Instant) -> Duration {
         let since = self.processing.remove(key).unwrap_or(now);
         if self.dirty.contains_key(key) {
@@ -143,18 +143,18 @@ impl<K: Clone + Eq + Hash> State<K> {
         now.saturating_duration_since(since)
     }
 
-    /// How many wait.
+    /// Returns the number of waiting keys.
     pub(super) fn depth(&self) -> usize {
         self.waiting.len()
     }
 
-    /// For how long keys have been worked on that still are: all together, and the longest.
+    /// Returns the total and longest processing time of the keys in progress.
     pub(super) fn unfinished(&self, now: Instant) -> (Duration, Duration) {
         let times = self.processing.values().map(|since| now.saturating_duration_since(*since));
         times.fold(Default::default(), |(sum, longest), time| (sum + time, longest.max(time)))
     }
 
-    /// Nothing waits, now or later.
+    /// Returns whether no key is queued, delayed or in progress.
     #[cfg(test)]
     pub(super) fn is_idle(&self) -> bool {
         self.dirty.is_empty() && self.due.is_empty() && self.processing.is_empty()

@@ -5,19 +5,19 @@ use apimachinery::{Str, Value, meta::Quantity};
 use super::Item;
 use crate::groups::core::pods::{Amounts, amounts_in, pod_limits, pod_requests};
 
-/// Above this, thousandths do not fit an integer of 64 bits, and whole numbers are compared.
+/// The largest value whose milli-units fit in 64 bits. Larger values are compared in whole units.
 const MAX_MILLI: i64 = i64::MAX / 1000;
 
 /// No further containers are checked after this many violations. Every container can violate every bound.
 const MAX_VIOLATIONS: usize = 10_000;
 
-/// What somebody asks for and may use.
+/// Resource requests and limits.
 struct Asked {
     requests: Amounts,
     limits: Amounts,
 }
 
-/// What is wrong with a pod.
+/// Returns a pod's limit range violations.
 pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<String> {
     let mut found = Vec::new();
     let spec = pod.get("spec").unwrap_or(&Value::Null);
@@ -41,7 +41,7 @@ pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<String> {
     found
 }
 
-/// What is wrong with a claim: only its requests count.
+/// Returns a claim's limit range violations. Only its requests are checked.
 pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<String> {
     let requests = amounts_in(claim.at(&["spec", "resources", "requests"]));
     let asked = Asked { requests, limits: Amounts::new() };
@@ -106,7 +106,7 @@ fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Op
     (given > allowed).then(|| format!("{bound}, but provided ratio is {provided:.6}"))
 }
 
-/// Whether one amount is more than another, in thousandths where those can be held.
+/// Returns whether one quantity exceeds another, comparing milli-units where they fit.
 fn exceeds(more: &Quantity, less: &Quantity) -> bool {
     if more.value() <= MAX_MILLI && less.value() <= MAX_MILLI {
         return more.milli_value() > less.milli_value();

@@ -17,21 +17,21 @@ use registry::{
 use super::{aggregated, parsed::Parsed};
 use crate::groups::core::pods::{Amounts, amounts_in};
 
-/// Tells which amounts come from here.
+/// The annotation that lists the values set by this plugin.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// The most bytes of defaults added to one pod, which is the size of the largest request body. Every container gets every
 /// default, so a small pod could otherwise grow to gigabytes.
 const MAX_DEFAULTS: usize = 3 << 20;
 
-/// The plugin.
+/// The LimitRanger plugin.
 pub(super) struct LimitRanger {
     ranges: Parsed<Vec<Item>>,
 }
 
-/// One of the items of a limit range.
+/// One item of a limit range.
 struct Item {
-    /// `Container`, `Pod` or `PersistentVolumeClaim`; others bind nothing here.
+    /// `Container`, `Pod` or `PersistentVolumeClaim`. Other types are ignored here.
     kind: Str,
     min: Amounts,
     max: Amounts,
@@ -55,7 +55,7 @@ impl Item {
     }
 }
 
-/// What is bounded.
+/// The kind of object being limited.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Bounded {
     Pod,
@@ -67,7 +67,7 @@ impl LimitRanger {
         LimitRanger { ranges: Parsed::new(ranges, Item::all_of) }
     }
 
-    /// The limit ranges that a write has to do with: those of new pods, of pods that are resized, and of claims.
+    /// Returns the limit ranges that apply to a write: a pod create, a pod resize or a claim write.
     async fn ranges(&self, a: &Attributes<'_>) -> Result<Option<(Bounded, Vec<Arc<Vec<Item>>>)>, Status> {
         let (creates, updates) = (a.operation == Operation::Create, a.operation == Operation::Update);
         let bounded = match a.subresource {

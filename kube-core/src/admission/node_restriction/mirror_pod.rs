@@ -7,7 +7,7 @@ use crate::{admission::is_mirror, node_authorizer::references_of};
 
 const MIRROR: &str = "kubernetes.io/config.mirror";
 
-/// Sources of volumes by member. Those with a text are made of an object of the API, and the text says of which.
+/// Volume sources by member name, each with the kind of API object it references, if any.
 const VOLUMES: [(&str, Option<&str>); 29] = [
     ("awsElasticBlockStore", None),
     ("azureDisk", None),
@@ -39,7 +39,7 @@ const VOLUMES: [(&str, Option<&str>); 29] = [
     ("ephemeral", Some("persistentvolumeclaims (via ephemeral volumes)")),
     ("azureFile", Some("secrets (via azureFile volumes)")),
 ];
-/// The same for what a projected volume is made of.
+/// Projected volume sources, in the same format.
 const PROJECTED: [(&str, Option<&str>); 6] = [
     ("configMap", Some("configmaps (via projected volumes)")),
     ("secret", Some("secrets (via projected volumes)")),
@@ -49,7 +49,7 @@ const PROJECTED: [(&str, Option<&str>); 6] = [
     ("downwardAPI", None),
 ];
 
-/// Whether a pod is a mirror pod of the node that names nothing.
+/// Checks that a pod is a mirror pod of this node.
 pub(super) fn check(pod: &Value, node: &str) -> Result<(), String> {
     let why = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
     holds(is_mirror(pod), why)?;
@@ -57,13 +57,13 @@ pub(super) fn check(pod: &Value, node: &str) -> Result<(), String> {
     holds(node_name(pod) == node, why)
 }
 
-/// Whether a pod names no object of the API.
+/// Checks that a pod references no API objects.
 pub(super) fn names_nothing(pod: &Value, node: &str) -> Result<(), String> {
     let found = named(pod).map_err(|why| format!("error checking mirror pod for API references: {why}"))?;
     found.map_or(Ok(()), |what| Err(format!("node {node:?} can not create pods that reference {what}")))
 }
 
-/// What kind of object a pod names, if it does.
+/// Returns the kind of API object that a pod references, if any.
 fn named(pod: &Value) -> Result<Option<&'static str>, String> {
     if !pod.str_at(&["spec", "serviceAccountName"]).unwrap_or_default().is_empty() {
         return Ok(Some("serviceaccounts"));
@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
 
-    /// `expect` is what the pod references, or `=` and the whole refusal.
+    /// `expect` is what the pod references, or `=` followed by the full error.
     fn check_spec(spec: &str, expect: Result<(), &str>) {
         let pod = format!(r#"{{"metadata":{{"annotations":{{"kubernetes.io/config.mirror":"x"}}}},"spec":{spec}}}"#);
         let pod = json::decode(pod.as_bytes()).expect("JSON");

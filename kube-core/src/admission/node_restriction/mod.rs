@@ -31,12 +31,12 @@ use crate::{
 
 const LEASES: &str = "kube-node-lease";
 
-/// The plugin.
+/// The NodeRestriction plugin.
 pub(super) struct NodeRestriction {
     pods: Arc<Lister>,
     nodes: Arc<Lister>,
     accounts: Arc<Lister>,
-    /// Who judges the audiences of tokens; nobody if they do not matter (ServiceAccountNodeAudienceRestriction).
+    /// The token audience checker, or `None` if audiences are unrestricted (ServiceAccountNodeAudienceRestriction).
     audiences: Option<Audiences>,
     features: Features,
 }
@@ -120,7 +120,7 @@ fn holds(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
     if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
-/// The name of what is written.
+/// Returns the name of the object being written.
 fn named<'a>(a: &'a Attributes<'_>, object: &'a Value) -> &'a str {
     if a.operation == Operation::Create { Meta::of(object).name() } else { a.name }
 }
@@ -130,7 +130,7 @@ fn node_name(object: &Value) -> &str {
 }
 
 impl NodeRestriction {
-    /// The pod, if it is on the node.
+    /// Returns the pod if it is bound to the node.
     async fn on_node(
         &self,
         a: &Attributes<'_>,
@@ -164,7 +164,7 @@ impl NodeRestriction {
         }
     }
 
-    /// A mirror pod is owned by its node, and by nobody else.
+    /// Checks that a mirror pod's only owner is its node.
     async fn owner(&self, a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), Status> {
         let owners: Vec<_> = Meta::of(pod).owner_references().collect();
         let can_only = |what: &str| Err(a.forbidden(pod, format!("node {node:?} can only create pods with {what}")));
@@ -217,7 +217,8 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String>
     holds(extended, format!("node {node:?} cannot update extended resource claim status"))
 }
 
-/// `recovers`: nodes also tell what became of the attempt to resize a claim (the gate RecoverVolumeExpansionFailure).
+/// Checks a node's claim status update. With `recovers` (gate RecoverVolumeExpansionFailure), nodes may also report the
+/// resize outcome.
 fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -> Result<(), String> {
     let Some(old) = a.old.filter(|_| a.operation == Operation::Update) else {
         return Err(format!("unexpected operation {:?}", a.operation.name()));

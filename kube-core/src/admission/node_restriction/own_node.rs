@@ -8,7 +8,7 @@ use registry::admission::{Attributes, Operation};
 
 use super::{holds, named};
 
-/// Labels of the project that kubelets may set on their node.
+/// Kubernetes labels that kubelets may set on their node.
 const OWN_LABELS: [&str; 11] = [
     "beta.kubernetes.io/arch",
     "beta.kubernetes.io/instance-type",
@@ -23,7 +23,7 @@ const OWN_LABELS: [&str; 11] = [
     "topology.kubernetes.io/zone",
 ];
 
-/// Whether a node may write this node.
+/// Checks that a node may write this Node object.
 pub(super) fn check(a: &Attributes<'_>, object: &Value, node: &str) -> Result<(), String> {
     let name = named(a, object);
     holds(name == node, format!("node {node:?} is not allowed to modify node {name:?}"))?;
@@ -34,7 +34,7 @@ pub(super) fn check(a: &Attributes<'_>, object: &Value, node: &str) -> Result<()
     }
 }
 
-/// What nodes read is found by what their spec names: naming more would let them read more.
+/// Returns the node's config source. Read access follows the references in a node's spec, so adding one would widen it.
 fn config_source(node: &Value) -> Option<&Value> {
     node.at(&["spec", "configSource"]).filter(|source| !source.is_null())
 }
@@ -48,7 +48,7 @@ fn check_new(new: &Value, node: &str) -> Result<(), String> {
 
 fn check_change(new: &Value, old: &Value, node: &str) -> Result<(), String> {
     let not_allowed = |what: &str| format!("node {node:?} is not allowed to {what}");
-    // Old kubelets drop what they do not know.
+    // Older kubelets drop unknown fields.
     let changed = config_source(new).is_some_and(|new| !config_source(old).is_some_and(|old| new.semantic_eq(old)));
     holds(!changed, not_allowed("update configSource to a new non-nil configSource"))?;
     let same = |path: &[&str]| {
@@ -61,7 +61,7 @@ fn check_change(new: &Value, old: &Value, node: &str) -> Result<(), String> {
     holds(labels.is_empty(), format!("is not allowed to modify labels: {labels}"))
 }
 
-/// The labels that differ and are not the kubelet's to set, as a list.
+/// Lists the changed labels that the kubelet may not set.
 fn forbidden_labels(new: &Value, old: Option<&Value>) -> String {
     let labels = |node: &Value| Meta::of(node).labels().cloned().unwrap_or_default();
     let (new, old) = (labels(new), old.map(labels).unwrap_or_default());
@@ -70,7 +70,7 @@ fn forbidden_labels(new: &Value, old: Option<&Value>) -> String {
     changed.filter(|key| !is_kubelets(key)).collect::<Vec<_>>().join(", ")
 }
 
-/// Whether a kubelet may set the label on its node.
+/// Returns whether a kubelet may set the label on its node.
 fn is_kubelets(label: &str) -> bool {
     let domain = label.split_once('/').map_or("", |(domain, _)| domain);
     let within = |of: &str| domain == of || domain.strip_suffix(of).is_some_and(|rest| rest.ends_with('.'));

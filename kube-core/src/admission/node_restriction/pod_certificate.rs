@@ -12,18 +12,18 @@ use registry::{
 use super::{holds, node_name, refused};
 use crate::admission::{found, is_mirror};
 
-/// What the names in a request are looked up in.
+/// Listers for resolving the names in a request.
 pub(super) struct PodCertificates<'a> {
     pub(super) pods: &'a Lister,
     pub(super) nodes: &'a Lister,
     pub(super) accounts: &'a Lister,
-    /// Whether there are such requests (the gate PodCertificateRequest).
+    /// Whether the PodCertificateRequest gate is enabled.
     pub(super) enabled: bool,
 }
 
 impl PodCertificates<'_> {
-    /// Whether the node may make the request. What may be so only because something is not known here yet is no refusal, so
-    /// that the kubelet tries again.
+    /// Checks that the node may create the request. Failures that may be due to a stale cache are not reported as
+    /// Forbidden, so that the kubelet retries.
     pub(super) async fn check(&self, a: &Attributes<'_>, request: &Value, node: &str) -> Result<(), Status> {
         let refuse = |why: String| Err(a.forbidden(request, why));
         if !self.enabled {

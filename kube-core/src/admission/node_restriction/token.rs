@@ -17,10 +17,10 @@ use registry::{
 use super::{holds, node_name, refused};
 use crate::admission::{aggregated, found};
 
-/// What kubelets need to be allowed to get a token for an audience that no volume names.
+/// The verb that authorizes a kubelet to request a token for an audience that no volume names.
 const VERB: &str = "request-serviceaccounts-token-audience";
 
-/// Drivers that serve volumes which were once served in the tree, by the member of the volume's source.
+/// The CSI drivers that replaced in-tree plugins, by volume source member.
 const MIGRATED: [(&str, &str); 7] = [
     ("awsElasticBlockStore", "ebs.csi.aws.com"),
     ("azureDisk", "disk.csi.azure.com"),
@@ -31,7 +31,7 @@ const MIGRATED: [(&str, &str); 7] = [
     ("vsphereVolume", "csi.vsphere.vmware.com"),
 ];
 
-/// Who judges the audiences of tokens.
+/// The checker for token audiences.
 pub(super) struct Audiences {
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) claims: Arc<Lister>,
@@ -39,7 +39,7 @@ pub(super) struct Audiences {
     pub(super) drivers: Arc<Lister>,
 }
 
-/// Whether the node may have the token.
+/// Checks that the node may request the token.
 pub(super) async fn check(
     a: &Attributes<'_>,
     request: &Value,
@@ -97,7 +97,7 @@ impl Audiences {
         ))
     }
 
-    /// Whether a volume of the pod gets a token for the audience: as a file, or by way of its driver.
+    /// Returns whether a pod volume requests a token for the audience, as a file or through its driver.
     async fn is_named(&self, pod: &Value, audience: &str) -> Result<bool, String> {
         let mut faults = Vec::new();
         for volume in pod.at(&["spec", "volumes"]).and_then(Value::as_array).unwrap_or_default() {
@@ -121,7 +121,7 @@ impl Audiences {
         if faults.is_empty() { Ok(false) } else { Err(aggregated(faults)) }
     }
 
-    /// The driver that serves a volume.
+    /// Returns the driver that serves a volume.
     async fn driver(&self, pod: &Value, volume: &Value) -> Result<Option<String>, Status> {
         let namespace = Meta::of(pod).namespace();
         if volume.at(&["ephemeral", "volumeClaimTemplate"]).is_some_and(|template| !template.is_null()) {
@@ -147,7 +147,7 @@ fn in_projection(volume: &Value, audience: &str) -> bool {
     tokens.any(|token| token.str_at(&["audience"]).unwrap_or_default() == audience)
 }
 
-/// The driver that a volume's source, a pod's or a persistent volume's, names itself or was taken over by.
+/// Returns the CSI driver that a pod's or persistent volume's source names or was migrated to.
 fn driver_of(source: &Value) -> Option<&str> {
     let has = |member: &str| source.get(member).is_some_and(|source| !source.is_null());
     if has("csi") {

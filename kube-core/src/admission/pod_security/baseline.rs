@@ -22,7 +22,7 @@ const CAPABILITIES: [&str; 13] = [
     "SYS_CHROOT",
 ];
 
-/// Sysctls that are safe, the oldest first.
+/// Safe sysctls, oldest first.
 const SYSCTLS: [&str; 12] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
@@ -38,7 +38,7 @@ const SYSCTLS: [&str; 12] = [
     "net.ipv4.tcp_wmem",
 ];
 
-/// Types of processes that SELinux confines, the oldest first.
+/// Confined SELinux process types, oldest first.
 const SE_LINUX_TYPES: [&str; 5] = ["", "container_t", "container_init_t", "container_kvm_t", "container_engine_t"];
 
 const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
@@ -49,7 +49,7 @@ fn found(reason: &'static str, detail: String) -> Option<Finding> {
     Some(Finding { reason, detail })
 }
 
-/// A member of the security context of a pod's spec or of a container.
+/// Returns a member of a pod spec's or container's security context.
 pub(super) fn context<'a>(holder: &'a Value, path: &[&str]) -> Option<&'a Value> {
     holder.get("securityContext")?.at(path).filter(|value| !value.is_null())
 }
@@ -58,7 +58,7 @@ pub(super) fn texts<'a>(holder: &'a Value, path: &[&str]) -> impl Iterator<Item 
     context(holder, path).and_then(Value::as_array).unwrap_or_default().iter().filter_map(Value::as_str)
 }
 
-/// Whether a profile of seccomp or AppArmor confines.
+/// Returns whether a seccomp or AppArmor profile is confining.
 pub(super) fn confines(profile: &Value) -> bool {
     matches!(profile.str_at(&["type"]), Some("RuntimeDefault" | "Localhost"))
 }
@@ -67,7 +67,7 @@ fn type_of(profile: &Value) -> &str {
     profile.str_at(&["type"]).unwrap_or_default()
 }
 
-/// Who sets a profile that does not confine, and to what.
+/// Returns whether the pod sets a non-confining profile, which containers do, and the values used.
 pub(super) fn loose<'a>(pod: &Pod<'a>, profile: &str) -> (bool, Vec<&'a str>, BTreeSet<&'a str>) {
     let is_loose = |holder: &Value| context(holder, &[profile]).is_some_and(|profile| !confines(profile));
     let holders = std::iter::once(pod.spec).chain(pod.containers.iter().copied());
@@ -102,7 +102,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Finding> {
     adds_beyond(pod, &CAPABILITIES).and_then(|detail| found("non-default capabilities", detail))
 }
 
-/// What is said of containers that add other capabilities than these.
+/// Returns the message for containers that add capabilities outside `allowed`.
 pub(super) fn adds_beyond(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
     let beyond = |name: &&str| !allowed.contains(name);
     let named = pod.named(|container| texts(container, &["capabilities", "add"]).any(|name| beyond(&name)));
@@ -149,7 +149,7 @@ pub(super) fn host_ports(pod: &Pod<'_>) -> Option<Finding> {
     found("hostPort", format!("{} {uses} {what} {}", containers(&named), used.join(", ")))
 }
 
-/// Probes and hooks that ask somebody else than the pod.
+/// Finds probes and hooks that target a host other than the pod.
 pub(super) fn probe_hosts(pod: &Pod<'_>) -> Option<Finding> {
     const PLACES: [&[&str]; 5] = [
         &["livenessProbe"],
@@ -235,7 +235,7 @@ fn se_linux_of(pod: &Pod<'_>, allowed: &[&str]) -> Option<Finding> {
     found("seLinuxOptions", format!("{set_by} set forbidden securityContext.seLinuxOptions: {}", said.join("; ")))
 }
 
-/// Before 1.19 profiles of seccomp stand in annotations.
+/// Checks the annotations that held seccomp profiles before 1.19.
 pub(super) fn seccomp_annotations(pod: &Pod<'_>) -> Option<Finding> {
     let allowed =
         |value: &str| value == "runtime/default" || value == "docker/default" || value.starts_with("localhost/");
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(found.as_ref().map(|f| (f.reason, f.detail.as_str())), expect);
     }
 
-    /// A pod of two containers with these security contexts, the pod's own first.
+    /// Builds a two-container pod with these security contexts, the pod-level one first.
     fn pod(own: &str, first: &str, second: &str) -> String {
         format!(
             r#"{{"spec":{{"securityContext":{own},"containers":[{{"name":"a","securityContext":{first}}},

@@ -8,16 +8,16 @@ use super::{
     restricted as r,
 };
 
-/// A pod or a template of one, as checks see it.
+/// The view of a pod or pod template used by checks.
 pub(super) struct Pod<'a> {
     annotations: Option<&'a Map>,
     pub(super) spec: &'a Value,
-    /// All containers: those that initialise first, then the pod's own, then those that came later.
+    /// All containers, in the order init, regular, ephemeral.
     pub(super) containers: Vec<&'a Value>,
 }
 
 impl<'a> Pod<'a> {
-    /// A pod, or a pod template: an object with metadata and a spec.
+    /// Wraps a pod or pod template: any object with metadata and a spec.
     pub(super) fn of(pod: &'a Value) -> Self {
         let spec = pod.get("spec").unwrap_or(&Value::Null);
         let list = |name: &str| spec.get(name).and_then(Value::as_array).unwrap_or_default();
@@ -34,12 +34,12 @@ impl<'a> Pod<'a> {
         self.annotations?.get(key)?.as_str()
     }
 
-    /// The names of the containers of which this holds.
+    /// Returns the names of the containers that match the predicate.
     pub(super) fn named(&self, holds: impl Fn(&Value) -> bool) -> Vec<&'a str> {
         self.containers.iter().filter(|c| holds(c)).map(|c| c.str_at(&["name"]).unwrap_or_default()).collect()
     }
 
-    /// Whether root in the pod is nobody outside of it.
+    /// Returns whether the pod has its own user namespace, so its root is unprivileged on the host.
     pub(super) fn has_own_users(&self) -> bool {
         self.spec.get("hostUsers").and_then(Value::as_bool) == Some(false)
     }
@@ -49,23 +49,23 @@ impl<'a> Pod<'a> {
     }
 }
 
-/// What a check has against a pod.
+/// A violation found by a check.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) reason: &'static str,
     pub(super) detail: String,
 }
 
-/// What a check does; none if it has nothing against the pod.
+/// A check function, which returns `None` if the pod passes.
 pub(super) type CheckPod = fn(&Pod<'_>) -> Option<Finding>;
 
-/// One check, as it is from some version on.
+/// A versioned check.
 struct Check {
     name: &'static str,
     level: Level,
-    /// What it does from which minor version on, the oldest first.
+    /// The implementations with the minor version from which each applies, oldest first.
     versions: &'static [(u32, CheckPod)],
-    /// The weaker check that need not look where this one does.
+    /// The weaker check that this one supersedes.
     replaces: &'static str,
 }
 
@@ -77,7 +77,7 @@ const fn restricted(name: &'static str, versions: &'static [(u32, CheckPod)], re
     Check { name, level: Level::Restricted, versions, replaces }
 }
 
-/// Every check of v1.36, in the order in which findings are told.
+/// Every check of v1.36, in reporting order.
 const CHECKS: [Check; 19] = [
     baseline("appArmorProfile", &[(0, b::app_armor)]),
     baseline("capabilities_baseline", &[(0, b::capabilities)]),
@@ -101,14 +101,14 @@ const CHECKS: [Check; 19] = [
 ];
 
 impl Check {
-    /// What the check does in a version; none if it is not made there.
+    /// Returns the implementation for a version, or `None` if the check does not apply to it.
     fn at(&self, version: Version) -> Option<CheckPod> {
         let from = |(minor, _): &&(u32, CheckPod)| Version::Minor(*minor) <= version;
         self.versions.iter().rev().find(from).map(|(_, check)| *check)
     }
 }
 
-/// What is wrong with a pod where this is asked of it.
+/// Returns a pod's violations of the given level and version.
 pub(super) fn findings(demand: Demand, pod: &Pod<'_>) -> Vec<Finding> {
     if demand.level == Level::Privileged {
         return Vec::new();
@@ -119,7 +119,7 @@ pub(super) fn findings(demand: Demand, pod: &Pod<'_>) -> Vec<Finding> {
     checks.filter_map(|check| check.at(demand.version)?(pod)).collect()
 }
 
-/// The findings with what they are about.
+/// Formats the findings with their details.
 pub(super) fn told(findings: &[Finding]) -> String {
     let told = |finding: &Finding| match finding.detail.as_str() {
         "" => finding.reason.to_owned(),
@@ -128,17 +128,17 @@ pub(super) fn told(findings: &[Finding]) -> String {
     findings.iter().map(told).collect::<Vec<_>>().join(", ")
 }
 
-/// The findings in short.
+/// Formats the findings without details.
 pub(super) fn reasons(findings: &[Finding]) -> String {
     findings.iter().map(|finding| finding.reason).collect::<Vec<_>>().join(", ")
 }
 
-/// `container "a"`, `containers "a", "b"`.
+/// Formats names as `container "a"` or `containers "a", "b"`.
 pub(super) fn containers<S: AsRef<str>>(names: &[S]) -> String {
     format!("{} {}", plural(names.len(), "container", "containers"), quoted(names))
 }
 
-/// `"a", "b"`
+/// Formats strings as `"a", "b"`.
 pub(super) fn quoted<S: AsRef<str>>(texts: &[S]) -> String {
     texts.iter().map(|text| format!("\"{}\"", text.as_ref())).collect::<Vec<_>>().join(", ")
 }
@@ -147,7 +147,7 @@ pub(super) fn plural<'a>(count: usize, one: &'a str, many: &'a str) -> &'a str {
     if count == 1 { one } else { many }
 }
 
-/// Those who set something: the pod, some containers.
+/// Describes where a field is set: on the pod, on containers, or both.
 pub(super) fn setters(pod: bool, names: &[&str]) -> Option<String> {
     match (pod, names.is_empty()) {
         (false, true) => None,
@@ -179,7 +179,7 @@ mod tests {
         let adds = r#"{"spec":{"containers":[{"name":"c","securityContext":{"capabilities":{"add":["SYS_TIME"]}}}]}}"#;
         let found = r#"non-default capabilities (container "c" must not include "SYS_TIME" in securityContext.capabilities.add)"#;
         check(Level::Baseline, Version::Minor(0), adds, found);
-        // Before 1.22 there is no stricter one.
+        // There is no stricter check before 1.22.
         check(
             Level::Restricted,
             Version::Minor(7),

@@ -30,14 +30,14 @@ use storage::cache::Object;
 
 use super::parsed::Parsed;
 
-/// How many pods of a namespace are looked at when its policy changes, and for how long (upstream: the same).
+/// The pod count and time limits for checking a namespace when its policy changes (same as upstream).
 const MAX_PODS: usize = 3000;
 const MAX_LOOK: Duration = Duration::from_secs(1);
 
-/// Subresources of pods that cannot change what a pod may do.
+/// Pod subresources that cannot change a pod's privileges.
 const HARMLESS: [&str; 8] = ["attach", "binding", "eviction", "exec", "log", "portforward", "proxy", "status"];
 
-/// Where controllers keep the template of their pods.
+/// The pod template path of each workload resource.
 const TEMPLATES: [(&str, &str, &[&str]); 8] = [
     ("", "podtemplates", &["template"]),
     ("", "replicationcontrollers", &["spec", "template"]),
@@ -49,7 +49,7 @@ const TEMPLATES: [(&str, &str, &[&str]); 8] = [
     ("batch", "jobs", &["spec", "template"]),
 ];
 
-/// The plugin.
+/// The PodSecurity plugin.
 pub(super) struct PodSecurity {
     namespaces: Parsed<Labels>,
     pods: Arc<Lister>,
@@ -122,7 +122,7 @@ impl PodSecurity {
         Ok(())
     }
 
-    /// What makes pods is never refused: its authors are warned.
+    /// Checks a pod template. Violations produce warnings, never a rejection.
     async fn check_template(
         &self,
         a: &Attributes<'_>,
@@ -154,7 +154,7 @@ impl PodSecurity {
         Ok(())
     }
 
-    /// Whether the namespace or the user is left alone.
+    /// Returns whether the namespace or user is exempt.
     fn spares(&self, a: &Attributes<'_>) -> bool {
         let why = if self.settings.spares_namespace(a.namespace) {
             "namespace"
@@ -202,7 +202,7 @@ impl PodSecurity {
         Ok(())
     }
 
-    /// What is wrong with the pods that a namespace has already.
+    /// Returns the violations of a namespace's existing pods.
     async fn look_at_pods(&self, namespace: &str, demand: Demand) -> Result<Vec<String>, Status> {
         let deadline = Instant::now() + MAX_LOOK;
         self.pods.ready().await?;
@@ -210,7 +210,7 @@ impl PodSecurity {
         let entries = snapshot.range(&self.pods.namespace_prefix(namespace), None);
         let pods = most_telling(entries.filter_map(|entry| entry.object().cloned()));
         let mut looked_at = 0;
-        // By their findings: the first of the pods that have them, and how many have.
+        // Maps each set of findings to the first affected pod and the pod count.
         let mut found: BTreeMap<String, (Str, usize)> = BTreeMap::new();
         for object in pods.iter().take(MAX_PODS) {
             looked_at += 1;
@@ -257,7 +257,7 @@ impl PodSecurity {
     }
 }
 
-/// What those who read the audit log are told: by which policy a pod was judged, why it was not, and what is wrong with it.
+/// Audit annotation keys for the enforced policy, the exemption reason and the violations.
 const ENFORCED: &str = "enforce-policy";
 const EXEMPT: &str = "exempt";
 const VIOLATIONS: &str = "audit-violations";
@@ -290,7 +290,7 @@ fn violations(demand: Demand, pod: &Pod<'_>) -> Option<String> {
     (!found.is_empty()).then(|| format!("would violate PodSecurity {demand:?}: {}", told(&found)))
 }
 
-/// What the author of a namespace hears whose labels count for nothing.
+/// Returns the warning for a namespace whose labels are ignored.
 fn ignored(name: &str, policy: &Policy, labels: &Labels, defaults: &Policy) -> Option<String> {
     let demands = [policy.enforce, policy.audit, policy.warn];
     if demands.iter().all(|demand| demand.level == Level::Privileged) || policy == defaults {
@@ -304,7 +304,7 @@ fn ignored(name: &str, policy: &Policy, labels: &Labels, defaults: &Policy) -> O
     Some(format!("namespace {name:?} is exempt from Pod Security, and the policy ({said}) will be ignored"))
 }
 
-/// One pod of each controller first, and those that nobody controls: the others are like them.
+/// Moves one pod per controller and all standalone pods to the front, since the rest resemble them.
 fn most_telling(pods: impl Iterator<Item = Arc<Object>>) -> Vec<Arc<Object>> {
     let mut controllers = HashSet::new();
     let (mut first, others): (Vec<_>, Vec<_>) = pods.partition(|pod| match controller(pod) {
@@ -315,7 +315,7 @@ fn most_telling(pods: impl Iterator<Item = Arc<Object>>) -> Vec<Arc<Object>> {
     first
 }
 
-/// The uid of a pod's controller.
+/// Returns the UID of a pod's controller.
 fn controller(pod: &Object) -> Option<String> {
     let owners = json::decode(scan::field(pod.bytes(), &["metadata", "ownerReferences"])?).ok()?;
     let owners = owners.as_array()?.iter();

@@ -10,15 +10,15 @@ use apimachinery::{
 
 use crate::admission::{PluginConfigError, expect_kind};
 
-/// How strict a policy is.
+/// The strictness of a policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
-    /// Everything goes.
+    /// No restrictions.
     #[default]
     Privileged,
-    /// Known ways to become more than a pod are shut.
+    /// Blocks known ways to escalate privileges.
     Baseline,
-    /// What hardened pods do without is shut, too.
+    /// Also blocks what hardened pods do not need.
     Restricted,
 }
 
@@ -31,12 +31,12 @@ impl Level {
     }
 }
 
-/// The version of Kubernetes whose checks count; the greatest is the latest.
+/// The Kubernetes version whose checks apply. The latest sorts highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Version {
-    /// That of 1.x.
+    /// Version 1.x.
     Minor(u32),
-    /// All that are known.
+    /// All known checks.
     Latest,
 }
 
@@ -53,7 +53,7 @@ impl Version {
     }
 }
 
-/// What is asked of pods in one of the modes.
+/// The level and version required in one mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Demand {
     pub(super) level: Level,
@@ -76,7 +76,7 @@ impl fmt::Display for Demand {
     }
 }
 
-/// What is asked of pods: what is refused, what is noted, what is warned of.
+/// The requirements for the enforce, audit and warn modes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Policy {
     pub(super) enforce: Demand,
@@ -88,7 +88,7 @@ pub(super) struct Policy {
 pub(super) const MODES: [&str; 3] = ["enforce", "audit", "warn"];
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
-/// The labels of a namespace that are about its pods.
+/// A namespace's pod security labels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Labels {
     /// Level and version, by mode.
@@ -102,13 +102,13 @@ impl Labels {
         Labels { set: MODES.map(|mode| [label(format!("{PREFIX}{mode}")), label(format!("{PREFIX}{mode}-version"))]) }
     }
 
-    /// Whether a label of this mode is set.
+    /// Returns whether any label is set for this mode.
     pub(super) fn names(&self, mode: usize) -> bool {
         self.set[mode].iter().any(Option::is_some)
     }
 
-    /// The policy, where a label is not set that of `defaults`, and what is wrong with the labels: of a level that nobody
-    /// knows the strictest is enforced, and nothing is warned of.
+    /// Returns the policy, using `defaults` for unset labels, and any label errors. An unknown level is the strictest
+    /// for enforcement and disables warnings.
     pub(super) fn policy(&self, defaults: &Policy) -> (Policy, Vec<FieldError>) {
         let mut errors = Vec::new();
         let mut policy = *defaults;
@@ -128,7 +128,7 @@ impl Labels {
                 });
             }
         }
-        // Authors of what makes pods are warned of what will be refused.
+        // Warn workload authors about pods that will be rejected.
         let [[enforce, _], _, [warn, warn_version]] = &self.set;
         let enforces = enforce.as_deref().and_then(Level::parse).is_some_and(|level| level > policy.warn.level);
         if enforces && warn.is_none() {
@@ -162,7 +162,7 @@ impl PodSecuritySettings {
     /// Reads a `PodSecurityConfiguration`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The configuration is invalid.
     pub fn read(config: &Value) -> Result<Self, PluginConfigError> {
         const KIND: &str = "PodSecurityConfiguration";
         let known = [
@@ -204,7 +204,7 @@ impl PodSecuritySettings {
         self.namespaces.iter().any(|namespace| namespace == name)
     }
 
-    /// Whether pods with this spec are left alone, for what runs them.
+    /// Returns whether the spec's runtime class is exempt.
     pub(super) fn spares_class(&self, spec: &Value) -> bool {
         spec.str_at(&["runtimeClassName"]).is_some_and(|name| self.runtime_classes.iter().any(|class| class == name))
     }

@@ -9,7 +9,7 @@ use super::{
     checks::{Finding, Pod, containers, plural, quoted, setters},
 };
 
-/// Volumes that hold what the pod or its namespace owns.
+/// Volume types whose data belongs to the pod or its namespace.
 const VOLUMES: [&str; 9] = [
     "configMap",
     "csi",
@@ -22,7 +22,7 @@ const VOLUMES: [&str; 9] = [
     "secret",
 ];
 
-/// The others.
+/// All other volume types.
 const OTHER_VOLUMES: [&str; 21] = [
     "hostPath",
     "gcePersistentDisk",

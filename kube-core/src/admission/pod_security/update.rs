@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use apimachinery::{Value, meta::Meta};
 
-/// Whether the update adds or removes containers, or changes the image or the old seccomp annotation of one.
+/// Returns whether the update adds or removes containers, or changes a container's image or legacy seccomp annotation.
 pub(super) fn matters(new: &Value, old: &Value) -> bool {
     let list = |pod: &'_ Value, name: &str| -> Vec<Value> {
         pod.at(&["spec", name]).and_then(Value::as_array).unwrap_or_default().to_vec()

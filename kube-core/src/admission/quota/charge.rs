@@ -11,7 +11,7 @@ use registry::admission::{Attributes, Operation};
 use super::{LimitedResource, Quota, evaluator::Evaluator, scopes::Scope};
 use crate::groups::core::pods::{Amounts, add};
 
-/// What may be used only under a quota that covers it.
+/// A resource that may only be consumed under a covering quota.
 pub(super) struct Limited {
     resource: GroupResource,
     contains: Vec<Str>,
@@ -28,13 +28,13 @@ impl Limited {
     }
 }
 
-/// A write that asks for its share. It holds all that is needed to decide, whatever becomes of the request.
+/// A write's request for quota. It owns all data needed for the decision, so it can outlive the API request.
 pub(super) struct Ask {
     evaluator: Evaluator,
     resource: GroupResource,
     name: Str,
     object: Value,
-    /// What was there before, if this is an update.
+    /// The old object, for an update.
     old: Option<Value>,
     pub(super) dry_run: bool,
 }
@@ -55,10 +55,11 @@ impl Ask {
         Status::forbidden(&self.resource, &self.name, why)
     }
 
-    /// What the write would change: for each quota that it changes, its place in `quotas` and its usage from then on.
+    /// Returns the index in `quotas` and the new usage of each quota that the write would change.
     ///
     /// # Errors
-    /// What the client hears if a quota does not suffice, is not counted yet, or wants amounts that are not named.
+    /// Returns the status for the client if a quota is exceeded, has no computed usage yet, or requires
+    /// quantities that are not specified.
     pub(super) fn charge(&self, quotas: &[Quota], limited: &[Limited]) -> Result<Vec<(usize, Amounts)>, Status> {
         let matching = self.matching(quotas)?;
         let usage = self.evaluator.usage(&self.object);
@@ -91,7 +92,7 @@ impl Ask {
         Ok(changes)
     }
 
-    /// The quotas that bound something that the object uses, by their places.
+    /// Returns the indexes of the quotas that limit something the object uses.
     fn matching(&self, quotas: &[Quota]) -> Result<Vec<usize>, Status> {
         let mut matching = Vec::new();
         for (at, quota) in quotas.iter().enumerate() {
@@ -112,7 +113,7 @@ impl Ask {
         Ok(matching)
     }
 
-    /// Refuses what is limited and not covered by a quota.
+    /// Rejects use of limited resources that no quota covers.
     fn check_limited(
         &self,
         quotas: &[Quota],

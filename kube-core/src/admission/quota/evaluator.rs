@@ -14,14 +14,14 @@ use registry::{
 use super::{extended_resources::ExtendedResources, pods, scopes, scopes::Scope};
 use crate::groups::core::pods::Amounts;
 
-/// More devices than a claim can ever get.
+/// An upper bound on the number of devices per claim.
 const MAX_DEVICES: i64 = 32;
-/// Entries for devices of a class end so.
+/// The suffix of quota entries for a device class.
 pub(super) const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
-/// Entries for the storage of a class have this between the class and the resource.
+/// The separator between class and resource in storage class quota entries.
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 
-/// What is never counted: it is not stored, or there is too much of it.
+/// Resources that are never counted, because they are not stored or are too numerous.
 const IGNORED: [(&str, &str); 8] = [
     ("", "bindings"),
     ("", "componentstatuses"),
@@ -33,32 +33,32 @@ const IGNORED: [(&str, &str); 8] = [
     ("authorization.k8s.io", "subjectaccessreviews"),
 ];
 
-/// Resources that quotas have an older name for.
+/// Resources with a legacy quota name.
 const ALIASES: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
 
-/// Counts the objects of a resource.
+/// The quota usage calculator for a resource.
 #[derive(Clone, Debug)]
 pub(super) enum Evaluator {
     Pods {
-        /// What their nodes have given them counts, too: they may be resized (the gate InPlacePodVerticalScaling).
+        /// Whether node-allocated resources also count, since pods can be resized (gate InPlacePodVerticalScaling).
         resizes: bool,
     },
     Services,
-    /// Claims to storage.
+    /// Persistent volume claims.
     Claims {
-        /// What they have been given counts, too, as long as they shrink back (the gate RecoverVolumeExpansionFailure).
+        /// Whether allocated storage also counts while a claim shrinks back (gate RecoverVolumeExpansionFailure).
         recovers: bool,
-        /// Their classes of attributes are scopes (the gate VolumeAttributesClass).
+        /// Whether volume attributes classes act as scopes (gate VolumeAttributesClass).
         by_class: bool,
     },
-    /// Claims to devices, which may count as extended resources too.
+    /// Resource claims, whose devices may also count as extended resources.
     DeviceClaims(Option<Arc<ExtendedResources>>),
-    /// Any other objects, by these names.
+    /// Any other objects, counted under these names.
     Objects(Vec<Str>),
 }
 
 impl Evaluator {
-    /// Who counts what is written; none if nothing is to be counted.
+    /// Returns the evaluator for a write, or `None` if it is not counted.
     pub(super) fn of(a: &Attributes<'_>, features: &Features) -> Option<Evaluator> {
         let (group, plural) = (a.row.group.as_str(), a.row.plural.as_str());
         if IGNORED.contains(&(group, plural)) {
@@ -82,7 +82,7 @@ impl Evaluator {
         }
     }
 
-    /// Who counts the objects of a resource that are there.
+    /// Returns the evaluator for a resource's existing objects.
     pub(super) fn of_resource(group: &str, plural: &str, features: &Features) -> Option<Evaluator> {
         match (group, plural) {
             known if IGNORED.contains(&known) => None,
@@ -111,7 +111,7 @@ impl Evaluator {
         Evaluator::Objects(names)
     }
 
-    /// Whether a quota's entry is one that this counts.
+    /// Returns whether this evaluator counts a quota entry.
     pub(super) fn counts(&self, name: &str) -> bool {
         match self {
             Evaluator::Pods { .. } => pods::counts(name),
@@ -133,7 +133,7 @@ impl Evaluator {
         }
     }
 
-    /// Whether an object is in a quota's scope.
+    /// Returns whether an object is in a quota's scope.
     pub(super) fn in_scope(&self, scope: &Scope, object: &Value) -> bool {
         match self {
             Evaluator::Pods { .. } => scope.holds_pod(object),
@@ -142,7 +142,7 @@ impl Evaluator {
         }
     }
 
-    /// Refuses an object that does not say what it needs of what a quota bounds.
+    /// Rejects an object that does not specify a resource that a quota limits.
     pub(super) fn check_named(&self, bounded: &BTreeSet<&Str>, object: &Value) -> Result<(), String> {
         match self {
             Evaluator::Pods { .. } => pods::check_named(bounded, object),
@@ -150,7 +150,7 @@ impl Evaluator {
         }
     }
 
-    /// What an object uses.
+    /// Returns an object's usage.
     pub(super) fn usage(&self, object: &Value) -> Amounts {
         match self {
             Evaluator::Pods { resizes } => {
@@ -176,7 +176,7 @@ impl Evaluator {
     }
 }
 
-/// Whether claims to devices are counted by what they claim.
+/// Returns whether resource claims are counted by their requested devices.
 fn counts_devices(features: &Features) -> bool {
     features.is_on("DynamicResourceAllocation")
 }
@@ -193,7 +193,7 @@ fn number(value: i64) -> Quantity {
     Quantity::new(value, Format::DecimalSI)
 }
 
-/// A service, its load balancer, and the node ports that it has or will be given.
+/// Returns a service's usage: the object, its load balancer, and its current or future node ports.
 fn service(service: &Value) -> Amounts {
     let ports = service.at(&["spec", "ports"]).and_then(Value::as_array).unwrap_or_default();
     let kind = service.str_at(&["spec", "type"]).unwrap_or_default();
@@ -212,7 +212,8 @@ fn service(service: &Value) -> Amounts {
     ])
 }
 
-/// A claim to storage, in all and of its class. `recovers`: while it shrinks back what it was given counts.
+/// Returns a volume claim's total and per-class usage. With `recovers`, allocated storage counts while the claim
+/// shrinks back.
 fn claim(claim: &Value, recovers: bool) -> Amounts {
     let annotated = claim.str_at(&["metadata", "annotations", "volume.beta.kubernetes.io/storage-class"]);
     let class = annotated.or_else(|| claim.str_at(&["spec", "storageClassName"])).unwrap_or_default();
@@ -225,7 +226,7 @@ fn claim(claim: &Value, recovers: bool) -> Amounts {
     }
     let amount = |place: &[&str]| claim.at(place).and_then(|amount| Quantity::from_value(amount).ok());
     if let Some(mut storage) = amount(&["spec", "resources", "requests", "storage"]) {
-        // What is given may be more than what is asked for.
+        // The allocation may exceed the request.
         let given = || amount(&["status", "allocatedResources", "storage"]);
         if let Some(given) = recovers.then(given).flatten().filter(|given| *given > storage) {
             storage = given;
@@ -242,7 +243,7 @@ fn claim(claim: &Value, recovers: bool) -> Amounts {
     usage
 }
 
-/// A claim to devices: of each class the most that it can get.
+/// Returns a resource claim's usage: the most devices it can get per class.
 fn device_claim(claim: &Value) -> Amounts {
     let mut usage = Amounts::from([(Str::new_static("count/resourceclaims.resource.k8s.io"), one())]);
     let mut charge = |class: &str, devices: Quantity| {

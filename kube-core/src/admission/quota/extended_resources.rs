@@ -17,20 +17,21 @@ use super::{
 use crate::groups::core::pods::Amounts;
 
 const GROUP: &str = "resource.k8s.io";
-/// Marks a claim that the scheduler made for the extended resources of a pod.
+/// The annotation on a claim that the scheduler created for a pod's extended resources.
 const MARK: [&str; 3] = ["metadata", "annotations", "resource.kubernetes.io/extended-resource-claim"];
 
-/// What is needed to count the claims of one namespace as extended resources.
+/// The data needed to count one namespace's claims as extended resources.
 #[derive(Debug)]
 pub(super) struct ExtendedResources {
-    /// The quota entries that the devices of each class count towards.
+    /// The quota entries that each class's devices count toward.
     entries: BTreeMap<Str, Vec<Str>>,
-    /// By the name of a claim: what its pod has already been charged.
+    /// The usage already charged to each claim's pod, by claim name.
     prepaid: BTreeMap<Str, Amounts>,
 }
 
 impl ExtendedResources {
-    /// Reads them for a claim that is being written, or else for all stored claims. `None` without the feature.
+    /// Loads the data for the claim being written, or else for all stored claims. Returns `None` if the feature is
+    /// disabled.
     pub(super) async fn read(
         listers: &Listers,
         features: &Features,
@@ -63,7 +64,7 @@ impl ExtendedResources {
             let Some((pod_name, uid)) = owner(claim) else { continue };
             let Some(pod) = pods.find(namespace, pod_name).await? else { continue };
             let pod = pods.decode(pod.bytes())?;
-            // A pod pays for one claim only: the one that its status names, and until then its oldest.
+            // A pod covers only one claim: the one in its status or, until that is set, its oldest.
             let named = pod.str_at(&["status", "extendedResourceClaimStatus", "resourceClaimName"]);
             let paid = named.or(oldest.get(uid).copied());
             if pod.str_at(&["metadata", "uid"]) == Some(uid) && paid == Some(name(claim)) {
@@ -73,12 +74,12 @@ impl ExtendedResources {
         Ok(Some(Arc::new(found)))
     }
 
-    /// Whether a quota's entry is about the devices of some class.
+    /// Returns whether a quota entry counts the devices of any class.
     pub(super) fn counts(&self, entry: &str) -> bool {
         self.entries.values().flatten().any(|known| known.as_str() == entry)
     }
 
-    /// The extended resources that a claim uses, given its usage by device class.
+    /// Returns a claim's extended resource usage, given its usage by device class.
     pub(super) fn usage(&self, claim: &Value, by_class: &Amounts) -> Amounts {
         let mut usage = Amounts::new();
         for (entry, devices) in by_class {
@@ -97,7 +98,7 @@ impl ExtendedResources {
     }
 }
 
-/// The cached objects of a namespace that have a field, ordered by name.
+/// Returns a namespace's cached objects that have the field, ordered by name.
 fn cached(lister: &Lister, namespace: &str, field: &[&str]) -> Result<Vec<Value>, Status> {
     let (snapshot, _) = lister.cache().peek_all();
     let prefix = lister.namespace_prefix(namespace);
@@ -116,14 +117,14 @@ fn implicit_entry(class: &str) -> Str {
     format!("requests.{CLASS_RESOURCE}{class}").into()
 }
 
-/// The name of a device class, and its quota entries.
+/// Returns a device class's name and quota entries.
 fn entries_of(class: &Value) -> (Str, Vec<Str>) {
     let mut entries = vec![implicit_entry(name(class))];
     entries.extend(class.str_at(&["spec", "extendedResourceName"]).map(|name| Str::from(format!("requests.{name}"))));
     (name(class).into(), entries)
 }
 
-/// The name and UID of the pod for whose extended resources a claim was made.
+/// Returns the name and UID of the pod that owns an extended resource claim.
 fn owner(claim: &Value) -> Option<(&str, &str)> {
     let references = claim.at(&["metadata", "ownerReferences"])?.as_array()?;
     let owner = references.iter().find(|owner| owner.get("controller").and_then(Value::as_bool) == Some(true))?;
@@ -131,7 +132,7 @@ fn owner(claim: &Value) -> Option<(&str, &str)> {
     owner.str_at(&["name"]).zip(owner.str_at(&["uid"])).filter(|_| is_pod && claim.str_at(&MARK) == Some("true"))
 }
 
-/// By the UID of each pod, the name of the first of its claims.
+/// Maps each pod's UID to the name of its first claim.
 fn oldest_by_owner(claims: &[Value]) -> BTreeMap<&str, &str> {
     let mut oldest = BTreeMap::new();
     for claim in claims {

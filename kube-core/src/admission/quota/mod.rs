@@ -1,8 +1,8 @@
 //! ResourceQuota: charges writes to the namespace's quotas in advance and rejects those that would exceed them.
 //!
-//! Usage is written to the quotas' status by compare-and-swap before the object itself is written, so that servers that
-//! write at the same time never promise more than there is. What a write that failed afterwards has taken, and what is freed
-//! by deletions, is counted anew by the quota controller of kube-controller-manager.
+//! Usage is written to the quota status by compare-and-swap before the object is stored, so concurrent servers never
+//! overcommit. The quota controller in kube-controller-manager recounts usage charged to failed writes or freed by
+//! deletions.
 
 mod charge;
 mod evaluator;
@@ -34,7 +34,7 @@ use scopes::Scope;
 use super::{PluginConfigError, expect_kind, parsed::Parsed};
 use crate::groups::core::pods::{Amounts, amounts_in};
 
-/// How long a write waits for its turn (upstream: the same).
+/// The timeout for a queued write (same as upstream).
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A quota as it was last written.
@@ -43,7 +43,7 @@ struct Quota {
     name: Str,
     resource_version: Str,
     scopes: Vec<Scope>,
-    /// The bounds that the quota controller has taken up: what is not in the status binds nobody yet.
+    /// The limits observed by the quota controller. Limits not yet in the status are not enforced.
     hard: Amounts,
     used: Amounts,
 }
@@ -64,13 +64,13 @@ impl Quota {
 /// A resource that may be consumed only if a quota covers it.
 #[derive(Clone, Debug, Default)]
 pub struct LimitedResource {
-    /// The API group of what uses it.
+    /// The API group of the consuming resource.
     pub group: Str,
-    /// The resource that uses it.
+    /// The consuming resource.
     pub resource: Str,
-    /// Parts of the names of what is limited.
+    /// Substrings of the limited quota entry names.
     pub contains: Vec<Str>,
-    /// Scopes in which it is limited, as quotas write them (`scopeName`, `operator`, `values`).
+    /// The scopes in which the limit applies, in quota format (`scopeName`, `operator`, `values`).
     pub scopes: Vec<Value>,
 }
 
@@ -78,7 +78,7 @@ impl LimitedResource {
     /// Reads a `ResourceQuotaConfiguration`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The configuration is invalid.
     pub fn all_of(config: &Value) -> Result<Vec<Self>, PluginConfigError> {
         let known = [
             ("apiserver.config.k8s.io/v1", "ResourceQuotaConfiguration"),
@@ -106,7 +106,7 @@ impl LimitedResource {
     }
 }
 
-/// The plugin.
+/// The ResourceQuota plugin.
 pub(super) struct ResourceQuota {
     quotas: Arc<Parsed<Quota>>,
     limited: Arc<[charge::Limited]>,

@@ -12,10 +12,10 @@ use crate::{
     validation::{is_extended_resource, is_native},
 };
 
-/// Resources of which quotas once asked every container to say what it needs; they still do.
+/// Resources that, for historical reasons, every container must specify if a quota limits them.
 const REQUIRED: [&str; 6] = ["cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"];
 
-/// Everything that quotas count of pods by a fixed name.
+/// All pod quota entries with fixed names.
 const COUNTED: [&str; 11] = [
     "count/pods",
     "cpu",
@@ -30,15 +30,15 @@ const COUNTED: [&str; 11] = [
     "pods",
 ];
 
-/// Every device class is an extended resource, whose name is that of the class after this prefix.
+/// The prefix that turns a device class name into its implicit extended resource name.
 pub(super) const CLASS_RESOURCE: &str = "deviceclass.resource.kubernetes.io/";
 
-/// Whether a quota's entry is about an extended resource.
+/// Returns whether a quota entry refers to an extended resource.
 pub(super) fn is_extended_entry(entry: &str) -> bool {
     entry.strip_prefix("requests.").is_some_and(|name| !is_native(name) || name.starts_with(CLASS_RESOURCE))
 }
 
-/// Whether a quota's entry is about pods.
+/// Returns whether a quota entry applies to pods.
 pub(super) fn counts(name: &str) -> bool {
     COUNTED.contains(&name)
         || name.starts_with("hugepages-")
@@ -46,7 +46,7 @@ pub(super) fn counts(name: &str) -> bool {
         || is_extended_entry(name)
 }
 
-/// Refuses a pod whose containers do not say what they need of what the quota bounds.
+/// Rejects a pod whose containers do not specify resources that the quota limits.
 pub(super) fn check_named(bounded: &BTreeSet<&Str>, pod: &Value) -> Result<(), String> {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     let says_itself = |list: &str| {
@@ -78,14 +78,14 @@ pub(super) fn check_named(bounded: &BTreeSet<&Str>, pod: &Value) -> Result<(), S
     Err(format!("must specify {}", told.collect::<Vec<_>>().join("; ")))
 }
 
-/// What a pod's containers were given, by their names: of equal ones the first.
+/// Returns a pod's container statuses by name. The first duplicate wins.
 fn given(pod: &Value) -> HashMap<Option<&str>, &Value> {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| pod.at(&["status", list]));
     let statuses = lists.into_iter().flatten().filter_map(Value::as_array).flat_map(|list| list.iter().rev());
     statuses.map(|status| (status.str_at(&["name"]), status)).collect()
 }
 
-/// What a pod that is not done uses. `resizes`: what its node has given it counts, too.
+/// Returns a non-terminal pod's usage. With `resizes`, node-allocated resources also count.
 pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
     let overhead = amounts_in(spec.get("overhead"));
@@ -104,8 +104,8 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
     usage_of(&requests, &limits)
 }
 
-/// What a container is counted with: the most of what it asks for and what its node has given it, which differ while it is
-/// resized. What its node cannot give is not counted.
+/// Returns a container's usage: the maximum of its desired and allocated resources, which differ during a resize. An
+/// infeasible resize is not counted.
 fn of_container(infeasible: bool, container: &Value, status: Option<&&Value>, kind: &str) -> Amounts {
     let asked = amounts_in(container.at(&["resources", kind]));
     let Some(status) = status else { return asked };
@@ -122,7 +122,7 @@ fn of_container(infeasible: bool, container: &Value, status: Option<&&Value>, ki
     given
 }
 
-/// Whether the node has said that it can never give what the pod asks for now.
+/// Returns whether the node has marked the pod's resize as infeasible.
 fn is_infeasible(pod: &Value) -> bool {
     let conditions = pod.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     conditions.iter().any(|condition| {
@@ -130,7 +130,7 @@ fn is_infeasible(pod: &Value) -> bool {
     })
 }
 
-/// Requests and limits by the names that quotas have for them.
+/// Maps requests and limits to their quota entry names.
 fn usage_of(requests: &Amounts, limits: &Amounts) -> Amounts {
     let mut usage = Amounts::new();
     usage.insert(Str::new_static("pods"), Quantity::new(1, Format::DecimalSI));

@@ -19,10 +19,10 @@ use super::{
 };
 use crate::{admission::parsed::Parsed, groups::core::pods::Amounts};
 
-/// How often quotas are read anew when somebody else has written them first.
+/// The maximum number of attempts when quota writes conflict.
 const MAX_ATTEMPTS: usize = 8;
 
-/// A write and where its decision goes.
+/// A queued write and the channel for its decision.
 struct Waiter {
     ask: Ask,
     decision: oneshot::Sender<Result<(), Status>>,
@@ -30,23 +30,23 @@ struct Waiter {
 
 impl Waiter {
     fn tell(self, decision: Result<(), Status>) {
-        let _ = self.decision.send(decision); // a request that was given up no longer listens
+        let _ = self.decision.send(decision); // the request may have been canceled
     }
 }
 
-/// The waiting writes, by namespace. An entry is there while somebody decides for the namespace.
+/// Queued writes by namespace. An entry exists while the namespace is being evaluated.
 type Waiting = Mutex<HashMap<Str, Vec<Waiter>>>;
 
-/// The queue. It is as long as there are requests in flight.
+/// The evaluation queue, bounded by the number of in-flight requests.
 pub(super) struct Queue {
     waiting: Arc<Waiting>,
     decider: Arc<Decider>,
 }
 
-/// Decides about the writes of a namespace.
+/// Evaluates a namespace's writes against its quotas.
 struct Decider {
     quotas: Arc<Parsed<Quota>>,
-    /// Writes what is used.
+    /// The registry for writing quota usage.
     writer: Arc<Registry>,
     limited: Arc<[Limited]>,
 }
@@ -56,14 +56,14 @@ impl Queue {
         Queue { waiting: Arc::default(), decider: Arc::new(Decider { quotas, writer, limited }) }
     }
 
-    /// Waits for the decision. What was charged stays charged if the request is given up in between.
+    /// Waits for the decision. Charges are not rolled back if the request is canceled.
     pub(super) async fn decide(&self, namespace: &str, ask: Ask) -> Result<(), Status> {
         let (decision, decided) = oneshot::channel();
         self.enter(namespace, Waiter { ask, decision });
         decided.await.unwrap_or_else(|_| Err(Status::internal_error("resource quota evaluation was given up")))
     }
 
-    /// Lets a write wait, and begins the turn of its namespace if nobody decides there.
+    /// Queues a write and starts evaluating its namespace if it is idle.
     fn enter(&self, namespace: &str, waiter: Waiter) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(others) = waiting.get_mut(namespace) {
@@ -80,14 +80,14 @@ impl Queue {
     }
 }
 
-/// The turn of a namespace, until nobody waits there.
+/// A namespace's evaluation run, which lasts until its queue is empty.
 struct Turn {
     waiting: Arc<Waiting>,
     namespace: Str,
 }
 
 impl Turn {
-    /// Those who wait now; none ends the turn.
+    /// Takes the current waiters. Ends the turn if there are none.
     fn next(&self) -> Option<Vec<Waiter>> {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         match waiting.get_mut(&self.namespace).map(std::mem::take) {
@@ -100,7 +100,7 @@ impl Turn {
     }
 }
 
-/// A turn that ends before its time takes nobody with it: whoever comes next gets another one.
+/// Cleans up after a panic, so that the next write starts a new turn.
 impl Drop for Turn {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -110,8 +110,8 @@ impl Drop for Turn {
 }
 
 impl Decider {
-    /// Decides by what is known. That grants no more than there is, for usage is written by compare-and-swap; but who is
-    /// refused by quotas that may be old is judged once more, by those that the store has.
+    /// Evaluates writes against cached quotas. This cannot overcommit, because usage is written by compare-and-swap.
+    /// Writes rejected by possibly stale quotas are reevaluated against the store.
     async fn decide(&self, namespace: &str, waiters: Vec<Waiter>) {
         let known = self.quotas.known(namespace).await;
         let is_latest = known.as_ref().map_or(true, |(_, is_latest)| *is_latest);
@@ -124,7 +124,7 @@ impl Decider {
         refused.into_iter().for_each(|(waiter, refusal)| waiter.tell(Err(refusal)));
     }
 
-    /// Decides by these quotas, and tells those who get their share; the others, which these quotas refuse.
+    /// Evaluates writes against these quotas, notifies the admitted ones and returns the rejected ones.
     async fn decide_by(
         &self,
         mut quotas: Result<Vec<Arc<Quota>>, Status>,
@@ -158,7 +158,7 @@ impl Decider {
                 waiters.into_iter().for_each(|waiter| waiter.tell(Ok(())));
                 return refused;
             }
-            // Those that were written hold their share already; one that is gone binds nobody.
+            // Successfully written quotas are already charged, and deleted ones no longer apply.
             quotas = self.quotas.fresh(namespace).await;
             if let Ok(quotas) = &mut quotas {
                 quotas.retain(|quota| failed.contains(&quota.name));
@@ -168,8 +168,7 @@ impl Decider {
         refused
     }
 
-    /// Charges one after the other. Those that remain are waiting for the quotas to be written; those who are refused are
-    /// given back.
+    /// Charges the waiters in order and returns the rejected ones. Those that remain await the quota writes.
     fn charge(&self, waiters: &mut Vec<Waiter>, quotas: &mut [Quota]) -> Vec<(Waiter, Status)> {
         let mut refused = Vec::new();
         for waiter in std::mem::take(waiters) {
@@ -185,7 +184,7 @@ impl Decider {
         refused
     }
 
-    /// Writes the usage, unless somebody else has written the quota since.
+    /// Writes the usage unless the quota was modified concurrently.
     async fn write(&self, namespace: &str, quota: &Quota, used: &Amounts) -> Result<(), Status> {
         let edit = |current: &Value| {
             let mut new = current.clone();

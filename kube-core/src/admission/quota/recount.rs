@@ -21,7 +21,7 @@ pub struct Recount {
 }
 
 impl Recount {
-    /// Nothing yet, of a quota with this spec: what it bounds is used not at all. Features say what counts.
+    /// Starts a count with zero usage for every limit in the quota spec. Feature gates determine what counts.
     pub fn new(spec: &Value, features: &Features) -> Self {
         let hard = spec.get("hard").and_then(Value::as_object);
         let zero = || Quantity::new(0, Format::DecimalSI);
@@ -33,10 +33,10 @@ impl Recount {
         }
     }
 
-    /// Prepares to count the claims of the quota's namespace as extended resources, if the quota bounds any.
+    /// Prepares to count the namespace's claims as extended resources, if the quota limits any.
     ///
     /// # Errors
-    /// 503 and the like while a cache is not filled.
+    /// 503 or similar until the caches have synced.
     pub async fn read_extended_resources(&mut self, listers: &Listers, namespace: &str) -> Result<(), Status> {
         if self.used.keys().any(|name| is_extended_entry(name)) {
             self.extended = ExtendedResources::read(listers, &self.features, namespace, None).await?;
@@ -51,7 +51,7 @@ impl Recount {
         })
     }
 
-    /// Whether objects of a resource are counted.
+    /// Returns whether a resource's objects are counted.
     pub fn counts(&self, group: &str, plural: &str) -> bool {
         let evaluator = self.evaluator(group, plural);
         evaluator.is_some_and(|evaluator| self.used.keys().any(|name| evaluator.counts(name)))
@@ -68,12 +68,13 @@ impl Recount {
         add(&mut self.used, &usage);
     }
 
-    /// The sum, as `status.used` has it.
+    /// Returns the total in the format of `status.used`.
     pub fn used(&self) -> Value {
         self.used.iter().map(|(name, amount)| (name.clone(), Value::from(amount.text()))).collect::<Map>().into()
     }
 
-    /// The resources whose objects such bounds count, beyond those that have rules of their own: `count/widgets.example.com`.
+    /// Returns the resources counted by limits such as `count/widgets.example.com`, apart from those with dedicated
+    /// evaluators.
     pub fn counted_by_name<'a>(hard: impl Iterator<Item = &'a str>) -> BTreeSet<GroupResource> {
         let split = |name: &str| {
             let (plural, group) = name.split_once('.').unwrap_or((name, ""));

@@ -4,7 +4,7 @@ use apimachinery::{Str, Value, meta::Meta};
 
 use crate::groups::core::pods::qos_class;
 
-/// One of a quota's scopes; all of them must hold.
+/// A quota scope. An object must match all of a quota's scopes.
 #[derive(Clone, Debug)]
 pub(super) struct Scope {
     pub(super) name: Str,
@@ -13,7 +13,7 @@ pub(super) struct Scope {
 }
 
 impl Scope {
-    /// The scopes of a quota's spec.
+    /// Returns the scopes in a quota spec.
     pub(super) fn all_of(spec: &Value) -> Vec<Scope> {
         let named = spec.get("scopes").and_then(Value::as_array).unwrap_or_default();
         let selected = spec.at(&["scopeSelector", "matchExpressions"]).and_then(Value::as_array).unwrap_or_default();
@@ -25,7 +25,7 @@ impl Scope {
         named.chain(selected.iter().map(Scope::read)).collect()
     }
 
-    /// A requirement (`scopeName`, `operator`, `values`).
+    /// Parses a requirement (`scopeName`, `operator`, `values`).
     pub(super) fn read(requirement: &Value) -> Scope {
         let text = |member: &str| Str::from(requirement.str_at(&[member]).unwrap_or_default());
         let values = requirement.get("values").and_then(Value::as_array).unwrap_or_default();
@@ -36,7 +36,7 @@ impl Scope {
         }
     }
 
-    /// Whether a pod is in the scope.
+    /// Returns whether a pod is in the scope.
     pub(super) fn holds_pod(&self, pod: &Value) -> bool {
         match self.name.as_str() {
             "Terminating" => ends_by_itself(pod),
@@ -49,7 +49,7 @@ impl Scope {
         }
     }
 
-    /// Whether a claim to storage is in the scope.
+    /// Returns whether a volume claim is in the scope.
     pub(super) fn holds_claim(&self, claim: &Value) -> bool {
         if self.name != "VolumeAttributesClass" {
             return false;
@@ -73,14 +73,14 @@ impl Scope {
     }
 }
 
-/// As upstream prints it in refusals.
+/// Formats the scope as in upstream's errors.
 impl std::fmt::Display for Scope {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{{{} {} [{}]}}", self.name, self.operator, self.values.join(" "))
     }
 }
 
-/// The classes that a claim names, has, and changes to.
+/// Returns a claim's desired, current and target volume attributes classes.
 fn attributes_classes(claim: &Value) -> impl Iterator<Item = &str> {
     let places: [&[&str]; 3] = [
         &["spec", "volumeAttributesClassName"],
@@ -101,7 +101,7 @@ fn is_best_effort(pod: &Value) -> bool {
     }
 }
 
-/// Whether the pod's place depends on pods of namespaces that it names.
+/// Returns whether the pod has cross-namespace affinity or anti-affinity terms.
 fn looks_into_other_namespaces(pod: &Value) -> bool {
     let crosses = |term: &Value| {
         term.get("namespaces").and_then(Value::as_array).is_some_and(|names| !names.is_empty())
@@ -116,7 +116,7 @@ fn looks_into_other_namespaces(pod: &Value) -> bool {
     })
 }
 
-/// Whether a pod is neither done nor overdue to be gone: of one that is, only the object counts.
+/// Returns whether a pod is neither terminal nor overdue for deletion. Other pods only add to the object count.
 pub(super) fn is_alive(pod: &Value, now: i64) -> bool {
     if matches!(pod.str_at(&["status", "phase"]), Some("Failed" | "Succeeded")) {
         return false;
@@ -197,7 +197,7 @@ mod tests {
         check(r#"{"status":{"phase":"Succeeded"}}"#, false);
         let deleted =
             |at: &str| format!(r#"{{"metadata":{{"deletionTimestamp":"{at}","deletionGracePeriodSeconds":30}}}}"#);
-        check(&deleted("2001-09-09T01:46:10Z"), true); // thirty seconds before now
+        check(&deleted("2001-09-09T01:46:10Z"), true); // thirty seconds ago
         check(&deleted("2001-09-09T01:46:09Z"), false);
     }
 }

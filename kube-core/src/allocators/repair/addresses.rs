@@ -22,22 +22,22 @@ use crate::allocators::{
     service::Service,
 };
 
-/// How old an address without a service must be: its service may be about to be written.
+/// The minimum age of an address before it counts as orphaned, since its service may be about to be written.
 const GRACE: Duration = Duration::from_secs(60);
-/// How long after a change it is looked at: the other half of it is often on its way.
+/// The delay before checking a change, since the matching write is often still in flight.
 const SETTLE: Duration = Duration::from_secs(1);
 const OF_SERVICE: &str = "ClusterIPAllocation";
 const OF_ADDRESS: &str = "IPAddressAllocation";
 
-/// What is looked at.
+/// An object to check.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 enum Key {
-    /// Services come first: an address that one of them holds is no stray.
+    /// Services sort first, because an address held by one is not orphaned.
     Service(String, String),
     Address(String),
 }
 
-/// Keeps the addresses right.
+/// Repairs address allocations.
 pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>, events: Arc<Registry>) -> Task {
     let task = Task::new("start-service-ip-repair-controllers", move |cx| {
         let events = RepairEvents::new(events.clone(), "ipallocator-repair-controller");
@@ -59,7 +59,7 @@ impl Repair {
         let addresses = self.network.addresses.objects().clone();
         let mut of_services = self.services.cache().follow(Scope::All, Arc::new(Everything));
         let mut of_addresses = addresses.cache().follow(Scope::All, Arc::new(Everything));
-        // The first thing that a follower tells is everything.
+        // A follower's first event is the full state.
         for follower in [&mut of_services, &mut of_addresses] {
             if follower.next().await.is_none() {
                 return Ok(());
@@ -109,7 +109,7 @@ impl Repair {
         let WatchEvent::Object { object, .. } = event else { return };
         let at = Instant::now() + SETTLE;
         self.due.add(Key::Service(object.namespace().unwrap_or_default().to_owned(), object.name().to_owned()), at);
-        // A service that is gone may have left its addresses behind.
+        // A deleted service may have leaked its addresses.
         if let Ok(service) = self.services.decode(object.bytes()) {
             for ip in Service(&service).addresses() {
                 self.due.add(Key::Address(ip.to_string()), at);
@@ -135,14 +135,14 @@ impl Repair {
         }
     }
 
-    /// The service as the cache has it.
+    /// Returns the cached service.
     fn service(&self, owner: &Owner) -> Option<Value> {
         let snapshot = self.services.cache().latest();
         let entry = snapshot.get(&self.services.key(&owner.namespace, &owner.name))?;
         self.services.decode(entry.object()?.bytes()).ok()
     }
 
-    /// The address's object as the cache has it.
+    /// Returns the cached object for an address.
     fn address(&self, name: &str) -> Option<Value> {
         let objects = self.network.addresses.objects();
         let snapshot = objects.cache().latest();
@@ -157,7 +157,7 @@ impl Repair {
         Ok(())
     }
 
-    /// Looks at an address that a service holds.
+    /// Checks an address that a service holds.
     async fn look_at_held(&mut self, service: &Value, owner: &Owner, ip: IpAddr) -> TaskResult {
         let of = match family(ip) {
             Family::V4 => "IPv4",
@@ -170,7 +170,7 @@ impl Repair {
             return Ok(());
         }
         let Some(address) = self.address(&ip.to_string()) else {
-            // The cache may be behind: who gives the address back has removed the service first.
+            // The cache may be stale: a service is deleted before its address is released.
             if !self.still_holds(owner, ip).await? {
                 return Ok(());
             }
@@ -202,7 +202,7 @@ impl Repair {
         self.replace(owner, ip, &address).await
     }
 
-    /// Whether the service holds the address, as the store has it.
+    /// Returns whether the service holds the address according to the store.
     async fn still_holds(&self, owner: &Owner, ip: IpAddr) -> Result<bool, Status> {
         match self.services.get_value(&owner.namespace, &owner.name).await {
             Ok(service) => Ok(Service(&service).addresses().any(|held| held == ip)),
@@ -211,7 +211,7 @@ impl Repair {
         }
     }
 
-    /// Writes down whose the address is; false if another server was faster.
+    /// Records the address's owner. Returns false if another server won the race.
     async fn note(&self, owner: &Owner, ip: IpAddr) -> Result<bool, AddressError> {
         match self.network.addresses.note(owner, ip).await {
             Ok(()) => Ok(true),
@@ -227,7 +227,7 @@ impl Repair {
         Ok(())
     }
 
-    /// Removes an address's object if it is still what was looked at.
+    /// Deletes an address's object unless it has changed since it was read.
     async fn remove(&self, address: &Value) -> Result<bool, Status> {
         let text = |key| address.str_at(&["metadata", key]).unwrap_or_default();
         let options = DeleteOptions { resource_version: Some(text("resourceVersion").into()), ..Default::default() };
@@ -238,7 +238,7 @@ impl Repair {
         }
     }
 
-    /// Looks whether an address that was given out for a service belongs to one.
+    /// Checks that an address allocated for a service still belongs to one.
     async fn look_at_address(&mut self, name: &str) -> TaskResult {
         let Some(address) = self.address(name).filter(is_ours) else { return Ok(()) };
         let Some(owner) = Owner::named_by(&address) else {
@@ -277,7 +277,7 @@ impl Repair {
     }
 }
 
-/// Whether an address was given out for a service.
+/// Returns whether an address was allocated for a service.
 fn is_ours(address: &Value) -> bool {
     address.str_at(&["metadata", "labels", MANAGED_BY_LABEL]) == Some(MANAGED_BY)
 }

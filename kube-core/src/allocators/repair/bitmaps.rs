@@ -14,7 +14,7 @@ use crate::allocators::{
     service::{Service, family_name},
 };
 
-/// Keeps the maps right.
+/// Repairs the allocation bitmaps.
 pub(in crate::allocators) fn task(network: Arc<Network>, services: Arc<Registry>, events: Arc<Registry>) -> Task {
     Task::new("start-service-ip-repair-controllers", move |cx| {
         let (network, services, events) = (network.clone(), services.clone(), events.clone());

@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::Instant;
 
-/// Keys by the time at which they are due.
+/// Keys ordered by due time.
 pub(super) struct DelayQueue<K> {
     times: HashMap<K, Instant>,
     order: BTreeSet<(Instant, K)>,
@@ -18,7 +18,7 @@ impl<K: Clone + Eq + Hash + Ord> DelayQueue<K> {
         DelayQueue { times: HashMap::new(), order: BTreeSet::new() }
     }
 
-    /// Asks for a look at `key` at this time, or before if that was asked for.
+    /// Schedules `key` for this time, unless it is already due earlier.
     pub(super) fn add(&mut self, key: K, at: Instant) {
         if let Some(before) = self.times.get(&key) {
             if *before <= at {
@@ -30,7 +30,7 @@ impl<K: Clone + Eq + Hash + Ord> DelayQueue<K> {
         self.order.insert((at, key));
     }
 
-    /// The next key that is due by now.
+    /// Pops the next key that is due.
     pub(super) fn pop(&mut self, now: Instant) -> Option<K> {
         if self.order.first().is_none_or(|(at, _)| *at > now) {
             return None;
@@ -40,7 +40,7 @@ impl<K: Clone + Eq + Hash + Ord> DelayQueue<K> {
         Some(key)
     }
 
-    /// Waits until something is due; forever if there is nothing.
+    /// Waits until a key is due, or forever if the queue is empty.
     pub(super) async fn wait(&self) {
         match self.order.first() {
             Some((at, _)) => tokio::time::sleep_until(*at).await,

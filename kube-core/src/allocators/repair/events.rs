@@ -9,10 +9,10 @@ use apimachinery::{
 };
 use registry::Registry;
 
-/// So many complaints are remembered, so that none is made twice.
+/// The maximum number of events tracked for deduplication.
 const MAX_REMEMBERED: usize = 10_000;
 
-/// Who complains, and what was complained about already.
+/// An event recorder that tracks what it has already reported.
 pub(super) struct RepairEvents {
     events: Arc<Registry>,
     reporter: &'static str,
@@ -24,7 +24,7 @@ impl RepairEvents {
         RepairEvents { events, reporter, made: HashSet::new() }
     }
 
-    /// Makes a warning event about the object, and logs it. What was said before is not said again.
+    /// Emits and logs a warning event for the object, suppressing duplicates.
     pub(super) async fn make(&mut self, about: &Value, (reason, action): (&str, &str), note: String) {
         let text = |key| about.str_at(&["metadata", key]).unwrap_or_default();
         if !self.made.insert((text("uid").to_owned(), note.clone())) {
@@ -52,7 +52,7 @@ impl RepairEvents {
             "source" => object! {},
         };
         if let Err(status) = self.events.create_as_server(event).await {
-            tracing::debug!(error = status.message, "an event could not be written"); // it is in the log
+            tracing::debug!(error = status.message, "an event could not be written"); // already logged
         }
     }
 }

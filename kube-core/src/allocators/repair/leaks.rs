@@ -4,16 +4,16 @@ use std::collections::HashMap;
 
 use crate::allocators::bits::Bits;
 
-/// How often in a row a number must be found without a holder.
+/// The number of consecutive rounds without an owner before a number is released.
 const ROUNDS: u32 = 3;
 
-/// How often each number was found so.
+/// The consecutive rounds in which each number had no owner.
 #[derive(Default)]
 pub(super) struct Leaks(HashMap<u128, u32>);
 
 impl Leaks {
-    /// Makes a bitmap what it should be: what is held is taken, and so is what was taken without a holder, which may be on its
-    /// way, unless that has gone on for long. Answers the leaks of this round.
+    /// Repairs a bitmap and returns this round's leaks. Held numbers are marked allocated. Ownerless allocations are
+    /// kept for a few rounds, since the owner's write may be in flight.
     pub(super) fn mend(&self, bits: &mut Bits, held: &Bits) -> Leaks {
         let mut now = HashMap::new();
         let mut wanted = held.clone();

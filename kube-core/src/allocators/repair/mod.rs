@@ -15,10 +15,10 @@ pub(super) use bitmaps::task as maps;
 pub(super) use ports::task as ports;
 use registry::Lister;
 
-/// How often the pools are looked at as a whole.
+/// The interval between full repair passes.
 const PERIOD: Duration = Duration::from_secs(3 * 60);
 
-/// Every object of a registry that can be read.
+/// Returns every decodable object in a registry.
 fn all(registry: &Lister) -> impl Iterator<Item = Value> + use<> {
     let snapshot = registry.cache().latest();
     let found = snapshot.range(registry.prefix(), None).filter_map(|e| e.object().cloned());

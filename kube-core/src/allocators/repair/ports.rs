@@ -9,7 +9,7 @@ use registry::Registry;
 use super::{PERIOD, all, events::RepairEvents, leaks::Leaks};
 use crate::allocators::{Network, PortError, service::Service};
 
-/// Keeps the node ports right.
+/// Repairs node port allocations.
 pub(in crate::allocators) fn task(
     network: Arc<Network>,
     services: Arc<Registry>,
@@ -45,7 +45,7 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, event
     let stored = network.ports.taken().await?;
     let mut held = network.ports.empty();
     for service in all(services) {
-        // One port may serve several protocols of one service: it is named once here.
+        // A service may use one port for several protocols, but it appears only once here.
         for port in Service(&service).held_ports() {
             let (reason, note) = match held.take(port) {
                 Ok(()) if stored.has(port) => continue,
@@ -58,7 +58,7 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, event
                     "PortOutOfRange",
                     format!("Port {port} is not within the port range {first}-{last}; please recreate service"),
                 ),
-                Err(PortError::Full) => continue, // of a certain port nobody says so
+                Err(PortError::Full) => continue, // never returned for a specific port
             };
             events.make(&service, (reason, ACTION), note).await;
         }

@@ -14,28 +14,28 @@ use auth::{Attributes, Authorizer, User};
 use generic_server::{server::GenericServer, table::ResourceTable};
 use registry::{Consult, Lister, ValidationRequest};
 
-/// The resources of kinds, and who decides.
+/// The kind-to-resource lookup and authorizer for parameter access checks.
 #[derive(Clone)]
 pub(crate) struct ParamGrants {
-    /// This server's own.
+    /// This server's own resources.
     pub(crate) table: Arc<ArcSwap<ResourceTable>>,
-    /// Custom resources are among these.
+    /// The delegate server, which includes custom resources.
     pub(crate) delegate: Arc<GenericServer>,
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
-/// Of policies: everything of the kind of their parameters.
+/// The check for policies: requires access to all objects of the parameter kind.
 pub(crate) struct PolicyGrants(pub(crate) ParamGrants);
 
-/// Of bindings: what they name. The policies say of which kind that is.
+/// The check for bindings: requires access to the referenced parameters, whose kind comes from the policy.
 pub(crate) struct BindingGrants(pub(crate) ParamGrants, pub(crate) Arc<Lister>);
 
-/// Group, version and resource that a kind stands for; `*` where that cannot be told.
+/// The group, version and resource for a kind, with `*` for unresolved parts.
 struct Params {
     group: Str,
     version: Str,
     resource: Str,
-    /// Why it is all resources.
+    /// The reason for falling back to all resources.
     unknown: Option<String>,
 }
 
@@ -136,7 +136,7 @@ impl BindingGrants {
     }
 }
 
-/// A user as Go prints one.
+/// Formats a user as Go does.
 fn shown(user: &User) -> String {
     let list = |texts: &[Str]| texts.iter().map(Str::as_str).collect::<Vec<_>>().join(" ");
     let mut extra: Vec<_> = user.extra.iter().map(|(key, values)| format!("{key}:[{}]", list(values))).collect();

@@ -6,19 +6,20 @@ use cel::{Program, SelectorSupport};
 
 use crate::validation::{Errors, Field};
 
-/// What compiles the expressions of a policy or webhook. `params`: they can name parameters; `composes`: and variables.
+/// Returns the expression compiler for a policy or webhook. `params` exposes parameters and `composes` exposes
+/// variables.
 pub(super) fn compiler(params: bool, composes: bool, errors: &Errors) -> Compiler {
     Compiler::new(params, composes).with_selectors(SelectorSupport::of(errors.has("AuthorizeWithSelectors")))
 }
 
-/// An expression must be there, and compile.
+/// Validates that an expression is present and compiles.
 pub(super) fn expression(field: &Field<'_>, wanted: ExpectedType, compiler: &mut Compiler, errors: &mut Errors) {
     if is_specified(field, errors) {
         expression_as(field, field.text(), compiler.compile(field.text(), wanted), errors);
     }
 }
 
-/// Tells what is wrong with an expression that is shown as `text`.
+/// Reports an expression's compile error, with `text` as the value.
 pub(super) fn expression_as(
     field: &Field<'_>,
     text: &str,
@@ -32,7 +33,7 @@ pub(super) fn expression_as(
     }
 }
 
-/// A name and an expression, which those that come after it can name.
+/// Validates a variable's name and expression, and declares it for later expressions.
 pub(super) fn variable(variable: &Field<'_>, compiler: &mut Compiler, errors: &mut Errors) {
     let (name, expression) = (variable.at("name"), variable.at("expression"));
     if name.text().trim().is_empty() {

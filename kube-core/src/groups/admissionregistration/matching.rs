@@ -11,16 +11,16 @@ use crate::validation::{Errors, Field};
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const MAX_CONDITIONS: usize = 64;
 
-/// What both hooks and policies can do when they fail.
+/// The failure policies of both webhooks and policies.
 pub(super) const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
-/// How rules are compared with requests.
+/// The policies for matching rules against requests.
 pub(super) const MATCH_POLICIES: &[&str] = &["Equivalent", "Exact"];
 
 fn texts<'a>(list: &Field<'a>) -> Vec<&'a str> {
     list.items().iter().map(|item| item.as_str().unwrap_or_default()).collect()
 }
 
-/// `*` stands alone.
+/// Validates that `*`, if present, is the only item.
 fn wildcard_alone(list: &Field<'_>, what: &str, errors: &mut Errors) {
     let items = texts(list);
     if items.len() > 1 && items.contains(&"*") {
@@ -28,7 +28,7 @@ fn wildcard_alone(list: &Field<'_>, what: &str, errors: &mut Errors) {
     }
 }
 
-/// A rule: operations on resources.
+/// Validates a rule's operations and resources.
 pub(super) fn rule(rule: &Field<'_>, errors: &mut Errors) {
     let operations = rule.at("operations");
     operations.is_given(errors);
@@ -49,7 +49,7 @@ pub(super) fn rule(rule: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Resources and subresources; none that a wildcard covers already.
+/// Validates resources and subresources, rejecting those already covered by a wildcard.
 fn resources(list: &Field<'_>, errors: &mut Errors) {
     list.is_given(errors);
     let items = texts(list);
@@ -86,7 +86,7 @@ fn resources(list: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What a policy or binding matches; nothing if it is absent.
+/// Validates a policy's or binding's match criteria, if present.
 pub(super) fn match_resources(matches: &Field<'_>, errors: &mut Errors) {
     if !matches.is_set() {
         return;
@@ -120,7 +120,7 @@ pub(super) fn match_resources(matches: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Conditions in CEL, each with a name of its own. `params`: they can name parameters.
+/// Validates uniquely named CEL conditions. `params` lets them reference parameters.
 pub(super) fn match_conditions(conditions: &Field<'_>, params: bool, errors: &mut Errors) {
     let mut compiler = compiler(params, false, errors);
     if conditions.len() > MAX_CONDITIONS {

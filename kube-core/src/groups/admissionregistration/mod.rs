@@ -16,11 +16,11 @@ use registry::resource::Resource;
 use crate::row::{GroupVersion, Row};
 
 const V1: GroupVersion = GroupVersion("admissionregistration.k8s.io", "v1");
-/// What v1.36 stores mutating policies in, so that the minor version before it can read them.
+/// The storage version of mutating policies in v1.36, so that the previous minor release can read them.
 const V1BETA1: GroupVersion = GroupVersion("admissionregistration.k8s.io", "v1beta1");
 const V1ALPHA1: GroupVersion = GroupVersion("admissionregistration.k8s.io", "v1alpha1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     let validating = [validating_policies, validating_bindings].into_iter().flat_map(|row| {
         let old = row(V1BETA1).renamed_from(V1).deprecated_since(31, Some(V1)).until(34);

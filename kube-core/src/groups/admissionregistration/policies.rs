@@ -55,8 +55,8 @@ fn validating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Erro
     }
 }
 
-/// What both kinds of policies have. `operations`: what else is asked of the rules. Answers what compiles the expressions
-/// that come after the variables.
+/// Validates the fields common to both policy kinds. `mutates` further restricts the rules' `operations`. Returns the
+/// compiler for the expressions that follow the variables.
 fn policy_spec(spec: &Field<'_>, any_conditions: bool, mutates: bool, errors: &mut Errors) -> Compiler {
     let failure = spec.at("failurePolicy");
     if failure.is_set() {
@@ -82,7 +82,7 @@ fn policy_spec(spec: &Field<'_>, any_conditions: bool, mutates: bool, errors: &m
         match_conditions(&spec.at("matchConditions"), kind.is_set(), errors);
     }
     let variables = spec.at("variables");
-    // What mutates may name variables even where there are none.
+    // Mutating policies may reference variables even if none are declared.
     let mut compiler = compiler(kind.is_set(), mutates || !variables.is_empty(), errors);
     variables.each(|item| variable(&item, &mut compiler, errors));
     compiler
@@ -143,7 +143,7 @@ fn validation(validation: &Field<'_>, compiler: &mut Compiler, errors: &mut Erro
 
 fn audit_annotation(annotation: &Field<'_>, policy: &str, compiler: &mut Compiler, errors: &mut Errors) {
     let (key, value) = (annotation.at("key"), annotation.at("valueExpression"));
-    // In the audit log the key stands behind the policy's name.
+    // In the audit log, the key is prefixed with the policy name.
     let full = format!("{policy}/{}", key.text());
     if policy.is_empty() {
         key.invalid("requires metadata.name be non-empty", errors);
@@ -195,7 +195,7 @@ fn mutating_policy(policy: &Field<'_>, any_conditions: bool, errors: &mut Errors
     spec.at("reinvocationPolicy").required_one_of(&["IfNeeded", "Never"], errors);
 }
 
-/// What is deleted cannot be changed.
+/// Validates a mutating policy's operations. Deletes cannot be mutated.
 fn mutable_operations(rules: &Field<'_>, errors: &mut Errors) {
     let path = rules.at("operations");
     rules.each(|rule| {
@@ -205,7 +205,7 @@ fn mutable_operations(rules: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// Types of patches, with the member that holds each.
+/// Patch types and the member that holds each.
 const PATCHES: &[(&str, &str, ExpectedType)] = &[
     ("ApplyConfiguration", "applyConfiguration", ExpectedType::Apply),
     ("JSONPatch", "jsonPatch", ExpectedType::JsonPatch),
@@ -264,7 +264,7 @@ pub(super) fn mutating_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut E
     mutable_operations(&matches.at("resourceRules"), errors);
 }
 
-/// What is wrong with a binding of either kind.
+/// Validates the fields common to both binding kinds.
 fn any_binding(binding: &Field<'_>, errors: &mut Errors) {
     let spec = binding.at("spec");
     let name = spec.at("policyName");

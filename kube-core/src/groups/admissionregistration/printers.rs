@@ -3,7 +3,7 @@
 use apimachinery::Value;
 use registry::printer::{AGE, Doc, Heading, NAME, Table, UNSET, age, integer, items, name, text, text_at};
 
-/// Configurations of webhooks.
+/// The table for webhook configurations.
 pub(super) const WEBHOOKS: Table = Table::new(
     &[
         NAME,
@@ -16,7 +16,7 @@ pub(super) const WEBHOOKS: Table = Table::new(
 const PARAM_KIND: Heading =
     text("ParamKind", Doc::Text("ParamKind specifies the kind of resources used to parameterize this policy"));
 
-/// Validating policies.
+/// The table for validating policies.
 pub(super) const VALIDATING_POLICIES: Table = Table::new(
     &[
         NAME,
@@ -30,7 +30,7 @@ pub(super) const VALIDATING_POLICIES: Table = Table::new(
     |policy, now| rules(policy, "validations", now),
 );
 
-/// Mutating policies.
+/// The table for mutating policies.
 pub(super) const MUTATING_POLICIES: Table = Table::new(
     &[
         NAME,
@@ -55,7 +55,7 @@ fn rules(policy: &Value, list: &str, now: i64) -> Vec<Value> {
     vec![name(policy), Value::Int(items(policy, &["spec", list]).len() as i64), kind.into(), age(policy, now)]
 }
 
-/// Bindings of policies.
+/// The table for policy bindings.
 pub(super) const BINDINGS: Table = Table::new(
     &[
         NAME,
@@ -79,7 +79,7 @@ fn param(reference: &Value) -> String {
     }
 }
 
-/// A label selector as Go's generated code prints it.
+/// Formats a label selector as Go's generated code does.
 fn go_text(selector: &Value) -> String {
     let mut labels = String::new();
     for (key, value) in selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {

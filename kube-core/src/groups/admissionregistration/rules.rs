@@ -8,7 +8,7 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of policies that change objects.
+/// The rules for mutating policies.
 pub(super) const MUTATING_POLICIES: Rules = Rules::COUNTED
     .conditional()
     .any_finalizers()
@@ -20,7 +20,7 @@ pub(super) const MUTATING_POLICIES: Rules = Rules::COUNTED
     .validate_update(policies::mutating_update)
     .warn(|_, new, _| static_names::warn(new));
 
-/// The rules of policies that judge objects; a controller writes their status.
+/// The rules for validating policies. A controller writes their status.
 pub(super) const VALIDATING_POLICIES: Rules = Rules::COUNTED
     .with_status()
     .status_alone()
@@ -36,7 +36,7 @@ pub(super) const VALIDATING_POLICIES: Rules = Rules::COUNTED
     .warn(|_, new, _| static_names::warn(new))
     .warn_status(static_names::warn);
 
-/// The rules of bindings of policies that change objects.
+/// The rules for mutating policy bindings.
 pub(super) const MUTATING_BINDINGS: Rules = Rules::COUNTED
     .conditional()
     .any_finalizers()
@@ -48,7 +48,7 @@ pub(super) const MUTATING_BINDINGS: Rules = Rules::COUNTED
     .validate_update(|cx, new, _, errors| policies::mutating_binding(cx, new, errors))
     .warn(|_, new, _| static_names::warn(new));
 
-/// The rules of bindings of policies that judge objects.
+/// The rules for validating policy bindings.
 pub(super) const VALIDATING_BINDINGS: Rules = MUTATING_BINDINGS
     .validate(|cx, binding, errors| {
         policies::validating_binding(cx, binding, errors);
@@ -56,7 +56,7 @@ pub(super) const VALIDATING_BINDINGS: Rules = MUTATING_BINDINGS
     })
     .validate_update(|cx, new, _, errors| policies::validating_binding(cx, new, errors));
 
-/// The rules of configurations of validating webhooks.
+/// The rules for validating webhook configurations.
 pub(super) const VALIDATING_WEBHOOKS: Rules = Rules::PLAIN
     .counts(&["webhooks"])
     .conditional()
@@ -69,7 +69,7 @@ pub(super) const VALIDATING_WEBHOOKS: Rules = Rules::PLAIN
     .validate_update(webhooks::configuration_update)
     .warn(|_, new, _| static_names::warn(new));
 
-/// The rules of configurations of mutating webhooks.
+/// The rules for mutating webhook configurations.
 pub(super) const MUTATING_WEBHOOKS: Rules = Rules {
     defaults: |config| {
         each(config, "webhooks", |hook| {

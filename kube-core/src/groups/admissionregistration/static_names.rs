@@ -12,7 +12,7 @@ fn kept() -> String {
     )
 }
 
-/// Where files are read, no client makes an object of such a name.
+/// Rejects reserved names when static manifests are enabled.
 pub(super) fn check(cx: &WriteContext<'_>, object: &Field<'_>, errors: &mut Errors) {
     let metadata = object.at("metadata");
     let name = metadata.at("name");
@@ -21,7 +21,7 @@ pub(super) fn check(cx: &WriteContext<'_>, object: &Field<'_>, errors: &mut Erro
     }
 }
 
-/// Where an object of such a name is written, its author is warned.
+/// Returns a warning if the object has a reserved name.
 pub(super) fn warn(object: &Value) -> Vec<String> {
     match Meta::of(object).name().ends_with(STATIC_SUFFIX) {
         true => vec![format!("metadata.name: {}", kept())],

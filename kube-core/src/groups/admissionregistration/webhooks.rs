@@ -23,7 +23,7 @@ const SIDE_EFFECTS: &[&str] = &["None", "NoneOnDryRun"];
 const ALL_SIDE_EFFECTS: &[&str] = &["None", "NoneOnDryRun", "Some", "Unknown"];
 const REVIEW_VERSIONS: &[&str] = &["v1", "v1beta1"];
 
-/// What is not asked of an update because the old configuration does not have it.
+/// Checks skipped on update because the old configuration already fails them.
 #[derive(Clone, Copy, Default)]
 struct Lenience {
     any_side_effects: bool,
@@ -109,7 +109,7 @@ fn check_hook(hook: &Field<'_>, lenience: Lenience, errors: &mut Errors) {
         let selector = hook.at(selector);
         errors.extend(validate_label_selector(selector.value(), rules, selector.path()));
     }
-    // Hooks that only look have no such policy.
+    // Validating webhooks have no reinvocation policy.
     let again = hook.at("reinvocationPolicy");
     if again.is_set() {
         again.one_of(&["IfNeeded", "Never"], errors);

@@ -13,7 +13,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1ALPHA1: GroupVersion = GroupVersion("internal.apiserver.k8s.io", "v1alpha1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1ALPHA1.cluster("storageversions", "StorageVersion", "c8YZt5U0nPk=").table(TABLE).strategy(rules::RULES).status()]
         .into_iter()
@@ -23,7 +23,7 @@ pub(crate) fn resources() -> Vec<Resource> {
 
 const STATUS: &str = "apiserverinternal.v1alpha1.StorageVersionStatus";
 
-/// What the servers say.
+/// The table for storage versions.
 const TABLE: Table = Table::new(
     &[
         NAME,

@@ -18,9 +18,9 @@ use registry::{Registry, resource::Resource};
 use super::rules::common_version;
 use crate::groups::coordination::server_name;
 
-/// How often what is said is put right.
+/// The interval at which the published versions are reconciled.
 const INTERVAL: Duration = Duration::from_secs(600);
-/// The condition of servers that agree.
+/// The condition type indicating that all servers agree.
 const EQUAL: &str = "AllEncodingVersionsEqual";
 
 /// Writes a StorageVersion for each built-in resource that the tables serve.
@@ -45,8 +45,8 @@ pub fn storage_versions(registry: &Arc<Registry>, tables: RestMapper, host: &str
     .after("start-kube-apiserver-identity-lease-controller")
 }
 
-/// What this server says of each resource, by the object's name. Resources that share their place in the store are one, that
-/// of the group that they are stored as.
+/// Returns this server's entry for each resource, by object name. Resources that share storage have one entry, under
+/// their storage group.
 fn says(tables: &RestMapper, server: &Str) -> BTreeMap<String, Value> {
     let loaded: Vec<_> = tables.0.iter().map(|table| table.load_full()).collect();
     let rows: Vec<&Resource> = loaded
@@ -102,7 +102,7 @@ async fn publish(registry: &Arc<Registry>, name: &str, said: &Value) -> TaskResu
     }
 }
 
-/// The object with what a server says, and whether all say the same.
+/// Returns the object updated with a server's entry and with whether all servers agree.
 fn with(version: Value, said: &Value) -> Value {
     let mut servers = version.at(&["status", "storageVersions"]).and_then(Value::as_array).unwrap_or_default().to_vec();
     match servers.iter_mut().find(|server| server.get("apiServerID") == said.get("apiServerID")) {
@@ -125,7 +125,7 @@ pub fn of_servers(mut version: Value, servers: Vec<Value>) -> Value {
     version
 }
 
-/// Says whether servers agree; `changed`: they do, on another version than before.
+/// Sets the agreement condition. `changed` means that the servers now agree on a different version.
 fn condition(version: &mut Value, agree: bool, changed: bool) {
     let (status, reason, message) = match agree {
         true => ("True", "CommonEncodingVersionSet", "Common encoding version set"),

@@ -15,7 +15,7 @@ use crate::{
     validation::{Errors, Field, Seen},
 };
 
-/// The rules.
+/// The rules for storage versions.
 pub(super) const RULES: Rules = Rules::STATUS
     .conditional()
     .names(|name, _| storage_version_name(name))
@@ -24,10 +24,10 @@ pub(super) const RULES: Rules = Rules::STATUS
     .validate_update(|_, _, _, _| {})
     .validate_status(|_, version, _, errors| status(&version.at("status"), errors));
 
-/// So many bytes of errors are shown.
+/// The maximum size of the reported errors, in bytes.
 const MAX_SHOWN: usize = 4 << 20;
 
-/// A group and a resource with a dot between them.
+/// Validates that the name is a group and a resource joined by a dot.
 fn storage_version_name(name: &str) -> Vec<String> {
     let Some((group, resource)) = name.rsplit_once('.') else {
         return vec!["name must be in the form of <group>.<resource>".to_owned()];
@@ -50,7 +50,7 @@ fn status(status: &Field<'_>, errors: &mut Errors) {
     conditions(status, errors);
 }
 
-/// What one server reads, writes and serves.
+/// Validates one server's decodable, encoding and served versions.
 fn server(server: &Field<'_>, errors: &mut Errors) {
     let encoding = server.at("encodingVersion");
     server.at("apiServerID").check(|id| names::name_is_dns_subdomain(id, false), errors);
@@ -63,7 +63,7 @@ fn server(server: &Field<'_>, errors: &mut Errors) {
         decodable.invalid(format!("decodableVersions must include encodingVersion {}", encoding.text()), errors);
     }
     let all = decodable.items().iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ");
-    // Each fault shows the whole list: no more are told than a client is shown.
+    // Each error includes the whole list, so generate no more than a client would see.
     let mut left = MAX_SHOWN / all.len().max(1) + 1;
     server.at("servedVersions").each(|version| {
         api_version(&version, errors);
@@ -76,7 +76,7 @@ fn server(server: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// A version with or without a group. All that is wrong with it is told as one.
+/// Validates a version with an optional group, reporting all problems as one error.
 fn api_version(version: &Field<'_>, errors: &mut Errors) {
     let text = version.text();
     let part = |which: &str, text: &str, rule: fn(&str) -> Vec<String>| -> Vec<String> {
@@ -105,7 +105,7 @@ fn api_version(version: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The version that all servers write, if they agree.
+/// Returns the encoding version if all servers agree on it.
 pub(super) fn common_version(servers: &[Value]) -> Option<&str> {
     let mut versions = servers.iter().map(|server| server.str_at(&["encodingVersion"]).unwrap_or_default());
     let first = versions.next()?;
@@ -130,7 +130,7 @@ fn common(status: &Field<'_>, servers: &[Value], errors: &mut Errors) {
     }
 }
 
-/// Upstream tells their place in the status, not in the list.
+/// Validates the conditions. Upstream's error paths index the status rather than the list.
 fn conditions(status: &Field<'_>, errors: &mut Errors) {
     let mut places: HashMap<&str, usize> = HashMap::new();
     for (i, condition) in status.at("conditions").items().iter().enumerate() {

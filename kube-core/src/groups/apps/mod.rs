@@ -10,7 +10,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1: GroupVersion = GroupVersion("apps", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.namespaced("controllerrevisions", "ControllerRevision", "85nkx63pcBU=")

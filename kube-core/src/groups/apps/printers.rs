@@ -7,9 +7,9 @@ use registry::printer::{
 
 use crate::groups::core::printers::selected;
 
-/// The names of a template's containers.
+/// The column for a template's container names.
 pub(crate) const NAMES: Heading = text("Containers", Doc::Text("Names of each container in the template.")).wide();
-/// The images of a template's containers.
+/// The column for a template's container images.
 pub(crate) const IMAGES: Heading =
     text("Images", Doc::Text("Images referenced by each container in the template.")).wide();
 
@@ -23,7 +23,7 @@ fn ready(object: &Value) -> Value {
     format!("{}/{}", int(object, &["status", "readyReplicas"]), int(object, &["spec", "replicas"])).into()
 }
 
-/// Deployments.
+/// The table for deployments.
 pub(super) const DEPLOYMENTS: Table = Table::new(
     &[
         NAME,
@@ -50,7 +50,7 @@ pub(super) const DEPLOYMENTS: Table = Table::new(
     },
 );
 
-/// Replica sets.
+/// The table for replica sets.
 pub(super) const REPLICA_SETS: Table = Table::new(
     &[
         NAME,
@@ -77,7 +77,7 @@ pub(super) const REPLICA_SETS: Table = Table::new(
     },
 );
 
-/// Stateful sets.
+/// The table for stateful sets.
 pub(super) const STATEFUL_SETS: Table = Table::new(&[NAME, READY, AGE, NAMES, IMAGES], |set, now| {
     let [names, images] = containers(set.at(&["spec", "template", "spec"]));
     vec![name(set), ready(set), age(set, now), names, images]
@@ -85,7 +85,7 @@ pub(super) const STATEFUL_SETS: Table = Table::new(&[NAME, READY, AGE, NAMES, IM
 
 const DAEMON_STATUS: &str = "apps.v1.DaemonSetStatus";
 
-/// Daemon sets.
+/// The table for daemon sets.
 pub(super) const DAEMON_SETS: Table = Table::new(
     &[
         NAME,
@@ -118,7 +118,7 @@ pub(super) const DAEMON_SETS: Table = Table::new(
     },
 );
 
-/// Controller revisions.
+/// The table for controller revisions.
 pub(super) const CONTROLLER_REVISIONS: Table = Table::new(
     &[
         NAME,

@@ -32,7 +32,7 @@ const SET_ROLLING: &[Member] =
 const SET_STRATEGY: &[Member] =
     &[Member("Type", "type", Go::Text), Member("RollingUpdate", "rollingUpdate", Go::Pointer(SET_ROLLING))];
 
-/// Deployments.
+/// Validates a deployment.
 pub(super) fn deployment(_cx: &Cx<'_>, deployment: &Field<'_>, errors: &mut Errors) {
     deployment_spec(&deployment.at("spec"), None, errors);
 }
@@ -80,12 +80,12 @@ fn unknown_strategy(strategy: &Field<'_>, supported: &[&str], errors: &mut Error
     errors.push(FieldError::not_supported(strategy, shown(strategy.value(), STRATEGY), supported));
 }
 
-/// A number or a percentage, not negative.
+/// Validates a non-negative integer or percentage.
 fn share(field: &Field<'_>, errors: &mut Errors) {
     errors.extend(validate_int_or_percent(field.value(), field));
 }
 
-/// The number, or the digits of a percentage.
+/// Returns the integer, or the numeric part of a percentage.
 fn amount(field: &Field<'_>) -> i64 {
     field.int().unwrap_or_else(|| {
         let text = field.text();
@@ -94,7 +94,7 @@ fn amount(field: &Field<'_>) -> i64 {
     })
 }
 
-/// A selector, strictly checked, and the template that it finds.
+/// Strictly validates a selector, then the template that it matches.
 fn replicated(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let selector = spec.at("selector");
     required_selector(&selector, "deployment", errors);
@@ -155,13 +155,13 @@ fn available_are_ready(status: &Field<'_>, detail: &str, errors: &mut Errors) {
 
 fn collisions_grow(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (count, before) = (new.at("collisionCount"), old.at("collisionCount"));
-    // None is less than any.
+    // An unset count is less than any value.
     if before.int().is_some_and(|before| count.int().is_none_or(|count| count < before)) {
         count.invalid_as(count.int_or_zero(), "cannot be decremented", errors);
     }
 }
 
-/// Replica sets.
+/// Validates a replica set.
 pub(super) fn replica_set(_cx: &Cx<'_>, set: &Field<'_>, errors: &mut Errors) {
     replica_set_spec(&set.at("spec"), None, errors);
 }
@@ -191,7 +191,7 @@ pub(super) fn replica_set_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>
     available_are_ready(&status, "cannot be greater than readyReplicas", errors);
 }
 
-/// Daemon sets.
+/// Validates a daemon set.
 pub(super) fn daemon_set(_cx: &Cx<'_>, set: &Field<'_>, errors: &mut Errors) {
     daemon_set_spec(&set.at("spec"), None, errors);
 }
@@ -256,12 +256,12 @@ pub(super) fn daemon_set_status(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, 
     collisions_grow(&status, &old.at("status"), errors);
 }
 
-/// Stateful sets.
+/// Validates a stateful set.
 pub(super) fn stateful_set(_cx: &Cx<'_>, set: &Field<'_>, errors: &mut Errors) {
     stateful_set_spec(&set.at("spec"), None, errors);
 }
 
-/// What updates of a stateful set may change in its spec.
+/// The mutable fields of a stateful set's spec.
 const SET_CHANGES: &[&str] = &[
     "replicas",
     "ordinals",
@@ -298,7 +298,7 @@ fn stateful_set_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Err
             retention.at(when).one_of(&["Retain", "Delete"], errors);
         }
     }
-    // What cannot be changed is not looked at again.
+    // Immutable fields are not revalidated.
     let is_new = old.is_none();
     if is_new {
         spec.at("volumeClaimTemplates").each(|claim| claim_spec(&claim.at("spec"), errors));
@@ -321,7 +321,8 @@ fn stateful_set_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Err
     runs_on(&pods, "StatefulSet", errors);
 }
 
-/// The template of pods whose claims are volumes too. What was never looked at in the past, and was wrong, may stay wrong.
+/// Validates the pod template with its claims added as volumes. It was historically not validated, so an invalid
+/// template may stay invalid.
 fn claiming_template(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let check = |spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors| {
         let (pods, claims) = (spec.at("template"), spec.at("volumeClaimTemplates"));
@@ -342,7 +343,7 @@ fn claiming_template(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Err
     }
 }
 
-/// The template as pods are made of it: the set names them, and each claim is a volume.
+/// Returns the template as used to create pods: the set names them, and each claim becomes a volume.
 fn as_made(pods: &Value, claims: &[Value]) -> Value {
     let mut pods = pods.clone();
     for own in ["hostname", "subdomain"] {
@@ -351,7 +352,7 @@ fn as_made(pods: &Value, claims: &[Value]) -> Value {
     if claims.is_empty() {
         return pods;
     }
-    // Claims without a name are called by the empty one, and of those of one name there is one volume.
+    // Unnamed claims use the empty name, and claims with the same name share one volume.
     let mut claimed = HashSet::new();
     let named = claims.iter().map(|claim| claim.str_at(&["metadata", "name"]).unwrap_or_default());
     let mut all: Vec<Value> = named
@@ -402,7 +403,7 @@ pub(super) fn stateful_set_status(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>
     collisions_grow(&status, &old.at("status"), errors);
 }
 
-/// Controller revisions.
+/// Validates a controller revision.
 pub(super) fn controller_revision(_cx: &Cx<'_>, revision: &Field<'_>, errors: &mut Errors) {
     revision.at("revision").non_negative(errors);
     let data = revision.at("data");
@@ -413,7 +414,7 @@ pub(super) fn controller_revision(_cx: &Cx<'_>, revision: &Field<'_>, errors: &m
     }
 }
 
-/// Differs: upstream compares the bytes of the data, so that it refuses data that a patch merely wrote anew.
+/// Differs: upstream compares the data byte by byte, so it rejects data that a patch merely reserialized.
 pub(super) fn controller_revision_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     controller_revision(cx, new, errors);
     new.at("data").immutable(&old.at("data"), errors);

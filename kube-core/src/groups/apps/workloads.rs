@@ -18,7 +18,7 @@ use crate::{
 
 const WORKLOAD: Rules = Rules::WORKLOAD;
 
-/// The rules of deployments.
+/// The rules for deployments.
 pub(super) const DEPLOYMENTS: Rules = WORKLOAD
     .counts(&["spec", "metadata.annotations"])
     .defaults(deployment)
@@ -34,7 +34,7 @@ pub(super) const DEPLOYMENTS: Rules = WORKLOAD
     .validate_status(validation::deployment_status)
     .warn(warnings);
 
-/// The rules of replica sets.
+/// The rules for replica sets.
 pub(super) const REPLICA_SETS: Rules = WORKLOAD
     .defaults(|set| {
         within(set, "spec", |spec| {
@@ -48,7 +48,7 @@ pub(super) const REPLICA_SETS: Rules = WORKLOAD
     .validate_status(validation::replica_set_status)
     .warn(warnings);
 
-/// The rules of daemon sets.
+/// The rules for daemon sets.
 pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .hidden_annotations(&[TEMPLATE_GENERATION[2]])
     .defaults(daemon_set)
@@ -61,7 +61,7 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .validate_status(validation::daemon_set_status)
     .warn(pods::warnings::controller);
 
-/// The rules of stateful sets.
+/// The rules for stateful sets.
 pub(super) const STATEFUL_SETS: Rules = WORKLOAD
     .names(names::name_is_dns_label)
     .defaults(stateful_set)
@@ -71,7 +71,7 @@ pub(super) const STATEFUL_SETS: Rules = WORKLOAD
     .validate_status(validation::stateful_set_status)
     .warn(stateful_set_warnings);
 
-/// How many pods of a set may be gone at once.
+/// The gated default for how many of a set's pods may be unavailable at once.
 const MAX_UNAVAILABLE: FeatureRules = FeatureRules::defaults("MaxUnavailableStatefulSet", |set| {
     within(set, "spec", |spec| {
         let strategy = part(spec, "updateStrategy");
@@ -81,7 +81,7 @@ const MAX_UNAVAILABLE: FeatureRules = FeatureRules::defaults("MaxUnavailableStat
     });
 });
 
-/// The rules of controller revisions.
+/// The rules for controller revisions.
 pub(super) const CONTROLLER_REVISIONS: Rules =
     Rules::PLAIN.validate(validation::controller_revision).validate_update(validation::controller_revision_update);
 
@@ -95,7 +95,7 @@ fn stateful_set_warnings(features: &Features, set: &Value, old: Option<&Value>) 
     warnings
 }
 
-/// Stands for a field that only an older version has.
+/// The annotation for a field that exists only in an older version.
 const ROLLBACK_TO: [&str; 3] = ["metadata", "annotations", "deprecated.deployment.rollback.to"];
 
 fn deployment(deployment: &mut Value) {
@@ -137,7 +137,8 @@ fn daemon_set(set: &mut Value) {
             pointer(rolling, "maxUnavailable", 1);
             pointer(rolling, "maxSurge", 0);
         }
-        // Of another type it has numbers all the same, if it is there: upstream's stored form knows no absence.
+        // If present, it gets values even for other strategy types, because upstream's stored form cannot represent
+        // absence.
         within(strategy, "rollingUpdate", |rolling| {
             pointer(rolling, "maxUnavailable", 0);
             pointer(rolling, "maxSurge", 0);
@@ -153,7 +154,7 @@ fn stateful_set(set: &mut Value) {
         let strategy = part(spec, "updateStrategy");
         if is_empty(strategy.get("type")) {
             text(strategy, "type", "RollingUpdate");
-            part(strategy, "rollingUpdate"); // whoever names the type says all of it
+            part(strategy, "rollingUpdate"); // only defaulted together with the type
         }
         if strategy.str_at(&["type"]) == Some("RollingUpdate") {
             within(strategy, "rollingUpdate", |rolling| pointer(rolling, "partition", 0));
@@ -164,7 +165,7 @@ fn stateful_set(set: &mut Value) {
         pointer(spec, "replicas", 1);
         pointer(spec, "revisionHistoryLimit", 10);
         each(spec, "volumeClaimTemplates", |template| {
-            // Whatever it says that it is.
+            // Overwrite whatever type the template declares.
             template.set(&["apiVersion"], "v1");
             template.set(&["kind"], "PersistentVolumeClaim");
             claims::claim(template);
@@ -172,7 +173,7 @@ fn stateful_set(set: &mut Value) {
     });
 }
 
-/// Counts changes of the template, for controllers of old.
+/// The annotation that counts template changes, for legacy controllers.
 const TEMPLATE_GENERATION: [&str; 3] = ["metadata", "annotations", "deprecated.daemonset.template.generation"];
 
 fn template_generation(set: &Value) -> i64 {

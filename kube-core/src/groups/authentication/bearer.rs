@@ -9,26 +9,26 @@ use authn::{
 };
 use registry::{Lister, Listers};
 
-/// How long the owner of a token is known without asking again (upstream's cache).
+/// How long a successful token authentication is cached (as in upstream).
 const SUCCESS_TTL: Duration = Duration::from_secs(10);
 
 /// The bearer token authenticators other than the one for service accounts.
 pub struct BearerTokens {
-    /// Asked before service accounts.
+    /// Authenticators tried before service accounts.
     pub local: Vec<Arc<dyn TokenAuthenticator>>,
-    /// Whether there are bootstrap tokens.
+    /// Whether bootstrap tokens are enabled.
     pub bootstrap: bool,
-    /// Asked last: identity providers, webhooks.
+    /// Authenticators tried last: identity providers and webhooks.
     pub remote: Vec<Arc<dyn TokenAuthenticator>>,
-    /// What is counted of the verdicts of the latter two, which are kept for a while.
+    /// Metrics for the cache of bootstrap and remote authentication results.
     pub metrics: CacheMetrics,
 }
 
 impl BearerTokens {
-    /// All of them, service accounts among them.
+    /// Builds the full authenticator chain, including service accounts.
     ///
     /// # Errors
-    /// If the system gives no random numbers.
+    /// The system's random number generator fails.
     pub(crate) fn all(
         self,
         service_accounts: Arc<dyn TokenAuthenticator>,
@@ -50,7 +50,7 @@ impl BearerTokens {
     }
 }
 
-/// Finds secrets of kube-system in the watch cache.
+/// Looks up kube-system secrets in the watch cache.
 fn find_secret(secrets: Arc<Lister>) -> FindSecret {
     Arc::new(move |name| {
         let snapshot = secrets.cache().latest();

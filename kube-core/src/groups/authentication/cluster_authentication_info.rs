@@ -18,7 +18,7 @@ use x509_parser::pem::Pem;
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "extension-apiserver-authentication";
-/// For how many seconds after its end a certificate is still published: clocks differ.
+/// Seconds for which an expired certificate stays published, to allow for clock skew.
 const SLACK: i64 = 300;
 const CLIENT_CA: &str = "client-ca-file";
 const PROXY_CA: &str = "requestheader-client-ca-file";
@@ -26,19 +26,19 @@ const PROXY_CA: &str = "requestheader-client-ca-file";
 /// The CAs and front proxy settings that this server trusts.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterAuthenticationInfo {
-    /// Authorities of client certificates, as PEM.
+    /// The client CA bundle, as PEM.
     pub client_ca: String,
-    /// Authorities of front proxies, as PEM; empty: nobody may name users in headers.
+    /// The front proxy CA bundle, as PEM. If empty, request header authentication is disabled.
     pub proxy_ca: String,
-    /// Common names of front proxies; empty: any that an authority signed.
+    /// Allowed front proxy common names. If empty, any name signed by the CA is allowed.
     pub allowed_names: Vec<Str>,
-    /// Headers that name the user.
+    /// Headers that carry the username.
     pub username_headers: Vec<Str>,
-    /// Headers that name the user's UID; `None`: nobody is told of any (RemoteRequestHeaderUID is off).
+    /// Headers that carry the user's UID. `None` publishes none (RemoteRequestHeaderUID is off).
     pub uid_headers: Option<Vec<Str>>,
-    /// Headers that name groups.
+    /// Headers that carry groups.
     pub group_headers: Vec<Str>,
-    /// Prefixes of headers with more about the user.
+    /// Prefixes of headers that carry extra user attributes.
     pub extra_prefixes: Vec<Str>,
 }
 
@@ -77,7 +77,7 @@ async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo)
         };
         return match config_maps.create_as_server(config_map).await {
             Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // another server was faster: its event comes
+            Err(status) if status.is_already_exists() => Ok(()), // another server won; an event follows
             Err(status) => Err(status.into()),
         };
     };
@@ -94,13 +94,13 @@ async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo)
     };
     match config_maps.edit(NAMESPACE, NAME, "", edit).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_not_found() => Ok(()), // deleted meanwhile: that event comes, too
+        Err(status) if status.is_not_found() => Ok(()), // concurrently deleted; an event follows too
         Err(status) => Err(status.into()),
     }
 }
 
 impl ClusterAuthenticationInfo {
-    /// The config map's data when this server's trust is added to what `data` says.
+    /// Returns the config map's `data` merged with this server's settings.
     fn joined(&self, data: &Value, now: i64) -> Result<Value, String> {
         let text = |key: &str| data.str_at(&[key]).unwrap_or_default();
         let lists = [
@@ -130,7 +130,7 @@ impl ClusterAuthenticationInfo {
     }
 }
 
-/// The texts of a list written as JSON, then those of `own` that it lacks.
+/// Returns the strings of a JSON list, followed by any missing ones from `own`.
 fn list(key: &str, written: &str, own: &[Str]) -> Result<Vec<Value>, String> {
     let before = match written {
         "" => Value::Null,
@@ -146,7 +146,7 @@ fn list(key: &str, written: &str, own: &[Str]) -> Result<Vec<Value>, String> {
     Ok(all)
 }
 
-/// The certificates of two bundles, each once, without those that have expired.
+/// Merges two bundles, dropping duplicate and expired certificates.
 fn bundle(key: &str, before: &str, own: &str, now: i64) -> Result<String, String> {
     let (mut all, mut seen): (Vec<Vec<u8>>, HashSet<Vec<u8>>) = Default::default();
     for pem in Pem::iter_from_buffer(before.as_bytes()).chain(Pem::iter_from_buffer(own.as_bytes())) {
@@ -163,7 +163,7 @@ fn bundle(key: &str, before: &str, own: &str, now: i64) -> Result<String, String
     Ok(all.iter().map(|certificate| encode(certificate)).collect())
 }
 
-/// A certificate as PEM (RFC 7468).
+/// Encodes a certificate as PEM (RFC 7468).
 fn encode(certificate: &[u8]) -> String {
     let text = BASE64.encode(certificate);
     let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");

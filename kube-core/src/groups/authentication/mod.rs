@@ -24,7 +24,7 @@ use crate::{
 
 const V1: GroupVersion = GroupVersion("authentication.k8s.io", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1.virtual_cluster("selfsubjectreviews", "SelfSubjectReview"), V1.virtual_cluster("tokenreviews", "TokenReview")]
         .into_iter()
@@ -32,7 +32,7 @@ pub(crate) fn resources() -> Vec<Resource> {
         .collect()
 }
 
-/// Who serves the reviews.
+/// Builds the review endpoints.
 pub(crate) fn endpoints(tokens: &Arc<TokenAuthenticators>, admission: &Arc<dyn Admission>) -> Endpoints {
     let mut endpoints = Endpoints::new();
     for row in resources() {

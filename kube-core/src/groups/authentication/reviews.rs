@@ -10,7 +10,7 @@ use auth::User;
 
 use crate::review::{Judge, Review, complete_status};
 
-/// `selfsubjectreviews`
+/// The handler for `selfsubjectreviews`.
 pub(crate) struct SelfReview;
 
 #[async_trait]
@@ -31,7 +31,7 @@ impl Judge for SelfReview {
     }
 }
 
-/// A user as documents carry it.
+/// Converts a user to its API representation.
 pub(crate) fn user_info(user: &User) -> Value {
     let mut info = object! {};
     let members = info.make_object();

@@ -9,7 +9,7 @@ use authn::TokenAuthenticators;
 use super::reviews::user_info;
 use crate::review::{Judge, Review, complete_status};
 
-/// `tokenreviews`
+/// The handler for `tokenreviews`.
 pub(crate) struct TokenReview {
     pub(crate) tokens: Arc<TokenAuthenticators>,
 }
@@ -29,7 +29,7 @@ impl Judge for TokenReview {
         let audiences = review.object.at(&["spec", "audiences"]).and_then(Value::as_array).unwrap_or_default();
         let audiences: Vec<Str> = audiences.iter().filter_map(Value::as_shared_str).cloned().collect();
         let audiences = Some(&audiences[..]).filter(|audiences| !audiences.is_empty());
-        // What the client has sent of the status stays where there is nothing else to say.
+        // Status fields sent by the client are kept unless the review overwrites them.
         let mut status = review.object.get("status").cloned().unwrap_or_default();
         match self.tokens.owner(&token, audiences).await {
             Ok(owner) => {

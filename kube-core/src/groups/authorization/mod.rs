@@ -21,7 +21,7 @@ use crate::{
 
 const V1: GroupVersion = GroupVersion("authorization.k8s.io", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.virtual_namespaced("localsubjectaccessreviews", "LocalSubjectAccessReview"),
@@ -34,7 +34,7 @@ pub(crate) fn resources() -> Vec<Resource> {
     .collect()
 }
 
-/// Who serves the reviews.
+/// Builds the review endpoints.
 pub(crate) fn endpoints(
     authorizer: &Arc<dyn Authorizer>,
     admission: &Arc<dyn Admission>,

@@ -20,14 +20,14 @@ use crate::{
     validation::Errors,
 };
 
-/// The kinds of reviews.
+/// The subject of an access review.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReviewSubject {
-    /// Anybody.
+    /// Any user.
     Anybody,
-    /// Anybody, in the namespace of the request.
+    /// Any user, within the request's namespace.
     InNamespace,
-    /// Whoever asks.
+    /// The requesting user.
     Oneself,
 }
 
@@ -35,7 +35,7 @@ pub(crate) enum ReviewSubject {
 pub(crate) struct AccessReview {
     pub(crate) subject: ReviewSubject,
     pub(crate) authorizer: Arc<dyn Authorizer>,
-    /// Whether it may say what a collection is selected by.
+    /// Whether reviews may include selectors.
     pub(crate) selectors: bool,
 }
 
@@ -68,7 +68,7 @@ impl Judge for AccessReview {
     }
 }
 
-/// Whom a review is about.
+/// Returns the user under review.
 fn user_of(review: &Value) -> User {
     let text = |key: &str| Str::from(review.str_at(&["spec", key]).unwrap_or(""));
     let extra = review.at(&["spec", "extra"]).and_then(Value::as_object).into_iter().flatten();
@@ -80,7 +80,7 @@ fn user_of(review: &Value) -> User {
     }
 }
 
-/// What came of a review.
+/// Builds a review's status.
 fn status(decision: Decision, ignored: &[Ignored]) -> Value {
     let mut status = object! { "allowed" => decision.is_allowed() };
     if decision.verdict == Verdict::Deny {
@@ -97,7 +97,7 @@ fn status(decision: Decision, ignored: &[Ignored]) -> Value {
     status
 }
 
-/// What a review is about, and what of its selectors is left out.
+/// Returns the request attributes under review and any ignored selectors.
 fn info_of(review: &Value) -> (RequestInfo, Vec<Ignored>) {
     if let Some(asked) = review.at(&["spec", "nonResourceAttributes"]) {
         let of = |key| Str::from(asked.str_at(&[key]).unwrap_or_default());

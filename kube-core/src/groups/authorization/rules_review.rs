@@ -9,7 +9,7 @@ use auth::{Authorizer, UserRules, aggregate};
 
 use crate::review::{Judge, Review, complete_status};
 
-/// `selfsubjectrulesreviews`
+/// The handler for `selfsubjectrulesreviews`.
 pub(super) struct RulesReview {
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
@@ -64,7 +64,7 @@ fn status(rules: &UserRules) -> Value {
     status
 }
 
-/// The lists that are not empty; there are always verbs.
+/// Builds a rule from the non-empty lists. Verbs are always included.
 fn listed(parts: &[(&str, &Vec<Str>)]) -> Value {
     let mut rule = Value::object();
     for (key, list) in parts {

@@ -12,16 +12,16 @@ use apimachinery::{
 
 use super::validation::strings;
 
-/// What a review's selectors ask for.
+/// A review's parsed selectors.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Selectors {
     pub(super) fields: Vec<Term>,
     pub(super) labels: Vec<Requirement>,
-    /// What of them cannot be read and is left out: authorizers are asked about more then, never about less.
+    /// Unparsable parts that were ignored. Ignoring them can only broaden the authorization check.
     pub(super) errors: Vec<Ignored>,
 }
 
-/// A selector that was left out, or a part of it.
+/// A fully or partially ignored selector.
 #[derive(Debug, PartialEq)]
 pub(super) struct Ignored {
     selector: &'static str,
@@ -36,7 +36,7 @@ impl fmt::Display for Ignored {
 }
 
 impl Selectors {
-    /// The selectors of `spec.resourceAttributes`.
+    /// Parses the selectors of `spec.resourceAttributes`.
     pub(super) fn of(attributes: &Value) -> Self {
         let mut selectors = Selectors::default();
         let (fields, complete) = read(attributes.get("fieldSelector"), field_text, term);
@@ -53,7 +53,8 @@ impl Selectors {
     }
 }
 
-/// What a selector asks for, and whether that is all that it says. Requirements count before text.
+/// Returns a selector's requirements and whether all were parsed. Explicit requirements take precedence over the raw
+/// string.
 fn read<T>(selector: Option<&Value>, text: fn(&str) -> Option<Vec<T>>, one: fn(&Value) -> Option<T>) -> (Vec<T>, bool) {
     let Some(selector) = selector else { return (Vec::new(), true) };
     let listed = selector.get("requirements").and_then(Value::as_array).unwrap_or_default();
@@ -77,7 +78,7 @@ fn label_text(raw: &str) -> Option<Vec<Requirement>> {
     LabelSelector::parse(raw).ok().map(|selector| selector.requirements().to_vec())
 }
 
-/// Fields are equal to one value, or are not: other requirements on them are not known.
+/// Parses a field requirement. Only equality and inequality with a single value are supported.
 fn term(requirement: &Value) -> Option<Term> {
     let [value] = requirement.get("values")?.as_array()? else { return None };
     let equal = match requirement.str_at(&["operator"])? {

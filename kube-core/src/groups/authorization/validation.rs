@@ -10,7 +10,7 @@ use apimachinery::{
 use super::reviews::ReviewSubject;
 use crate::validation::{Errors, Field};
 
-/// Checks a review that was sent to `namespace` (empty for reviews of the whole cluster).
+/// Validates a review sent to `namespace` (empty for cluster-scoped reviews).
 pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, errors: &mut Errors) {
     let review = Field::root(review);
     let spec = review.at("spec");
@@ -38,12 +38,12 @@ pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, 
     }
 }
 
-/// A path and verb, with the names that upstream's type has in errors.
+/// Returns a path and verb under the field names that upstream shows in errors.
 fn shown_path(attributes: &Field<'_>) -> Value {
     object! { "Path" => attributes.at("path").text(), "Verb" => attributes.at("verb").text() }
 }
 
-/// A selector is text or requirements, and one of them.
+/// Validates that a selector has either a raw string or requirements, but not both.
 fn selector(selector: &Field<'_>, requirement: fn(&Field<'_>, &mut Errors), errors: &mut Errors) {
     if !selector.is_set() {
         return;
@@ -72,7 +72,7 @@ fn label_requirement(requirement: &Field<'_>, errors: &mut Errors) {
     requirement.at("values").each(|value| value.check(names::label_value, errors));
 }
 
-/// Operators that are not known may come from newer clients, and are let be.
+/// Validates a requirement's values. Unknown operators are allowed, since they may come from newer clients.
 fn values(requirement: &Field<'_>, errors: &mut Errors) {
     let values = requirement.at("values");
     match requirement.at("operator").text() {
@@ -86,7 +86,7 @@ fn values(requirement: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// A review has no metadata, but for its namespace if it is of one.
+/// Validates that a review has no metadata, except a local review's namespace.
 fn metadata(metadata: &Field<'_>, local: bool, errors: &mut Errors) {
     let allowed = |key: &str| key == "managedFields" || (local && key == "namespace");
     let members = metadata.value().as_object();
@@ -97,7 +97,7 @@ fn metadata(metadata: &Field<'_>, local: bool, errors: &mut Errors) {
     metadata.invalid_as(BadValue::verbatim(in_declared_order(metadata.value())), detail, errors);
 }
 
-/// The members of metadata in the order in which their type declares them.
+/// Metadata members in declaration order.
 const METADATA: [&str; 14] = [
     "name",
     "generateName",
@@ -117,7 +117,7 @@ const METADATA: [&str; 14] = [
 const MANAGED_FIELDS: [&str; 7] =
     ["manager", "operation", "apiVersion", "time", "fieldsType", "fieldsV1", "subresource"];
 
-/// Metadata as JSON, with its members as they are declared.
+/// Serializes metadata as JSON in declaration order.
 fn in_declared_order(metadata: &Value) -> String {
     members(metadata, &METADATA, |key, value| match (key, value) {
         ("managedFields", Value::Array(entries)) => {
@@ -138,7 +138,7 @@ fn plain(value: &Value) -> String {
     String::from_utf8_lossy(&json::encode(value)).into_owned()
 }
 
-/// The texts of a list.
+/// Returns the strings in a list.
 pub(super) fn strings(value: Option<&Value>) -> Vec<Str> {
     value.and_then(Value::as_array).unwrap_or_default().iter().filter_map(Value::as_shared_str).cloned().collect()
 }

@@ -9,7 +9,8 @@ pub(super) const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions"
 pub(super) const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
 pub(super) const ALL: [&str; 4] = [METRICS, CURRENT_METRICS, CONDITIONS, BEHAVIOR];
 
-/// Members in writing order, most specific place first: `parent` is the member that holds the object.
+/// Returns the serialization order of an object's members, most specific location first. `parent` is the member that
+/// holds the object.
 fn order(parent: &str) -> &'static [&'static str] {
     match parent {
         "metric" => &["type", "object", "pods", "resource", "containerResource", "external"],
@@ -42,7 +43,7 @@ fn order(parent: &str) -> &'static [&'static str] {
     }
 }
 
-/// The text of a value that stands in the member `parent`. Members without a known place follow by name.
+/// Serializes the value of the member `parent`. Unknown members come last, sorted by name.
 pub(super) fn text(value: &Value, parent: &str) -> String {
     let mut out = String::new();
     write(value, parent, &mut out);
@@ -84,7 +85,7 @@ fn leaf(value: &Value) -> String {
     String::from_utf8_lossy(&json::encode(value)).into_owned()
 }
 
-/// The value in an annotation; `None` if there is none or it is not JSON.
+/// Parses an annotation. Returns `None` if it is absent or not JSON.
 pub(super) fn parse(object: &Value, annotation: &str) -> Option<Value> {
     json::decode(object.str_at(&["metadata", "annotations", annotation])?.as_bytes()).ok()
 }

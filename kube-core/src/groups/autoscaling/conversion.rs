@@ -30,7 +30,7 @@ impl Conversion for V1 {
     }
 }
 
-/// Takes away the annotations that only carry what one version has no fields for: no stored object has them.
+/// Removes the annotations that carry fields missing from one version. They are never stored.
 pub(super) fn drop_annotations(object: &mut Value) {
     let Some(held) = object.at(&["metadata", "annotations"]) else { return };
     if !ALL.iter().any(|name| held.get(name).is_some()) {
@@ -52,7 +52,7 @@ fn items(object: &Value, path: &[&str]) -> Vec<Value> {
     object.at(path).and_then(Value::as_array).unwrap_or_default().to_vec()
 }
 
-/// The utilisation of the CPU that a metric is about, if it is that metric.
+/// Returns the metric's CPU utilization, if it is a CPU utilization metric.
 fn cpu_utilization<'a>(metric: &'a Value, member: &str) -> Option<&'a Value> {
     if metric.str_at(&["type"]) != Some("Resource") || metric.str_at(&["resource", "name"]) != Some("cpu") {
         return None;
@@ -128,14 +128,14 @@ fn status_to_v2(object: &mut Value) {
             ])
         });
     let conditions = annotations::parse(object, CONDITIONS).filter(|c| c.as_array().is_some_and(|c| !c.is_empty()));
-    // The list is written also when there is nothing in it.
+    // The list is written even if empty.
     object.set(&["status", "currentMetrics"], current);
     if let Some(conditions) = conditions {
         object.set(&["status", "conditions"], conditions);
     }
 }
 
-/// Upstream writes the Go names of an internal type's fields, with every field.
+/// Converts to upstream's format: every field of the internal type, under its Go name.
 fn behavior_to_go(behavior: &Value) -> Value {
     let rules = |name: &str| {
         let Some(rules) = behavior.get(name).filter(|r| !r.is_null()) else { return Value::Null };
@@ -159,7 +159,7 @@ fn behavior_to_go(behavior: &Value) -> Value {
     object! { "ScaleUp" => rules("scaleUp"), "ScaleDown" => rules("scaleDown") }
 }
 
-/// Reads what [`behavior_to_go`] writes, in any case, as Go does. `None` if nothing is set.
+/// Parses the output of [`behavior_to_go`] case-insensitively, as Go does. Returns `None` if nothing is set.
 fn behavior_from_go(behavior: &Value) -> Option<Value> {
     let member = |v: &Value, name: &str| -> Option<Value> {
         let (_, value) = v.as_object()?.iter().find(|(k, _)| k.eq_ignore_ascii_case(name))?;
@@ -175,7 +175,7 @@ fn behavior_from_go(behavior: &Value) -> Option<Value> {
     }
     for (_, rules) in map.iter_mut() {
         let mut read = pick(rules, &["stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance"]);
-        // What has no policies here gets none by default: the rules of v2 find that they are missing.
+        // Missing policies are not defaulted here, so v2 validation reports them.
         let policies = read.make_object().entry("policies");
         if policies.is_null() {
             *policies = Vec::<Value>::new().into();

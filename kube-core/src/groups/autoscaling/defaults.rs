@@ -8,7 +8,7 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of autoscalers.
+/// The rules for autoscalers.
 pub(super) const RULES: Rules = Rules::STATUS
     .hidden_annotations(&annotations::ALL)
     .defaults(defaults)

@@ -2,17 +2,17 @@
 
 use apimachinery::{Map, Str, Value, object};
 
-/// Whether a metric says what is wanted (`spec.metrics`) or what is measured (`status.currentMetrics`).
+/// Whether a metric is a target (`spec.metrics`) or a measurement (`status.currentMetrics`).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Side {
-    /// What is wanted.
+    /// The target value.
     Spec,
-    /// What is measured.
+    /// The measured value.
     Status,
 }
 
 impl Side {
-    /// The member of v2 that holds the numbers.
+    /// Returns the v2 member that holds the values.
     fn member(self) -> &'static str {
         match self {
             Side::Spec => "target",
@@ -20,7 +20,7 @@ impl Side {
         }
     }
 
-    /// A number's name in v1: `targetAverageValue`.
+    /// Returns a value's v1 name, such as `targetAverageValue`.
     fn flat(self, number: &str) -> String {
         format!("{}{number}", self.member())
     }
@@ -28,7 +28,7 @@ impl Side {
 
 const SOURCES: [&str; 5] = ["object", "pods", "resource", "containerResource", "external"];
 
-/// From v2 to v1.
+/// Converts a metric from v2 to v1.
 pub(super) fn flatten(metric: &Value, side: Side) -> Value {
     let mut out = object! { "type" => metric.str_at(&["type"]).unwrap_or_default() };
     for source in SOURCES {
@@ -80,7 +80,7 @@ fn flat_source(source: &str, from: &Value, side: Side) -> Value {
     Value::Object(out)
 }
 
-/// From v1 to v2.
+/// Converts a metric from v1 to v2.
 pub(super) fn nest(metric: &Value, side: Side) -> Value {
     let mut out = object! { "type" => metric.str_at(&["type"]).unwrap_or_default() };
     for source in SOURCES {
@@ -135,7 +135,7 @@ fn nested_source(source: &str, from: &Value, side: Side) -> Value {
     Value::Object(out)
 }
 
-/// What a source of v2 is called and of.
+/// Returns the identifying fields of a v2 metric source.
 fn names(source: &str, from: &Value) -> Map {
     let mut out = Map::new();
     if let "resource" | "containerResource" = source {
@@ -159,7 +159,7 @@ fn names(source: &str, from: &Value) -> Map {
     out
 }
 
-/// With the texts that are written also when they are empty.
+/// Adds the string members that are serialized even when empty.
 fn with_required(mut object: Value, names: &[&str]) -> Value {
     let map = object.make_object();
     for name in names {

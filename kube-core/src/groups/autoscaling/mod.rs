@@ -14,7 +14,7 @@ use crate::row::{GroupVersion, Row};
 const V1: GroupVersion = GroupVersion("autoscaling", "v1");
 const V2: GroupVersion = GroupVersion("autoscaling", "v2");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [autoscalers(V2), autoscalers(V1).stored_as(V2, conversion::V1).table(printer::TABLE_V1)]
         .into_iter()

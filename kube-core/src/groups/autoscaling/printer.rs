@@ -10,10 +10,10 @@ use super::conversion::V1;
 
 const SPEC: &str = "autoscaling.v2.HorizontalPodAutoscalerSpec";
 
-/// Autoscalers, in the stored version.
+/// The table for autoscalers in the storage version.
 pub(super) const TABLE: Table = Table::new(HEADINGS, cells);
 
-/// Autoscalers in v1, which show what the stored version shows.
+/// The table for v1 autoscalers, with the same content as for the storage version.
 pub(super) const TABLE_V1: Table =
     Table::new(HEADINGS, |autoscaler, now| cells(&V1.to_storage(autoscaler.clone()), now));
 
@@ -40,7 +40,7 @@ fn cells(autoscaler: &Value, now: i64) -> Vec<Value> {
     ]
 }
 
-/// The first two metrics, each as what is against what is wanted.
+/// Formats the first two metrics as current versus target values.
 fn targets(autoscaler: &Value) -> String {
     let statuses = items(autoscaler, &["status", "currentMetrics"]);
     let all: Vec<String> =

@@ -24,7 +24,7 @@ fn check(autoscaler: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = autoscaler.at("spec");
     let old_spec = old.map(|old| old.at("spec"));
     let (least, most) = (spec.at("minReplicas"), spec.at("maxReplicas"));
-    // What scales to zero already may go on without the feature.
+    // An autoscaler that already scales to zero may keep doing so with the gate off.
     let had_zero = old_spec.as_ref().is_some_and(|old| old.at("minReplicas").int() == Some(0));
     let bound = i64::from(!had_zero && !errors.has("HPAScaleToZero"));
     if least.int().is_some_and(|n| n < bound) {
@@ -61,7 +61,7 @@ fn check(autoscaler: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
 }
 
-/// Kind and name of an object in some version.
+/// Validates the kind and name of a cross-version object reference.
 fn reference(target: &Field<'_>, errors: &mut Errors) {
     for member in ["kind", "name"] {
         let text = target.at(member);
@@ -115,7 +115,7 @@ fn scaling_rules(rules: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Types of metrics, the member that holds each, and its rule; in the order in which upstream looks at them.
+/// A metric type, its member and its validator. Sources are checked in upstream's order.
 type Source = (&'static str, &'static str, fn(&Field<'_>, &mut Errors));
 const SOURCES: &[Source] = &[
     ("Object", "object", object_source),
@@ -208,7 +208,7 @@ fn resource_source(source: &Field<'_>, errors: &mut Errors) {
     utilization(&source.at("target"), errors);
 }
 
-/// A share of what was asked for, or an amount.
+/// Validates a target that is either a percentage of requests or a quantity.
 fn utilization(target: &Field<'_>, errors: &mut Errors) {
     metric_target(target, errors);
     let (share, amount) = (target.at("averageUtilization"), target.at("averageValue"));

@@ -28,12 +28,12 @@ const RULE: &[Member] = &[
 ];
 const POLICY: &[Member] = &[Member("Rules", "rules", Go::List(RULE))];
 
-/// The policy as Go shows it.
+/// Formats the policy as Go does.
 pub(super) fn shown_policy(policy: &Value) -> BadValue {
     if policy.is_null() { BadValue::from(Value::Null) } else { shown(policy, POLICY) }
 }
 
-/// The policy in this spec of a job.
+/// Validates a job spec's pod failure policy.
 pub(super) fn check(spec: &Field<'_>, errors: &mut Errors) {
     let policy = spec.at("podFailurePolicy");
     let rules = policy.at("rules");

@@ -2,7 +2,7 @@
 
 use apimachinery::meta::go_text::quote;
 
-/// How many indexes the text holds, all below `completions` and rising.
+/// Counts the indexes in the string, which must be increasing and below `completions`.
 pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
     if text.is_empty() {
         return Ok(0);
@@ -20,7 +20,7 @@ pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
     Ok(total)
 }
 
-/// The first index that is in both texts. Intervals that cannot be read are passed over.
+/// Returns the first index present in both strings, skipping malformed intervals.
 pub(super) fn overlap(completed: &str, failed: &str, completions: i64) -> Option<i64> {
     let intervals = |text: &str| -> Vec<(i64, i64)> {
         if text.is_empty() { Vec::new() } else { text.split(',').filter_map(|i| read(i, completions).ok()).collect() }

@@ -16,7 +16,7 @@ use crate::{
     strategy::{FeatureRules, Rules},
 };
 
-/// The rules of jobs.
+/// The rules for jobs.
 pub(super) const JOBS: Rules = Rules {
     traits: KindTraits { orphan_warning: Some(ORPHANED), ..Rules::WORKLOAD.orphans().traits },
     ..Rules::WORKLOAD
@@ -30,7 +30,7 @@ pub(super) const JOBS: Rules = Rules {
 .validate_status(status::job)
 .warn(job_warnings);
 
-/// The rules of cron jobs.
+/// The rules for cron jobs.
 pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
     .defaults(cron_job)
     .features(&[pods::image_volumes::OF_CRON_JOBS])
@@ -45,7 +45,7 @@ pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
         warnings
     });
 
-/// Who runs a job: what has no feature for it makes none that somebody else runs.
+/// The gate for externally managed jobs, which cannot be created while it is off.
 const MANAGED_BY: FeatureRules = FeatureRules {
     gate: "JobManagedBy",
     default: |_| {},
@@ -56,7 +56,7 @@ const MANAGED_BY: FeatureRules = FeatureRules {
     },
 };
 
-/// When pods that fail are replaced.
+/// The gated policy for when failed pods are replaced.
 const REPLACEMENT: FeatureRules = FeatureRules {
     gate: "JobPodReplacementPolicy",
     default: |job| {
@@ -121,8 +121,8 @@ fn job(job: &mut Value) {
     }
 }
 
-/// Unless the client selects pods itself, the job's uid does: labels of the template, and the selector that finds them.
-/// A job without labels of its own shares the template's.
+/// Generates the selector and template labels from the job's UID, unless the selector is manual. A job without labels
+/// inherits the template's.
 fn create_job(_cx: &WriteContext<'_>, job: &mut Value) {
     if job.at(&["spec", "manualSelector"]).and_then(Value::as_bool) == Some(true) {
         return;
@@ -137,7 +137,7 @@ fn create_job(_cx: &WriteContext<'_>, job: &mut Value) {
         ("job-name", &name),
         ("batch.kubernetes.io/job-name", &name),
     ] {
-        // A label that is there stays, and is refused if it is another job's.
+        // Keep an existing label. Validation rejects it if it belongs to another job.
         if !labels.contains_key(key) {
             labels.insert(key, value);
         }
@@ -158,7 +158,7 @@ fn cron_job(job: &mut Value) {
         pointer(spec, "suspend", false);
         pointer(spec, "successfulJobsHistoryLimit", 3);
         pointer(spec, "failedJobsHistoryLimit", 1);
-        // Of a job's own defaults a template gets none: the job that is made of it does.
+        // Job-level defaults apply to the jobs created from the template, not to the template itself.
         within(spec, "jobTemplate", |template| {
             within(template, "spec", |spec| {
                 within(spec, "podFailurePolicy", |policy| {

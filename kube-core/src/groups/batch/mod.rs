@@ -14,7 +14,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1: GroupVersion = GroupVersion("batch", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.namespaced("cronjobs", "CronJob", "sd5LIXh4Fjs=")

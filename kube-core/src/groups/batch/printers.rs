@@ -11,7 +11,7 @@ use crate::groups::{
     core::printers::selected,
 };
 
-/// Jobs.
+/// The table for jobs.
 pub(super) const JOBS: Table = Table::new(
     &[
         NAME,
@@ -66,7 +66,7 @@ fn duration(job: &Value, now: i64) -> String {
     time("startTime").map_or_else(String::new, |start| human(time("completionTime").unwrap_or(now) - start))
 }
 
-/// Cron jobs.
+/// The table for cron jobs.
 pub(super) const CRON_JOBS: Table = Table::new(
     &[
         NAME,

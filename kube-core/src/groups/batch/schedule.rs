@@ -3,7 +3,7 @@
 
 use apimachinery::meta::{GoDuration, go_text};
 
-/// A field: its bounds and the names of its numbers.
+/// A cron field's bounds and value names.
 struct FieldRange {
     min: u64,
     max: u64,
@@ -24,7 +24,7 @@ const FIELDS: [FieldRange; 5] = [
 
 const DESCRIPTORS: &[&str] = &["@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"];
 
-/// Reads a schedule; the error says what is wrong with it.
+/// Validates a cron schedule.
 pub(super) fn check(schedule: &str) -> Result<(), String> {
     let mut rest = schedule;
     if let Some(zone) = schedule.strip_prefix("TZ=").or_else(|| schedule.strip_prefix("CRON_TZ=")) {
@@ -58,7 +58,7 @@ fn check_descriptor(text: &str) -> Result<(), String> {
     GoDuration::parse(interval).map(|_| ()).map_err(|why| format!("failed to parse duration {text}: {why}"))
 }
 
-/// `*`, `5`, `1-5`, each perhaps with `/step`.
+/// Validates `*`, `5` or `1-5`, each with an optional `/step`.
 fn check_part(part: &str, range: &FieldRange) -> Result<(), String> {
     let pieces: Vec<&str> = part.split('/').collect();
     let limits: Vec<&str> = pieces[0].split('-').collect();
@@ -120,7 +120,7 @@ fn number(text: &str) -> Result<u64, String> {
     Err(format!("failed to parse int from {text}: strconv.Atoi: parsing {quoted}: {what}"))
 }
 
-/// Whether there is such a time zone, in Go's words if there is none.
+/// Checks that the time zone exists, returning Go's error message if not.
 pub(super) fn zone_is_known(name: &str) -> Result<(), String> {
     if matches!(name, "" | "UTC" | "Local") {
         return Ok(());

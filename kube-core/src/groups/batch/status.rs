@@ -11,7 +11,7 @@ use crate::validation::{Errors, Field, Go, Member, shown};
 
 const UNCOUNTED: &[Member] = &[Member("Succeeded", "succeeded", Go::Plain), Member("Failed", "failed", Go::Plain)];
 
-/// Whether the status has this condition, and it is true.
+/// Returns whether the condition is present and true.
 pub(super) fn is_true(status: &Field<'_>, kind: &str) -> bool {
     has(status, kind, "True")
 }
@@ -22,7 +22,7 @@ fn has(status: &Field<'_>, kind: &str, state: &str) -> bool {
     found.filter(|c| c.str_at(&["type"]) == Some(kind)).any(|c| c.str_at(&["status"]) == Some(state))
 }
 
-/// How a job stands, by its conditions.
+/// A job's state, derived from its conditions.
 #[derive(Clone, Copy)]
 struct Standing {
     complete: bool,
@@ -46,7 +46,7 @@ impl Standing {
     }
 }
 
-/// An update of the status, with what most rules ask about.
+/// A status update, with the data that most checks need.
 struct Update<'a> {
     spec: &'a Field<'a>,
     status: &'a Field<'a>,
@@ -73,14 +73,14 @@ impl Update<'_> {
     }
 }
 
-/// The status of jobs.
+/// Validates a job's status.
 pub(super) fn job(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, status, old) = (new.at("spec"), new.at("status"), old.at("status"));
     let (now, before) = (Standing::of(&status), Standing::of(&old));
     let update = Update { spec: &spec, status: &status, old: &old, now, before };
     status.none_negative(&["active", "succeeded", "failed", "ready", "terminating"], errors);
     uncounted_pods(&status, errors);
-    // Since somebody else may run a job, its status is checked in full.
+    // Jobs may be managed externally, so the status is validated in full.
     let is_strict = errors.has("JobManagedBy");
     if is_strict {
         completion(&update, errors);
@@ -130,7 +130,7 @@ fn completion(update: &Update<'_>, errors: &mut Errors) {
         }
     }
     let times_change = update.changes("startTime") || update.changes("completionTime");
-    // Both are written in the same form, so that the texts compare as the times do.
+    // Both use the same format, so string order matches time order.
     if times_change && started.is_set() && completed.is_set() && completed.text() < started.text() {
         completed.invalid("must be equal to or after `startTime`", errors);
     }
@@ -208,7 +208,7 @@ fn running_pods(update: &Update<'_>, errors: &mut Errors) {
     }
 }
 
-/// `anyhow`: also of jobs that nobody has said of when they are a success.
+/// Validates the success conditions. `anyhow` also allows them on jobs without a success policy.
 fn success(update: &Update<'_>, anyhow: bool, errors: &mut Errors) {
     let now = update.now;
     let is_indexed = update.spec.at("completionMode").text() == "Indexed";
@@ -230,7 +230,7 @@ fn success(update: &Update<'_>, anyhow: bool, errors: &mut Errors) {
     }
 }
 
-/// From what the status was.
+/// Validates transitions from the old status.
 fn transitions(update: &Update<'_>, errors: &mut Errors) {
     let Update { spec, status, old, now, before } = *update;
     let terminal = [

@@ -29,7 +29,7 @@ const MAX_MANAGED_BY: usize = 63;
 const MAX_SUCCESS_RULES: usize = 20;
 const MAX_INDEXES_TEXT: usize = 64 * 1024;
 
-/// Jobs.
+/// Validates a job.
 pub(super) fn job(_cx: &Cx<'_>, job: &Field<'_>, errors: &mut Errors) {
     whole_job(job, None, errors);
 }
@@ -42,7 +42,7 @@ fn whole_job(job: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     if is_indexed(&spec) && completions > 0 {
         let metadata = job.at("metadata");
         let name = metadata.at("name");
-        // The last pod's hostname has its index behind the job's name.
+        // The last pod's hostname is the job name followed by its index.
         let last = format!("{}-{}", name.text(), completions - 1);
         if !names::dns1123_label(&last).is_empty() {
             name.invalid_text(format!("will not able to create pod with invalid DNS label: {last}"), errors);
@@ -50,7 +50,7 @@ fn whole_job(job: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
 }
 
-/// Unless the client selects pods itself, the template has the labels that were made for it.
+/// Validates that the template has the generated labels, unless the selector is manual.
 fn generated_selector(job: &Field<'_>, prefixed: bool, errors: &mut Errors) {
     let spec = job.at("spec");
     let selector = spec.at("selector");
@@ -253,8 +253,8 @@ fn restart_policy(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Upstream looks at the whole job and then once more at its spec, and clients see both.
-/// What is wrong with the new object of an update, of its own.
+/// Validates an update's new object on its own. Upstream validates the whole job and then its spec again, and clients
+/// see both sets of errors.
 pub(super) fn job_again(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     whole_job(new, Some(old), errors);
 }
@@ -267,7 +267,7 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
     template_change(new, old, errors);
     spec.at("completionMode").immutable(&old_spec.at("completionMode"), errors);
     let failure = spec.at("podFailurePolicy");
-    // An empty policy is another one than none.
+    // An empty policy differs from an absent one.
     if !failure.same(&old_spec.at("podFailurePolicy")) || failure.is_set() != old_spec.at("podFailurePolicy").is_set() {
         failure.invalid_as(failure_policy::shown_policy(failure.value()), IMMUTABLE, errors);
     }
@@ -283,7 +283,7 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
 
 const IMMUTABLE: &str = "field is immutable";
 
-/// An indexed job grows and shrinks in both numbers at once.
+/// Validates that an indexed job's completions change only together with its parallelism.
 fn completions_change(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let completions = spec.at("completions");
     if completions.same(&old.at("completions")) {
@@ -296,10 +296,10 @@ fn completions_change(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What a job in suspension may change of its pods, beside labels and annotations of the template.
+/// Pod fields that a suspended job may change, besides the template's labels and annotations.
 const SCHEDULING: &[&str] = &["nodeSelector", "tolerations", "schedulingGates"];
 
-/// The template stays, but for where its pods are to run and what they ask for, while none of them has run.
+/// Validates that the template is unchanged, except for scheduling fields and resources while no pod has run.
 fn template_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, old_spec) = (new.at("spec"), old.at("spec"));
     let (pods, old_pods) = (spec.at("template"), old_spec.at("template"));
@@ -338,12 +338,12 @@ fn template_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether a job waits that never had a pod.
+/// Returns whether a job is suspended and has never started.
 fn never_started(old: &Field<'_>) -> bool {
     old.at("spec").at("suspend").is_true() && !old.at("status").at("startTime").is_set()
 }
 
-/// Whether a job waits that has no pods.
+/// Returns whether a job is suspended and has no active pods.
 fn may_be_rescheduled(old: &Field<'_>) -> bool {
     let (spec, status) = (old.at("spec"), old.at("status"));
     let suspended = super::status::is_true(&status, "Suspended");
@@ -351,12 +351,12 @@ fn may_be_rescheduled(old: &Field<'_>) -> bool {
         && (!status.at("startTime").is_set() || (suspended && status.at("active").int_or_zero() == 0))
 }
 
-/// Cron jobs.
+/// Validates a cron job.
 pub(super) fn cron_job(_cx: &Cx<'_>, job: &Field<'_>, errors: &mut Errors) {
     cron_job_spec(&job.at("spec"), None, errors);
     let metadata = job.at("metadata");
     let name = metadata.at("name");
-    // Jobs that are made of it have the time in eleven letters behind its name.
+    // Job names append an 11-character time suffix to this name.
     if name.text().len() > 52 {
         name.invalid("must be no more than 52 characters", errors);
     }
@@ -424,7 +424,7 @@ fn time_zone(zone: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// A job that is made of the template gets its selector then.
+/// Validates a job template. The selector is generated when a job is created.
 fn job_template(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     job_spec_but_selector(spec, old, errors);
     let selector = spec.at("selector");

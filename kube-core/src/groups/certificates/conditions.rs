@@ -16,7 +16,7 @@ fn has(conditions: &[Value], wanted: &str) -> bool {
     conditions.iter().any(|condition| kind(condition) == wanted)
 }
 
-/// What is wrong with conditions. What the old ones have already is let be.
+/// Validates conditions, tolerating problems that the old ones already had.
 pub(super) fn validate(conditions: &Field<'_>, old: &[Value], errors: &mut Errors) {
     let nameless = has(old, "");
     let undecided = has(old, APPROVED) && has(old, DENIED);
@@ -48,7 +48,7 @@ pub(super) fn validate(conditions: &Field<'_>, old: &[Value], errors: &mut Error
     }
 }
 
-/// A decision stays, and is made only through the approval.
+/// Validates that decisions are never removed and are made only through the approval subresource.
 pub(super) fn validate_update(new: &Field<'_>, old: &Field<'_>, approves: bool, errors: &mut Errors) {
     let of = |conditions: &Field<'_>, wanted: &str| -> Vec<Value> {
         conditions.items().iter().filter(|condition| kind(condition) == wanted).cloned().collect()

@@ -23,7 +23,7 @@ const V1: GroupVersion = GroupVersion("certificates.k8s.io", "v1");
 const V1BETA1: GroupVersion = GroupVersion("certificates.k8s.io", "v1beta1");
 const V1ALPHA1: GroupVersion = GroupVersion("certificates.k8s.io", "v1alpha1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     let requests = [Field::new("spec.signerName"), Field::new("spec.podName"), Field::new("spec.nodeName").indexed()];
     [

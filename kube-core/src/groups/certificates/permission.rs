@@ -6,7 +6,7 @@ use apimachinery::{
 };
 use auth::{Authorizer, User};
 
-/// Whether a user may do this with requests of a signer, or with those of all signers of its domain.
+/// Returns whether a user is authorized for this verb on the signer or on all signers in its domain.
 pub(crate) async fn may(authorizer: &dyn Authorizer, user: &User, verb: &str, signer: &str) -> bool {
     let domain = format!("{}/*", signer.split('/').next().unwrap_or_default());
     for name in [signer, &domain] {

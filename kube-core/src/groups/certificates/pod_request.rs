@@ -25,7 +25,7 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The rules.
+/// The rules for pod certificate requests.
 pub(super) const RULES: Rules = Rules::STATUS
     .conditional()
     .status_update(|_, new, old| restore_metadata(new, old))
@@ -82,7 +82,7 @@ fn uid(uid: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Bytes, as a field holds them.
+/// Decodes a base64 field.
 pub(super) fn decoded(data: &Field<'_>) -> Vec<u8> {
     BASE64.decode(data.text()).unwrap_or_default()
 }
@@ -129,7 +129,7 @@ fn public_key(key: &Field<'_>, proof: &Field<'_>, pod: &str, errors: &mut Errors
     }
 }
 
-/// What is shown of a key that is not of the kinds that are taken, and why not.
+/// Returns the error value and message for an unsupported key type.
 fn unfit(kind: KeyKind, curves: &'static str) -> Option<(BadValue, &'static str)> {
     match kind {
         KeyKind::Ed25519 | KeyKind::Curve("P-256" | "P-384" | "P-521") | KeyKind::Rsa(3072 | 4096) => None,
@@ -143,7 +143,7 @@ fn unfit(kind: KeyKind, curves: &'static str) -> Option<(BadValue, &'static str)
     }
 }
 
-/// Whoever changes the status signs for the signer.
+/// The check that a user who changes the status may sign for the signer.
 pub(crate) struct SigningGrant(pub(crate) Arc<dyn Authorizer>);
 
 #[async_trait]
@@ -166,7 +166,7 @@ impl Consult for SigningGrant {
 }
 
 impl SigningGrant {
-    /// Who writes a status that is wrong learns of that alone.
+    /// Returns whether the status is valid. An invalid status yields only validation errors.
     fn is_sound(&self, new: &Value, old: &Value) -> bool {
         let mut errors = Errors::default();
         pod_request_status::validate(&Field::root(new), &Field::root(old), &mut errors);
@@ -176,7 +176,7 @@ impl SigningGrant {
 
 const SPEC: &str = "certificates.v1beta1.PodCertificateRequestSpec";
 
-/// For which pod each is, and what has become of it.
+/// The table showing each request's pod and state.
 pub(super) const TABLE: Table = Table::new(
     &[
         NAME,

@@ -15,16 +15,16 @@ use x509::{Certificate, CertificateRequest, SubjectKey};
 use super::pod_request::decoded;
 use crate::validation::{Errors, Field};
 
-/// What may become of a request.
+/// The possible outcomes of a request.
 pub(super) const STATES: [&str; 3] = ["Issued", "Denied", "Failed"];
 
 const MAX_CHAIN: usize = 100 * 1024;
-/// Seconds between a certificate's ends and the time to renew it, at least.
+/// The minimum seconds between the refresh time and either end of a certificate's validity.
 const MARGIN: i64 = 10 * 60;
-/// Seconds between a certificate's beginning and now, at most.
+/// The maximum seconds between the start of a certificate's validity and now.
 const SKEW: i64 = 5 * 60;
 
-/// What is wrong with an update of the status.
+/// Validates a status update.
 pub(super) fn validate(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
     let mut found = Errors::default();
@@ -49,7 +49,7 @@ pub(super) fn validate(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             omitted(&status, why, errors);
         }
     } else if is(&status, "Issued") {
-        // What is found first is told alone.
+        // Only the first error is reported.
         issued(&status, new, old, errors);
     } else if !status.same(&before) {
         omitted(&status, "status is immutable unless transitioning to \"Issued\", \"Denied\", or \"Failed\"", errors);
@@ -60,7 +60,8 @@ fn omitted(field: &Field<'_>, why: &str, errors: &mut Errors) {
     field.invalid_as(BadValue::Omitted, why, errors);
 }
 
-/// At most one condition, which is one of three and holds. Upstream names their places with a dot.
+/// Validates that there is at most one condition, true and of one of the three types. Upstream's paths have a dot
+/// before the index.
 fn conditions(conditions: &Field<'_>, errors: &mut Errors) {
     let mut known = 0;
     for (i, condition) in conditions.items().iter().enumerate() {
@@ -82,7 +83,7 @@ fn conditions(conditions: &Field<'_>, errors: &mut Errors) {
     errors.extend(validate_conditions(conditions.items(), conditions.path()));
 }
 
-/// The certificate is for the key that was asked for, and its times are what the status says.
+/// Validates that the certificate matches the requested key and the times in the status.
 fn issued(status: &Field<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let chain = status.at("certificateChain");
     if chain.text().len() > MAX_CHAIN {
@@ -155,7 +156,7 @@ fn names(chain: &Field<'_>, leaf: &Certificate, errors: &mut Errors) {
     }
 }
 
-/// Whether mail can be sent there: something before and behind the last `@`, of what stands unquoted in addresses.
+/// Returns whether this is an email address: both sides of the last `@` are non-empty and need no quoting.
 fn is_address(address: &str) -> bool {
     let atom = |text: &str| {
         let plain = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c);
@@ -164,7 +165,7 @@ fn is_address(address: &str) -> bool {
     address.rsplit_once('@').is_some_and(|(local, domain)| atom(local) && atom(domain))
 }
 
-/// Whether the certificate is for the key in the request.
+/// Returns whether the certificate matches the request's key.
 fn key(chain: &Field<'_>, leaf: &Certificate, spec: &Field<'_>, errors: &mut Errors) -> bool {
     let (stub, plain) = (spec.at("stubPKCS10Request"), spec.at("pkixPublicKey"));
     let wanted = if stub.is_empty() {
@@ -183,7 +184,7 @@ fn key(chain: &Field<'_>, leaf: &Certificate, spec: &Field<'_>, errors: &mut Err
     false
 }
 
-/// Whether all times fit; the first that does not is told.
+/// Returns whether all times are valid, reporting the first that is not.
 fn times(status: &Field<'_>, chain: &Field<'_>, leaf: &Certificate, most: i64, errors: &mut Errors) -> bool {
     let [begins, ends, renewed] = ["notBefore", "notAfter", "beginRefreshAt"].map(|member| status.at(member));
     let seconds =

@@ -6,28 +6,28 @@ use apimachinery::{
 };
 use x509::CertificateRequest;
 
-/// Reads a request for a certificate: the one block that signers look at, the first.
+/// Parses a certificate request from the first PEM block, the only one that signers read.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The request is malformed.
 pub(crate) fn parse(text: &[u8]) -> Result<CertificateRequest, String> {
     let block = pem::first(text).map(|(block, _)| block).filter(|block| block.label == b"CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
     CertificateRequest::parse(&block.der).map_err(|error| error.to_string())
 }
 
-/// Checks a request, and that who made it has the key.
+/// Validates a request and its proof of key possession.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The request is malformed or its signature is invalid.
 pub(super) fn check_request(text: &[u8]) -> Result<(), String> {
     parse(text)?.check_signature().map_err(|error| error.to_string())
 }
 
-/// Whether PEM holds certificates and nothing else; none at all is no certificate yet, and fine.
+/// Checks that the PEM data contains only certificates. Empty input is valid and means not yet issued.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The PEM data contains anything other than valid certificates.
 pub(super) fn check_certificates(text: &[u8]) -> Result<(), String> {
     if text.is_empty() {
         return Ok(());
@@ -63,7 +63,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A request of somebody in some groups.
+    /// Builds a request for a user in the given groups.
     pub(in crate::groups::certificates) fn made(common_name: &str, organizations: &[&str]) -> String {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -91,7 +91,7 @@ pub(super) mod tests {
         no_request(&pem_of_text("CERTIFICATE REQUEST", "NOTHING"));
         no_request(&pem.replace("CERTIFICATE REQUEST", "CERTIFICATE"));
 
-        // Another signature of the same length.
+        // Alter the signature without changing its length.
         let (Block { mut der, .. }, _) = pem::first(pem.as_bytes()).expect("one");
         let last = der.len() - 1;
         der[last] ^= 1;

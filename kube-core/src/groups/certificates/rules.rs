@@ -17,7 +17,7 @@ use crate::{
     validation::{Content, Errors, Field, repeated},
 };
 
-/// The rules.
+/// The rules for certificate signing requests.
 pub(super) const SIGNING_REQUESTS: Rules = Rules {
     create,
     update: |_, new, old| restore(new, old, &["spec"]),
@@ -38,7 +38,7 @@ pub(super) const SIGNING_REQUESTS: Rules = Rules {
     ..Rules::STATUS.names(names::any_name)
 };
 
-/// What a request may be changed through.
+/// The resource or subresource through which a request is updated.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Through {
     Itself,
@@ -46,7 +46,7 @@ enum Through {
     Approval,
 }
 
-/// The server says who asks, and nobody approves a request by making it.
+/// Sets the requester from the authenticated user and prevents approval on create.
 fn create(cx: &WriteContext<'_>, request: &mut Value) {
     let spec = request.at_mut(&["spec"]).make_object();
     for member in ["username", "uid", "groups", "extra"] {
@@ -68,7 +68,7 @@ fn create(cx: &WriteContext<'_>, request: &mut Value) {
     request.set(&["status"], object! {});
 }
 
-/// An approval changes conditions and metadata alone.
+/// Restricts an approval to changing conditions and metadata.
 fn approval(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     stamp(new, old);
     let conditions = new.at(&["status", "conditions"]).cloned();
@@ -80,7 +80,7 @@ fn approval(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     }
 }
 
-/// Conditions that say nothing of when they were set or changed were so now.
+/// Defaults missing condition timestamps to now.
 fn stamp(new: &mut Value, old: &Value) {
     let before = old.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     let Some(conditions) = new.get_mut("status").and_then(|s| s.get_mut("conditions")).and_then(Value::as_array_mut)
@@ -88,7 +88,7 @@ fn stamp(new: &mut Value, old: &Value) {
         return;
     };
     let now = Value::from(Timestamp::now().text(TimeForm::Seconds));
-    // Of equal ones the first says since when it is so.
+    // Among duplicates, the first provides the transition time.
     let mut since: HashMap<[Content<'_>; 2], &Value> = HashMap::new();
     for condition in before {
         since.entry(state(condition)).or_insert(condition);
@@ -106,14 +106,14 @@ fn stamp(new: &mut Value, old: &Value) {
     }
 }
 
-/// What a condition says.
+/// Returns a condition's type and status.
 fn state(condition: &Value) -> [Content<'_>; 2] {
     ["type", "status"].map(|member| Content(condition.get(member).unwrap_or(&Value::Null)))
 }
 
 const LEGACY_SIGNER: &str = "kubernetes.io/legacy-unknown";
 
-/// The usages that may be asked for.
+/// The allowed key usages.
 const USAGES: [&str; 23] = [
     "any",
     "cert sign",
@@ -144,7 +144,7 @@ fn decoded(data: &Field<'_>) -> Vec<u8> {
     BASE64.decode(data.text()).unwrap_or_default()
 }
 
-/// What is wrong with a request. What an old one has already is let be.
+/// Validates a request, tolerating problems that the old one already had.
 fn validate(csr: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = csr.at("spec");
     let old_spec = old.map(|old| old.at("spec"));
@@ -187,7 +187,7 @@ fn usages(usages: &Field<'_>, old: &[Value], errors: &mut Errors) {
     }
 }
 
-/// Signers are named by a domain and a path: `example.com/signer`.
+/// Validates that a signer name is a domain and a path, such as `example.com/signer`.
 pub(crate) fn signer_name(name: &Field<'_>, errors: &mut Errors) {
     if !name.is_given(errors) {
         return;

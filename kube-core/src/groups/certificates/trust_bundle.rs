@@ -15,7 +15,7 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The rules.
+/// The rules for cluster trust bundles.
 pub(super) const RULES: Rules = Rules::PLAIN
     .conditional()
     .names(names::any_name)
@@ -26,7 +26,7 @@ pub(super) const RULES: Rules = Rules::PLAIN
         spec.at("signerName").immutable(&before.at("signerName"), errors);
     });
 
-/// What is wrong with a bundle; certificates that are there already are let be.
+/// Validates a bundle. Unchanged certificates are not revalidated.
 fn validate(bundle: &Field<'_>, parse: bool, errors: &mut Errors) {
     let spec = bundle.at("spec");
     let signer = spec.at("signerName");
@@ -42,7 +42,7 @@ fn validate(bundle: &Field<'_>, parse: bool, errors: &mut Errors) {
     }
 }
 
-/// A signer's bundles begin with its name.
+/// Validates a bundle's name, which must be prefixed with its signer's name.
 fn named(signer: &str, name: &str) -> Vec<String> {
     if signer.is_empty() {
         if name.contains(':') {
@@ -57,7 +57,7 @@ fn named(signer: &str, name: &str) -> Vec<String> {
     }
 }
 
-/// Certificates of authorities, each once, and nothing else; at least one.
+/// Validates that the bundle contains only distinct CA certificates, and at least one.
 fn certificates(bundle: &Field<'_>, errors: &mut Errors) {
     const MAX: usize = 1 << 20;
     if bundle.text().len() > MAX {
@@ -89,7 +89,7 @@ fn certificates(bundle: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Why a block is no certificate of an authority.
+/// Checks that a PEM block is a CA certificate.
 fn anchor(block: &Block<'_>) -> Result<(), String> {
     if block.label != b"CERTIFICATE" {
         return Err(format!("has bad block type: {}", String::from_utf8_lossy(block.label)));
@@ -108,7 +108,7 @@ fn omitted(bundle: &Field<'_>, detail: String, errors: &mut Errors) {
     bundle.invalid_as("<value omitted>", detail, errors);
 }
 
-/// Whose bundle each is.
+/// The table showing each bundle's signer.
 pub(super) const TABLE: Table = Table::new(
     &[NAME, text("SignerName", Doc::Of("certificates.v1beta1.ClusterTrustBundleSpec", "signerName"))],
     |bundle, _| vec![name(bundle), text_or(bundle, &["spec", "signerName"], NONE)],

@@ -11,10 +11,10 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The strategy that is Kubernetes' own.
+/// The built-in Kubernetes strategy.
 const OLDEST: &str = "OldestEmulationVersion";
 
-/// The rules.
+/// The rules for lease candidates.
 pub(super) const RULES: Rules = Rules::PLAIN
     .create_on_update()
     .conditional()
@@ -49,9 +49,9 @@ fn spec(spec: &Field<'_>, errors: &mut Errors) {
     lease_strategy(&strategy, errors);
 }
 
-/// Who wins a lease: a strategy of Kubernetes', or somebody's, named with a domain.
+/// Validates an election strategy, which must be built in or domain-qualified.
 pub(super) fn lease_strategy(strategy: &Field<'_>, errors: &mut Errors) {
-    // Upstream's errors name the member twice.
+    // Upstream's error paths repeat the member name.
     let (holder, text) = (apimachinery::object! { "strategy" => strategy.text() }, strategy.value());
     let named = strategy.with(&holder);
     let named = named.at("strategy");
@@ -63,7 +63,7 @@ pub(super) fn lease_strategy(strategy: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with it is no version, which counts as zero.
+/// Parses a version. An invalid one is reported and treated as zero.
 fn version(version: &Field<'_>, errors: &mut Errors) -> Version {
     Version::parse(version.text()).unwrap_or_else(|_| {
         version.invalid("must be a valid semantic version", errors);
@@ -73,7 +73,7 @@ fn version(version: &Field<'_>, errors: &mut Errors) -> Version {
 
 const SPEC: &str = "coordination.v1alpha2.LeaseCandidateSpec";
 
-/// What each is.
+/// The table for lease candidates.
 pub(super) const TABLE: Table = Table::new(
     &[
         NAME,

@@ -9,21 +9,21 @@ use apimachinery::{
     object,
 };
 
-/// The strategy that is Kubernetes' own: the oldest emulated version, then the oldest binary, then whoever came first.
+/// The built-in strategy: oldest emulation version, then oldest binary version, then earliest creation.
 pub(super) const OLDEST: &str = "OldestEmulationVersion";
-/// How long a lease is good for that is given to a candidate, in seconds: the candidate renews it with its own duration.
+/// The duration of a newly granted lease, in seconds. The candidate renews it with its own duration.
 const LEASE_SECONDS: i64 = 5;
-/// How long candidates have to answer when they are asked whether they are there, in microseconds.
+/// The time that candidates have to respond to a ping, in microseconds.
 const ELECTION: i64 = 5_000_000;
-/// How long a candidate is one without renewing itself, in microseconds.
+/// How long a candidate stays valid without renewing, in microseconds.
 const VALID: i64 = 30 * 60 * 1_000_000;
 
-/// A candidate.
+/// A lease candidate.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
     pub(super) name: Str,
     lease: Str,
-    /// When it said that it is there, and when it was asked, in microseconds since 1970.
+    /// The renew and ping times, in microseconds since the Unix epoch.
     renewed: Option<i64>,
     asked: Option<i64>,
     created: i64,
@@ -32,14 +32,14 @@ pub(super) struct Candidate {
     strategy: Str,
 }
 
-/// What is to be done for a lease.
+/// The next action for a lease.
 #[derive(Debug, PartialEq)]
 pub(super) enum Step {
-    /// Nothing, for now.
+    /// Do nothing for now.
     Wait,
-    /// To ask these candidates whether they are there.
+    /// Ping these candidates.
     Ask(Vec<Str>),
-    /// To have the lease say who holds it, or is to hold it next; with a strategy of somebody else's only that.
+    /// Set the lease's holder or preferred holder. For a third-party strategy, set only the strategy.
     Settle { strategy: Str, holder: Option<Str> },
 }
 
@@ -48,20 +48,20 @@ fn micros(object: &Value, path: &[&str]) -> Option<i64> {
     Some(time.seconds().saturating_mul(1_000_000).saturating_add(i64::from(time.nanos() / 1000)))
 }
 
-/// The present, in microseconds since 1970.
+/// Returns the current time in microseconds since the Unix epoch.
 pub(super) fn now() -> i64 {
     let now = Timestamp::now();
     now.seconds().saturating_mul(1_000_000).saturating_add(i64::from(now.nanos() / 1000))
 }
 
-/// A time in microseconds, as leases write it.
+/// Formats a time in microseconds as a lease timestamp.
 pub(super) fn time(micros: i64) -> String {
     let nanos = u32::try_from(micros.rem_euclid(1_000_000) * 1000).unwrap_or(0);
     Timestamp::new(micros.div_euclid(1_000_000), nanos).text(TimeForm::Micros)
 }
 
 impl Candidate {
-    /// Reads an object.
+    /// Parses a candidate object.
     pub(super) fn of(object: &Value) -> Self {
         let text = |member: &str| Str::from(object.str_at(&["spec", member]).unwrap_or_default());
         let version = |member: &str| Version::parse(object.str_at(&["spec", member]).unwrap_or_default()).ok();
@@ -78,17 +78,17 @@ impl Candidate {
         }
     }
 
-    /// The lease that it is a candidate for, in its namespace.
+    /// Returns the name of the target lease in the candidate's namespace.
     pub(super) fn lease(&self) -> &Str {
         &self.lease
     }
 
-    /// Whether it has not been heard of for too long.
+    /// Returns whether the candidate has gone too long without renewing.
     pub(super) fn has_expired(&self, now: i64) -> bool {
         self.renewed.is_none_or(|renewed| renewed.saturating_add(VALID) < now)
     }
 
-    /// Whether it was asked and has not answered since.
+    /// Returns whether the candidate has an unanswered ping.
     fn owes_answer(&self) -> bool {
         self.asked.is_some_and(|asked| self.renewed.is_some_and(|renewed| renewed < asked))
     }
@@ -97,7 +97,7 @@ impl Candidate {
         self.binary.clone().unwrap_or_default()
     }
 
-    /// Which of two is to be preferred: the lesser.
+    /// Orders two candidates. The lesser is preferred.
     fn compare(&self, other: &Candidate) -> Ordering {
         let version = |version: &Option<Version>| version.clone().unwrap_or_default();
         let emulated = version(&self.emulated).compare(&version(&other.emulated));
@@ -105,11 +105,10 @@ impl Candidate {
     }
 }
 
-/// The next step of a lease. `lease` is as it is now; `candidates` are those for it, in order of their names, that have not
-/// expired.
+/// Returns the next step for a lease, given the current `lease` and its unexpired `candidates` in name order.
 ///
 /// # Errors
-/// Why nobody can be elected.
+/// Reports why no candidate can be elected.
 pub(super) fn step(now: i64, lease: Option<&Value>, candidates: &[Candidate]) -> Result<Step, String> {
     if candidates.is_empty() || !is_needed(now, lease, candidates)? {
         return Ok(Step::Wait);
@@ -143,7 +142,8 @@ pub(super) fn step(now: i64, lease: Option<&Value>, candidates: &[Candidate]) ->
     Ok(Step::Settle { strategy, holder })
 }
 
-/// Whether the lease has no holder, or one that is not the best, or the candidates have not been asked for long.
+/// Returns whether an election is needed: the holder is missing or not the best, or the candidates are overdue for a
+/// ping.
 fn is_needed(now: i64, lease: Option<&Value>, candidates: &[Candidate]) -> Result<bool, String> {
     let Some(lease) = lease else { return Ok(true) };
     let holder = lease.str_at(&["spec", "holderIdentity"]).unwrap_or_default();
@@ -155,7 +155,7 @@ fn is_needed(now: i64, lease: Option<&Value>, candidates: &[Candidate]) -> Resul
     Ok(strategy(&all)? == OLDEST && oldest(&all).is_some_and(|best| best.name != *holder))
 }
 
-/// Whether a lease is held by nobody any more.
+/// Returns whether a lease has expired.
 pub(super) fn has_run_out(now: i64, lease: &Value) -> bool {
     let seconds = lease.at(&["spec", "leaseDurationSeconds"]).and_then(Value::as_i64);
     match (micros(lease, &["spec", "renewTime"]), seconds) {
@@ -164,7 +164,7 @@ pub(super) fn has_run_out(now: i64, lease: &Value) -> bool {
     }
 }
 
-/// The strategy of the newest binary; those of one version must agree.
+/// Returns the strategy of the newest binary. Candidates with the same version must agree.
 fn strategy(candidates: &[&Candidate]) -> Result<Str, String> {
     let [first, others @ ..] = candidates else { return Err("no candidates".to_owned()) };
     let mut best = *first;
@@ -191,7 +191,7 @@ fn oldest<'a>(candidates: &[&'a Candidate]) -> Option<&'a Candidate> {
     valid.copied().reduce(|best, candidate| if best.compare(candidate).is_gt() { candidate } else { best })
 }
 
-/// The lease as it is to be once somebody was elected; nothing if it is so already.
+/// Returns the lease updated with the election result, or `None` if it is unchanged.
 pub(super) fn settled(now: i64, lease: &Value, strategy: &str, holder: Option<&str>) -> Option<Value> {
     let mut new = lease.clone();
     let current = lease.str_at(&["spec", "holderIdentity"]).unwrap_or_default();
@@ -208,7 +208,7 @@ pub(super) fn settled(now: i64, lease: &Value, strategy: &str, holder: Option<&s
     (new != *lease).then_some(new)
 }
 
-/// A lease that nobody had before.
+/// Builds a new lease.
 pub(super) fn new_lease(now: i64, place: (&str, &str), strategy: &str, holder: Option<&str>) -> Value {
     let mut lease = object! {
         "kind" => "Lease", "apiVersion" => "coordination.k8s.io/v1",

@@ -13,21 +13,21 @@ use super::{
     leadership::{Leadership, Timers},
 };
 
-/// Who writes, and the lease that says which server does.
+/// The name used for the controller's writes and for its own leader lease.
 const NAME: &str = "leader-election-controller";
-/// How often leases are looked at although nothing has changed: they run out by themselves.
+/// The interval for polling leases, which can expire without any change.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often candidates that have not been heard of are removed.
+/// The interval for removing expired candidates.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// What the task works on.
+/// The registries that the task operates on.
 #[derive(Clone)]
 struct Elections {
     leases: Arc<Registry>,
     candidates: Arc<Registry>,
 }
 
-/// The task. `host` is this server's.
+/// Builds the election task. `host` is this server's hostname.
 pub(crate) fn task(leases: &Arc<Registry>, candidates: &Arc<Registry>, host: &Str, timers: Timers) -> Task {
     let elections = Elections { leases: leases.clone(), candidates: candidates.clone() };
     let identity = Str::from(format!("{host}_{}", uuid::Uuid::new_v4()));
@@ -57,7 +57,7 @@ pub(crate) fn task(leases: &Arc<Registry>, candidates: &Arc<Registry>, host: &St
 }
 
 impl Elections {
-    /// Looks after leases until this server does not lead any more.
+    /// Reconciles leases until this server loses leadership.
     async fn lead(&self, cx: &TaskContext, leadership: &mut Leadership) -> TaskResult {
         let follow = |registry: &Registry| registry.cache().follow(Scope::All, Arc::new(Everything));
         let (mut of_leases, mut of_candidates) = (follow(&self.leases), follow(&self.candidates));
@@ -81,7 +81,7 @@ impl Elections {
                     Some(_) => self.look().await,
                     None => return Ok(()),
                 },
-                // Leases are renewed all the time; what one of them needs is seen at the next look.
+                // Leases are renewed constantly, so leave their changes to the next poll.
                 next = of_leases.next() => if next.is_none() {
                     return Ok(());
                 },
@@ -89,7 +89,7 @@ impl Elections {
         }
     }
 
-    /// All candidates, by the lease that they are for, in order of their names.
+    /// Returns all candidates, grouped by lease and sorted by name.
     fn all(&self) -> BTreeMap<(Str, Str), Vec<Candidate>> {
         let snapshot = self.candidates.cache().latest();
         let mut all: BTreeMap<(Str, Str), Vec<Candidate>> = BTreeMap::new();
@@ -102,7 +102,7 @@ impl Elections {
         all
     }
 
-    /// Takes the next step of each lease that has candidates. What goes wrong is wrong with one lease, and tried again.
+    /// Advances each lease that has candidates. A failure affects only that lease and is retried.
     async fn look(&self) {
         for ((namespace, lease), candidates) in self.all() {
             if let Err(why) = self.advance(&namespace, &lease, candidates).await {
@@ -159,12 +159,12 @@ impl Elections {
         }
         match self.leases.create_as(NAME, election::new_lease(now, place, strategy, holder)).await {
             Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // the next look sees it
+            Err(status) if status.is_already_exists() => Ok(()), // the next sync sees it
             Err(status) => Err(status),
         }
     }
 
-    /// Removes candidates that have not been heard of for long.
+    /// Removes expired candidates.
     async fn collect(&self) {
         let now = election::now();
         for ((namespace, _), candidates) in self.all() {

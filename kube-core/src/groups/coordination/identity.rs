@@ -17,11 +17,11 @@ const IDENTITY: &str = "kube-apiserver";
 const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
 const HOST_LABEL: &str = "kubernetes.io/hostname";
 const PEER_ADDRESS: &str = "kubernetes.io/peer-advertise-address";
-/// How long a lease is good for, in seconds.
+/// The lease duration, in seconds.
 const DURATION: i64 = 3600;
 /// How often a server renews its lease.
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// How often leases that have run out are looked for.
+/// The interval for collecting expired leases.
 const COLLECT_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The lease of one server.
@@ -31,11 +31,11 @@ struct Lease {
     name: String,
     holder: String,
     host: Str,
-    /// Where other servers reach this one, if they are told.
+    /// This server's address, if advertised to peers.
     address: Option<String>,
 }
 
-/// Renews this server's lease, and removes those that have run out.
+/// Renews this server's lease and removes expired ones.
 pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAddr>) -> [Task; 2] {
     let name = server_name(host);
     let holder = format!("{name}_{}", uuid::Uuid::new_v4());
@@ -84,7 +84,7 @@ pub fn server_name(host: &str) -> String {
     format!("apiserver-{}", base32(&digest(&SHA256, &text).as_ref()[..16]))
 }
 
-/// Base 32 (RFC 4648) in lower case, without padding.
+/// Encodes as lowercase, unpadded base32 (RFC 4648).
 fn base32(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
     let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| usize::from(byte >> (7 - at % 8) & 1));
@@ -106,7 +106,7 @@ impl Lease {
         };
         match self.leases.create_as(IDENTITY, self.renewed(lease)).await {
             Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // another server of this host was faster
+            Err(status) if status.is_already_exists() => Ok(()), // another server on this host won the race
             Err(status) => Err(status.into()),
         }
     }
@@ -135,7 +135,7 @@ async fn collect(leases: &Registry) -> Result<(), Status> {
         if !has_run_out(&lease, now) {
             continue;
         }
-        // Only as it was looked at: the server may be back.
+        // Delete only the observed revision, since the server may have come back.
         let version = object.revision().to_string();
         let options = DeleteOptions { resource_version: Some(version.into()), ..Default::default() };
         match leases.delete_admitted(NAMESPACE, object.name(), &options).await {
@@ -147,7 +147,7 @@ async fn collect(leases: &Registry) -> Result<(), Status> {
     Ok(())
 }
 
-/// Whether a lease has run out. One that does not say for how long it is good is good for nothing.
+/// Returns whether a lease has expired. A lease without a duration counts as expired.
 fn has_run_out(lease: &Value, now: i64) -> bool {
     let renewed = lease.str_at(&["spec", "renewTime"]).and_then(|t| Timestamp::parse(t, TimeForm::Micros).ok());
     let duration = lease.at(&["spec", "leaseDurationSeconds"]).and_then(Value::as_i64);

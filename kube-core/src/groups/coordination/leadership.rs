@@ -11,17 +11,17 @@ use registry::Registry;
 use super::election::{now, time};
 
 const NAMESPACE: &str = "kube-system";
-/// No server asks more often than this, whatever it was told.
+/// The minimum retry interval, regardless of configuration.
 const MIN_RETRY: Duration = Duration::from_millis(100);
 
 /// Timing parameters for leader election.
 #[derive(Clone, Copy, Debug)]
 pub struct Timers {
-    /// How long a lease is good for that is not renewed.
+    /// How long a lease is valid without renewal.
     pub duration: Duration,
     /// How long a leader tries to renew it before it gives up.
     pub deadline: Duration,
-    /// How often leaders renew, and others look.
+    /// The interval at which the leader renews and other servers poll.
     pub retry: Duration,
 }
 
@@ -32,15 +32,15 @@ impl Default for Timers {
     }
 }
 
-/// One server's part in it.
+/// One server's leader election state.
 pub(super) struct Leadership {
     pub(super) leases: Arc<Registry>,
     /// The name of the lease.
     pub(super) name: &'static str,
-    /// What this server is called.
+    /// This server's identity.
     pub(super) identity: Str,
     pub(super) timers: Timers,
-    /// The lease as it was last seen, and since when it is so: other servers' clocks say nothing.
+    /// The last observed lease and the local time it changed, since other servers' clocks cannot be trusted.
     seen: Option<(Value, Instant)>,
     /// When this server last renewed it.
     renewed: Option<Instant>,
@@ -52,7 +52,7 @@ impl Leadership {
         Leadership { leases, name, identity, timers, seen: None, renewed: None }
     }
 
-    /// Takes or renews the lease, if it may be. Answers whether this server leads.
+    /// Tries to acquire or renew the lease. Returns whether this server is the leader.
     pub(super) async fn holds(&mut self) -> bool {
         match self.acquire().await {
             Ok(true) => self.renewed = Some(Instant::now()),
@@ -62,7 +62,7 @@ impl Leadership {
         self.renewed.is_some_and(|renewed| renewed.elapsed() < self.timers.deadline)
     }
 
-    /// Gives the lease back, so that others need not wait.
+    /// Releases the lease so that other servers need not wait.
     pub(super) async fn release(&mut self) {
         if self.renewed.take().is_none() {
             return;
@@ -95,7 +95,7 @@ impl Leadership {
         if !may_take(&spec, &self.identity, since) {
             return Ok(false);
         }
-        // Only as it was looked at: somebody else may be faster.
+        // Update only the observed state, since another server may win the race.
         let edit = |lease: &Value| match lease.get("spec").cloned().unwrap_or_default() == spec {
             true => Ok(self.taken(lease.clone())),
             false => Err(Status::conflict(&self.leases.group_resource(), self.name, "the lease has changed")),
@@ -119,7 +119,7 @@ impl Leadership {
         }
     }
 
-    /// The lease in this server's hands.
+    /// Returns the lease with this server as its holder.
     fn taken(&self, mut lease: Value) -> Value {
         let now = time(now());
         if lease.str_at(&["spec", "holderIdentity"]) != Some(&*self.identity) {
@@ -135,7 +135,7 @@ impl Leadership {
     }
 }
 
-/// Whether a lease is this server's, or nobody's: it has no holder, or has not changed for as long as it is good.
+/// Returns whether a lease is held by this server, has no holder, or has been unchanged for its full duration.
 fn may_take(spec: &Value, identity: &str, unchanged: Duration) -> bool {
     let holder = spec.str_at(&["holderIdentity"]).unwrap_or_default();
     let seconds = spec.get("leaseDurationSeconds").and_then(Value::as_i64).unwrap_or(0);

@@ -40,7 +40,7 @@ const RULES: Rules = Rules::PLAIN.create_on_update().conditional().any_finalizer
     }
 });
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.namespaced("leases", "Lease", "gqkMMb/YqFM=").table(printer::LEASES).strategy(RULES),

@@ -13,7 +13,7 @@ use crate::{
     strategy::{Rules, restore},
 };
 
-/// The rules of claims.
+/// The rules for persistent volume claims.
 pub(super) const CLAIMS: Rules = Rules {
     defaults: claim,
     create: create_claim,
@@ -25,7 +25,7 @@ pub(super) const CLAIMS: Rules = Rules {
     ..Rules::STATUS.returns_deleted()
 };
 
-/// The rules of volumes.
+/// The rules for persistent volumes.
 pub(super) const VOLUMES: Rules = Rules {
     defaults: volume,
     create: create_volume,
@@ -37,7 +37,7 @@ pub(super) const VOLUMES: Rules = Rules {
     ..Rules::STATUS.returns_deleted()
 };
 
-/// Defaults of a claim.
+/// Applies defaults to a claim.
 pub(crate) fn claim(claim: &mut Value) {
     within(claim, "spec", spec);
     let status = part(claim, "status");
@@ -46,7 +46,7 @@ pub(crate) fn claim(claim: &mut Value) {
     round(status, "allocatedResources");
 }
 
-/// Defaults of a claim's spec, also as an ephemeral volume has it.
+/// Applies defaults to a claim spec, including an ephemeral volume's.
 pub(crate) fn spec(spec: &mut Value) {
     pointer(spec, "volumeMode", "Filesystem");
     within(spec, "resources", |resources| {
@@ -55,7 +55,7 @@ pub(crate) fn spec(spec: &mut Value) {
     });
 }
 
-/// Defaults of a persistent volume.
+/// Applies defaults to a persistent volume.
 fn volume(volume: &mut Value) {
     text(part(volume, "status"), "phase", "Pending");
     let spec = part(volume, "spec");
@@ -82,7 +82,7 @@ fn update_claim(cx: &WriteContext<'_>, claim: &mut Value, old: &Value) {
     within(claim, "spec", join_sources);
 }
 
-/// A source in another namespace needs a feature, unless the claim has a source already.
+/// Drops a cross-namespace data source unless the gate is on or the claim already has a source.
 fn drop_foreign_source(cx: &WriteContext<'_>, claim: &mut Value, old: Option<&Value>) {
     const SOURCE: [&str; 2] = ["spec", "dataSourceRef"];
     let is_foreign =
@@ -93,7 +93,8 @@ fn drop_foreign_source(cx: &WriteContext<'_>, claim: &mut Value, old: Option<&Va
     }
 }
 
-/// `dataSource` only ever knew claims and snapshots; anything else belongs into `dataSourceRef`.
+/// Returns whether the source is a claim or snapshot, the only kinds `dataSource` supports. Others belong in
+/// `dataSourceRef`.
 fn is_old_source(source: &Value) -> bool {
     let group = source.str_at(&["apiGroup"]).unwrap_or_default();
     match source.str_at(&["kind"]).unwrap_or_default() {
@@ -103,7 +104,7 @@ fn is_old_source(source: &Value) -> bool {
     }
 }
 
-/// Two names of one member, as long as the newer one stays in the claim's namespace.
+/// Syncs the two data source fields, which are aliases unless the newer one names a namespace.
 fn join_sources(spec: &mut Value) {
     let (old, new) = (spec.get("dataSource"), spec.get("dataSourceRef"));
     match (old.filter(|v| !v.is_null()), new.filter(|v| !v.is_null())) {
@@ -123,7 +124,7 @@ fn create_volume(_cx: &WriteContext<'_>, volume: &mut Value) {
     volume.set(&["status"], object! { "phase" => "Pending", "lastPhaseTransitionTime" => now() });
 }
 
-/// The time of a phase is the server's, unless the client that changes the phase gives one.
+/// Maintains the phase transition time, unless the client changing the phase provides one.
 fn update_volume_status(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let time = ["status", "lastPhaseTransitionTime"];
     if new.at(&["status", "phase"]) == old.at(&["status", "phase"]) {

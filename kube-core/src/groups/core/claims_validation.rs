@@ -11,7 +11,7 @@ use crate::validation::{Errors, Field, is_native, resource_amount};
 
 pub(super) const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 const STORAGE: [&str; 4] = ["spec", "resources", "requests", "storage"];
-/// What may become of an attempt to resize a volume.
+/// The possible states of a volume resize.
 const RESIZE: &[&str] = &[
     "ControllerResizeInProgress",
     "ControllerResizeInfeasible",
@@ -20,16 +20,16 @@ const RESIZE: &[&str] = &[
     "NodeResizePending",
 ];
 
-/// What is wrong with a new claim.
+/// Validates a new claim.
 pub(super) fn create(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Errors) {
     let spec = claim.at("spec");
     claim_spec(&spec, errors);
     if !errors.has("VolumeAttributesClass") {
-        attributes_class(&spec, errors); // one that it had before: others are not there any more
+        attributes_class(&spec, errors); // a preexisting one: any other was already dropped
     }
 }
 
-/// What is wrong with an update: of the spec only the size of a bound claim and its class of attributes may change.
+/// Validates a claim update. In the spec, only a bound claim's size and volume attributes class may change.
 pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     create(cx, new, errors);
     let (mut now, mut before) = (new.value().clone(), old.value().clone());
@@ -53,7 +53,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
             errors.push(FieldError::invalid(field, annotated, "field is immutable"));
         }
         if before.at(&class).is_none_or(Value::is_null) && old_annotation.is_empty() {
-            copy(&mut now, &before, &class); // a class may be given to a claim without one
+            copy(&mut now, &before, &class); // a claim without a class may gain one
         }
     }
     let is_bound = text(new.value(), &["status", "phase"]) == "Bound";
@@ -87,14 +87,15 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     attributes_change(new, old, errors);
 }
 
-/// Whether a claim may ask for less than it did, as long as it was not given that: with a feature, or where that was at work.
+/// Returns whether a claim may reduce a request that is not yet fulfilled: the feature is enabled or was already in
+/// use.
 fn recovers(old: &Field<'_>, errors: &Errors) -> bool {
     let status = old.at("status");
     errors.has("RecoverVolumeExpansionFailure")
         || ["allocatedResources", "allocatedResourceStatuses"].iter().any(|member| status.at(member).is_set())
 }
 
-/// The class of a volume's attributes may be another one; none only as long as none is in effect.
+/// Validates a volume attributes class change. The class may only be unset while none is in effect.
 fn attributes_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, old_spec, status) = (new.at("spec"), old.at("spec"), old.at("status"));
     let (class, before) = (spec.at("volumeAttributesClassName"), old_spec.at("volumeAttributesClassName"));
@@ -120,7 +121,7 @@ fn attributes_change(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Puts what another object has at a place into this one.
+/// Copies the value at a path from another object.
 fn copy(to: &mut Value, from: &Value, path: &[&str]) {
     match from.at(path) {
         Some(value) => to.set(path, value.clone()),
@@ -130,7 +131,7 @@ fn copy(to: &mut Value, from: &Value, path: &[&str]) {
     }
 }
 
-/// What is wrong with an update of the status.
+/// Validates a status update.
 pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     amounts(&status.at("capacity"), errors);
@@ -139,7 +140,7 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
     }
 }
 
-/// What a claim was given, and what becomes of the attempt to give it that.
+/// Validates a claim's allocated resources and their resize statuses.
 fn allocated(status: &Field<'_>, errors: &mut Errors) {
     let attempts = status.at("allocatedResourceStatuses");
     attempts.each_key(|name, attempt| {
@@ -183,14 +184,14 @@ fn resource_name(list: &Field<'_>, name: &str, errors: &mut Errors) {
     }
 }
 
-/// Warnings for the author of a claim.
+/// Returns warnings for a claim.
 pub(super) fn warnings(_features: &Features, claim: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(claim);
     out.extend(fraction(claim.at(&STORAGE), "spec.resources.requests[storage]"));
     out
 }
 
-/// The class has a member of its own.
+/// Warns about the storage class annotation, which a dedicated field replaces.
 pub(super) fn class_warning(object: &Value) -> Vec<String> {
     let is_there = object.at(&["metadata", "annotations", CLASS]).is_some();
     let why =
@@ -198,7 +199,7 @@ pub(super) fn class_warning(object: &Value) -> Vec<String> {
     is_there.then_some(why).into_iter().collect()
 }
 
-/// Bytes are whole.
+/// Warns about a fractional byte quantity.
 pub(super) fn fraction(amount: Option<&Value>, place: &str) -> Option<String> {
     let quantity = Quantity::from_value(amount?).ok()?;
     let is_whole = quantity.scaled(apimachinery::meta::quantity::MILLI) % 1000 == 0;

@@ -14,13 +14,14 @@ use generic_server::{
 };
 use storage::Store;
 
-/// Parts with a port of their own on this machine.
+/// Components that listen on their own local port.
 const NEIGHBOURS: [(&str, u16); 2] = [("scheduler", 10259), ("controller-manager", 10257)];
 const STORE: &str = "etcd-0";
-/// How long a part may take to answer.
+/// The timeout for probing a component.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `componentstatuses`. Differs: a neighbour is healthy when its port answers; it is not asked for its health.
+/// The handler for `componentstatuses`. Differs: a local component is healthy if its port accepts connections; its
+/// health endpoint is not queried.
 pub(crate) struct ComponentStatuses {
     pub(crate) store: Arc<dyn Store>,
 }
@@ -42,12 +43,12 @@ impl ComputedSource for ComponentStatuses {
 }
 
 impl ComponentStatuses {
-    /// What serves them.
+    /// Builds the endpoint.
     pub(crate) fn endpoint(self) -> Arc<dyn Endpoint> {
         Arc::new(Computed::new(super::component_statuses().build(), self))
     }
 
-    /// The status of a part; `None` if there is none of the name.
+    /// Returns a component's status, or `None` for an unknown name.
     async fn component(&self, name: &str) -> Option<Value> {
         let found = match NEIGHBOURS.iter().find(|(known, _)| *known == name) {
             Some((_, port)) => dial(*port).await,
@@ -65,7 +66,7 @@ impl ComponentStatuses {
     }
 }
 
-/// Whether somebody listens on a port of this machine; the error is upstream's of the request for its health.
+/// Checks that a local port accepts connections. The error matches that of upstream's health request.
 async fn dial(port: u16) -> Result<(), String> {
     let failed = |why: &str| format!("Get \"https://127.0.0.1:{port}/healthz\": dial tcp 127.0.0.1:{port}: {why}");
     match tokio::time::timeout(TIMEOUT, tokio::net::TcpStream::connect(("127.0.0.1", port))).await {

@@ -16,21 +16,21 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The rules of config maps.
+/// The rules for config maps.
 pub(super) const CONFIG_MAPS: Rules = Rules::PLAIN.validate(config_map).validate_update(config_map_update);
 
-/// The rules of secrets.
+/// The rules for secrets.
 pub(super) const SECRETS: Rules =
     Rules::PLAIN.defaults(secret).validate(secret_is_valid).validate_update(secret_update).warn(secret_warnings);
 
-/// The rules of service accounts.
+/// The rules for service accounts.
 pub(super) const SERVICE_ACCOUNTS: Rules =
     Rules { create, update, warn: warn_of_mountable_secrets, ..Rules::PLAIN.returns_deleted() };
 
-/// How many bytes of data an object may hold.
+/// The maximum data size per object, in bytes.
 const MAX_DATA: usize = 1024 * 1024;
 
-/// `stringData` is for writing only: what it holds becomes data.
+/// Applies defaults to a secret and merges the write-only `stringData` into its data.
 fn secret(secret: &mut Value) {
     text(secret, "type", "Opaque");
     let Some(texts) = secret.make_object().remove("stringData") else { return };
@@ -56,7 +56,7 @@ fn update(cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
     create(cx, new);
 }
 
-/// The annotation that restricts the secrets of an account's pods has had its day.
+/// Warns about the deprecated annotation that restricts a service account's mountable secrets.
 fn warn_of_mountable_secrets(_features: &Features, account: &Value, old: Option<&Value>) -> Vec<String> {
     const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
     let has = |account: &Value| account.at(&["metadata", "annotations", ENFORCE]).is_some();
@@ -83,7 +83,7 @@ fn config_map(_cx: &WriteContext<'_>, map: &Field<'_>, errors: &mut Errors) {
         size += decoded_len(value.text());
     });
     if size > MAX_DATA {
-        errors.push(FieldError::too_long("[]", MAX_DATA)); // how upstream's empty path is written
+        errors.push(FieldError::too_long("[]", MAX_DATA)); // how upstream prints an empty path
     }
 }
 
@@ -92,7 +92,7 @@ fn config_map_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     config_map(cx, new, errors);
 }
 
-/// Once `immutable` is set, it and the content stay.
+/// Validates that neither the content nor `immutable` changes once it is set.
 fn stays_immutable(new: &Field<'_>, old: &Field<'_>, content: &[&str], errors: &mut Errors) {
     if !old.at("immutable").is_true() {
         return;
@@ -114,13 +114,13 @@ fn data_key(data: &Field<'_>, key: &str, errors: &mut Errors) {
     }
 }
 
-/// How many bytes a well-formed base64 text stands for.
+/// Returns the decoded length of a well-formed base64 string, in bytes.
 fn decoded_len(text: &str) -> usize {
     let padding = text.bytes().rev().take_while(|b| *b == b'=').count();
     (text.len() / 4 * 3).saturating_sub(padding)
 }
 
-/// The keys that a secret of a type must have; of the second list, one is enough.
+/// The required keys per secret type: all of the first list and at least one of the second.
 const REQUIRED_KEYS: &[(&str, &[&str], &[&str])] = &[
     ("kubernetes.io/dockercfg", &[".dockercfg"], &[]),
     ("kubernetes.io/dockerconfigjson", &[".dockerconfigjson"], &[]),
@@ -129,7 +129,7 @@ const REQUIRED_KEYS: &[(&str, &[&str], &[&str])] = &[
     ("kubernetes.io/tls", &["tls.crt", "tls.key"], &[]),
 ];
 
-/// The types whose content is a text in JSON.
+/// Secret types whose content is JSON.
 const JSON_TYPES: &[&str] = &["kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson"];
 
 fn secret_is_valid(_cx: &WriteContext<'_>, secret: &Field<'_>, errors: &mut Errors) {
@@ -152,7 +152,7 @@ fn secret_is_valid(_cx: &WriteContext<'_>, secret: &Field<'_>, errors: &mut Erro
         }
         for key in *all {
             let value = data.key(key);
-            // An empty private key counts as none; other keys need only be there.
+            // An empty private key counts as missing. Other keys only need to be present.
             let present = if *key == "ssh-privatekey" { !value.is_empty() } else { value.is_set() };
             if !present {
                 value.required("", errors);
@@ -163,7 +163,7 @@ fn secret_is_valid(_cx: &WriteContext<'_>, secret: &Field<'_>, errors: &mut Erro
     }
 }
 
-/// A secret with a service account's token names the account.
+/// Validates that a service account token secret names its account.
 fn names_its_account(secret: &Field<'_>, errors: &mut Errors) {
     const ACCOUNT: &str = "kubernetes.io/service-account.name";
     let metadata = secret.at("metadata");
@@ -171,7 +171,7 @@ fn names_its_account(secret: &Field<'_>, errors: &mut Errors) {
     annotations.key(ACCOUNT).is_given(errors);
 }
 
-/// What the secret holds is never shown.
+/// Validates JSON content without revealing it in errors.
 fn holds_json(value: &Field<'_>, errors: &mut Errors) {
     let content = BASE64.decode(value.text()).unwrap_or_default();
     let why = match json::decode(&content) {
@@ -196,7 +196,7 @@ fn secret_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors
     secret_is_valid(cx, new, errors);
 }
 
-/// A key pair that is no such pair is kept, with a word to its author.
+/// Warns about an invalid key pair, which is still accepted.
 fn secret_warnings(_features: &Features, secret: &Value, _old: Option<&Value>) -> Vec<String> {
     if secret.str_at(&["type"]) != Some("kubernetes.io/tls") {
         return Vec::new();

@@ -13,7 +13,7 @@ use crate::{
     validation::{Errors, Field, MISMATCH},
 };
 
-/// The rules of replication controllers.
+/// The rules for replication controllers.
 pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .orphans()
     .defaults(replication_controller)
@@ -25,7 +25,7 @@ pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .validate_status(check_status)
     .warn(warnings);
 
-/// The rules of pod templates.
+/// The rules for pod templates.
 pub(super) const POD_TEMPLATES: Rules = Rules::COUNTED
     .returns_deleted()
     .counts(&["template"])
@@ -35,7 +35,7 @@ pub(super) const POD_TEMPLATES: Rules = Rules::COUNTED
     .validate(|_, t, errors| template(&t.at("template"), None, errors))
     .validate_update(|_, new, old, errors| template(&new.at("template"), Some(&old.at("template")), errors));
 
-/// The controller and its selector take their labels from the template.
+/// Defaults the controller's labels and selector to the template's labels.
 fn labels(controller: &mut Value) {
     let labels = controller.at(&["spec", "template", "metadata", "labels"]).filter(|l| !is_empty(Some(l))).cloned();
     if let Some(labels) = labels {
@@ -52,7 +52,7 @@ fn replication_controller(controller: &mut Value) {
     labels(controller);
     within(controller, "spec", |spec| {
         pointer(spec, "replicas", 1);
-        // Zero, the default, is not written.
+        // The default of zero is not serialized.
         if spec.get("minReadySeconds").and_then(Value::as_i64) == Some(0) {
             spec.make_object().remove("minReadySeconds");
         }

@@ -13,10 +13,10 @@ use crate::{
     subresources::connect,
 };
 
-/// The group's endpoints.
+/// Builds the group's endpoints.
 ///
 /// # Errors
-/// Certificates for kubelets that cannot be used.
+/// The kubelet certificates are unusable.
 pub(crate) fn endpoints(
     registries: &Registries,
     lookup: Lookup,

@@ -9,7 +9,7 @@ use aws_lc_rs::{
 };
 use x509_parser::{pem::Pem, public_key::PublicKey};
 
-/// A public key, by what tells it from others of its kind.
+/// The identifying data of a public key.
 #[derive(Debug, PartialEq)]
 enum Public {
     /// The modulus.
@@ -22,7 +22,7 @@ enum Public {
 
 const ED25519: &str = "1.3.101.112";
 
-/// The labels of the PEM blocks in a text, in order, with what they hold.
+/// Returns the input's PEM blocks in order, with their labels and contents.
 fn blocks(text: &[u8]) -> Vec<Pem> {
     Pem::iter_from_buffer(text).map_while(Result::ok).collect()
 }
@@ -31,7 +31,7 @@ fn is_private_key(label: &str) -> bool {
     label == "PRIVATE KEY" || label.ends_with(" PRIVATE KEY")
 }
 
-/// What is wrong with the pair, if anything is.
+/// Returns why the key pair is invalid, if it is.
 pub(super) fn problem(certificate: &[u8], key: &[u8]) -> Option<String> {
     let (certificates, keys) = (blocks(certificate), blocks(key));
     let Some(certificate) = certificates.iter().find(|block| block.label == "CERTIFICATE") else {
@@ -103,7 +103,7 @@ fn certified(key: &x509_parser::x509::SubjectPublicKeyInfo<'_>) -> Option<Public
     }
 }
 
-/// The public half of a key in one of the forms that Go reads: PKCS #1, PKCS #8, SEC 1.
+/// Returns the public half of a private key in a format that Go supports: PKCS #1, PKCS #8 or SEC 1.
 fn private(der: &[u8]) -> Option<Public> {
     if let Ok(pair) = rsa::KeyPair::from_der(der).or_else(|_| rsa::KeyPair::from_pkcs8(der)) {
         return Some(Public::Rsa(without_zeros(pair.public_key().modulus().big_endian_without_leading_zero())));
@@ -121,8 +121,8 @@ fn without_zeros(number: &[u8]) -> Vec<u8> {
     number.iter().copied().skip_while(|byte| *byte == 0).collect()
 }
 
-/// Whether this begins as keys do, so that it may be one of a size or on a curve that is not read here: a sequence that begins
-/// with a version.
+/// Returns whether the data starts like a key (a sequence beginning with a version), and so may have an unsupported
+/// size or curve.
 fn may_be_key(der: &[u8]) -> bool {
     const SEQUENCE: u8 = 0x30;
     const INTEGER: u8 = 0x02;

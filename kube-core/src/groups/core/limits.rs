@@ -9,11 +9,11 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of limit ranges.
+/// The rules for limit ranges.
 pub(super) const RULES: Rules =
     Rules::PLAIN.create_on_update().defaults(defaults).create(name).validate(limits_validation::limit_range);
 
-/// One without a name gets one that nobody else has.
+/// Gives an unnamed limit range a unique name.
 fn name(_cx: &WriteContext<'_>, range: &mut Value) {
     if range.str_at(&["metadata", "name"]).unwrap_or_default().is_empty() {
         let uid = range.at(&["metadata", "uid"]).cloned().unwrap_or_default();
@@ -21,7 +21,7 @@ fn name(_cx: &WriteContext<'_>, range: &mut Value) {
     }
 }
 
-/// The rules of quotas.
+/// The rules for resource quotas.
 pub(super) const QUOTAS: Rules = Rules::STATUS
     .returns_deleted()
     .defaults(|quota| {
@@ -36,7 +36,7 @@ pub(super) const QUOTAS: Rules = Rules::STATUS
     .validate_status(limits_validation::quota_status)
     .warn(quota_warnings::warnings);
 
-/// A container's limit is at most the maximum, its request the limit or else the minimum.
+/// Defaults a container's limit to the maximum, and its request to the limit or else the minimum.
 fn defaults(range: &mut Value) {
     within(range, "spec", |spec| {
         each(spec, "limits", |item| {

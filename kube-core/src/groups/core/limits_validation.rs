@@ -15,10 +15,10 @@ use crate::validation::{
 
 type Cx<'a> = WriteContext<'a>;
 
-/// What limit ranges of the project's own are about.
+/// The built-in limit types.
 const LIMIT_TYPES: &[&str] = &["Pod", "Container", "PersistentVolumeClaim"];
 
-/// Limit ranges.
+/// Validates a limit range.
 pub(super) fn limit_range(_cx: &Cx<'_>, range: &Field<'_>, errors: &mut Errors) {
     let spec = range.at("spec");
     let limits = spec.at("limits");
@@ -80,7 +80,7 @@ fn limit_item(limit: &Field<'_>, kind: &str, errors: &mut Errors) {
     }
 }
 
-/// The amounts that a limit range has for one resource.
+/// A limit range's quantities for one resource.
 struct Amounts {
     min: Option<Quantity>,
     max: Option<Quantity>,
@@ -89,7 +89,7 @@ struct Amounts {
     ratio: Option<Quantity>,
 }
 
-/// Whether both are there and the first one is greater.
+/// Returns both quantities if both are set and the first is greater.
 fn exceeds<'a>(one: &'a Option<Quantity>, other: &'a Option<Quantity>) -> Option<(&'a Quantity, &'a Quantity)> {
     one.as_ref().zip(other.as_ref()).filter(|(one, other)| one > other)
 }
@@ -120,7 +120,7 @@ fn limit_of_resource(limit: &Field<'_>, kind: &str, key: &str, errors: &mut Erro
         let detail = format!("default request value {request} is greater than default limit value {default}");
         report("defaultRequest", request, detail);
     }
-    // Of these two upstream shows the other bound.
+    // For these two errors, upstream reports the bound as the invalid value.
     if let Some((min, default)) = exceeds(min, default) {
         report("default", min, format!("min value {min} is greater than default value {default}"));
     }
@@ -147,7 +147,7 @@ fn limit_of_resource(limit: &Field<'_>, kind: &str, key: &str, errors: &mut Erro
     }
 }
 
-/// Scopes, with the resources that they can be about; none: any.
+/// Scopes and the resources that each supports. An empty list allows any.
 const SCOPES: &[(&str, &[&[&str]])] = &[
     ("Terminating", &[POD_COUNT, POD_COMPUTE]),
     ("NotTerminating", &[POD_COUNT, POD_COMPUTE]),
@@ -161,11 +161,11 @@ const POD_COUNT: &[&str] = &["pods"];
 const POD_COMPUTE: &[&str] = &["cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"];
 const CLAIMS: &[&str] = &["persistentvolumeclaims", "requests.storage"];
 
-/// Scopes that only a selector with `Exists` can name.
+/// Scopes that support only the `Exists` operator in selectors.
 const BARE_SCOPES: &[&str] =
     &["Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "CrossNamespacePodAffinity"];
 
-/// Scopes that exclude each other.
+/// Mutually exclusive scopes.
 const CONFLICTS: &[[&str; 2]] = &[["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]];
 
 const REQUIREMENT: &[Member] = &[
@@ -175,7 +175,7 @@ const REQUIREMENT: &[Member] = &[
 ];
 const SCOPE_SELECTOR: &[Member] = &[Member("MatchExpressions", "matchExpressions", Go::List(REQUIREMENT))];
 
-/// Quotas.
+/// Validates a resource quota.
 pub(super) fn quota(_cx: &Cx<'_>, quota: &Field<'_>, errors: &mut Errors) {
     let spec = quota.at("spec");
     amounts(&spec.at("hard"), errors);

@@ -30,7 +30,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1: GroupVersion = GroupVersion("", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.virtual_namespaced("bindings", "Binding"),
@@ -167,7 +167,7 @@ fn pod_fields() -> Vec<Field> {
         "status.nominatedNodeName",
         "status.phase",
         "status.podIP",
-        "status.podIPs", // a list: known, and never equal to any text but the empty one
+        "status.podIPs", // a list: supported, but only matches the empty string
     ];
     let node = Field::new("spec.nodeName").indexed();
     [node].into_iter().chain(plain.map(Field::new)).chain([Field::new("spec.hostNetwork").or("false")]).collect()

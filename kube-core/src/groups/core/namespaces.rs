@@ -9,10 +9,10 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The label by which selectors find a namespace by its name.
+/// The label that lets selectors match a namespace by name.
 const NAME: &str = "kubernetes.io/metadata.name";
 
-/// The rules of namespaces.
+/// The rules for namespaces.
 pub(super) const RULES: Rules = Rules {
     defaults,
     create,
@@ -57,7 +57,7 @@ fn create(_cx: &WriteContext<'_>, namespace: &mut Value) {
     defaults(namespace);
 }
 
-/// What lives in a namespace must be gone before it: its finalizers say so.
+/// Returns whether the namespace can be removed. Its finalizers hold it until its content is gone.
 fn may_finish(namespace: &Value) -> bool {
     is_empty(namespace.at(&["spec", "finalizers"]))
 }
@@ -66,7 +66,7 @@ fn deleting(namespace: &mut Value) {
     namespace.set(&["status", "phase"], "Terminating");
 }
 
-/// Finalizers of the namespace's content go through the finalize subresource alone.
+/// Preserves the spec's finalizers, which only the finalize subresource may change.
 fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     restore(new, old, &["spec", "finalizers"]);
     if new.get("spec").is_none() {
@@ -84,7 +84,7 @@ fn validate_finalize(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, 
     new.at("spec").at("finalizers").each(|finalizer| finalizer_name(&finalizer, errors));
 }
 
-/// The finalizers of a namespace's content: one of the standard ones, or one with a domain.
+/// Validates that a spec finalizer is standard or domain-qualified.
 fn finalizer_name(finalizer: &Field<'_>, errors: &mut Errors) {
     finalizer.check(names::qualified_name, errors);
     if !finalizer.text().contains('/') && !STANDARD_FINALIZERS.contains(&finalizer.text()) {
@@ -94,7 +94,7 @@ fn finalizer_name(finalizer: &Field<'_>, errors: &mut Errors) {
 
 const STANDARD_FINALIZERS: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
 
-/// The phase says whether the namespace is being deleted, and nothing else.
+/// Validates that the phase matches whether the namespace is being deleted.
 fn validate_status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     let phase = status.at("phase");

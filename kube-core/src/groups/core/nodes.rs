@@ -9,7 +9,7 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of nodes: a kubelet creates its node together with the status.
+/// The rules for nodes. A kubelet creates its node with the status already set.
 pub(super) const RULES: Rules = Rules {
     defaults,
     create,
@@ -36,7 +36,7 @@ fn defaults(node: &mut Value) {
     pod_cidrs(part(node, "spec"));
 }
 
-/// Warnings for the author of a node.
+/// Returns warnings for a node.
 fn warn(node: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     if node.str_at(&["spec", "externalID"]).is_some_and(|id| !id.is_empty()) {
@@ -48,7 +48,7 @@ fn warn(node: &Value, _old: Option<&Value>) -> Vec<String> {
     out
 }
 
-/// Configuration of kubelets through the API is gone.
+/// Drops the config source, since dynamic kubelet configuration was removed.
 fn create(_cx: &WriteContext<'_>, node: &mut Value) {
     node.remove_at(&["spec", "configSource"]);
 }
@@ -65,7 +65,7 @@ fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     }
 }
 
-/// A single range and the list that begins with it. The single one wins, as older clients only set that.
+/// Syncs the singular CIDR with the first list item. The singular field wins, because older clients set only that.
 fn pod_cidrs(spec: &mut Value) {
     let one = spec.str_at(&["podCIDR"]).filter(|s| !s.is_empty()).map(Str::from);
     let first = spec.get("podCIDRs").and_then(Value::as_array).and_then(|l| l.first()).and_then(Value::as_shared_str);

@@ -20,7 +20,7 @@ const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
 const AVOID: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
 const ONLY_ONCE: &str = "except from \"\" to valid";
 
-/// What is wrong with a new node.
+/// Validates a new node.
 pub(super) fn create(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors) {
     annotations(node, errors);
     taints(node, errors);
@@ -30,7 +30,7 @@ pub(super) fn create(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Erro
     pod_cidrs(node, errors);
 }
 
-/// What is wrong with a change, also one of the status.
+/// Validates a node update, including a status update.
 pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     annotations(new, errors);
     resources(new, errors);
@@ -62,7 +62,7 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
     }
 }
 
-/// Annotations from before there were members for it.
+/// Validates legacy annotations that predate the equivalent fields.
 fn annotations(node: &Field<'_>, errors: &mut Errors) {
     let metadata = node.at("metadata");
     let all = metadata.at("annotations");
@@ -79,7 +79,7 @@ fn annotations(node: &Field<'_>, errors: &mut Errors) {
 }
 
 fn taints(node: &Field<'_>, errors: &mut Errors) {
-    // Upstream looks for them in the metadata.
+    // Upstream reports taint errors under the metadata path.
     let (metadata, spec) = (node.at("metadata"), node.at("spec"));
     let (place, found) = (metadata.at("taints"), spec.at("taints"));
     let mut seen: Seen<(&str, &str)> = Seen::default();
@@ -109,7 +109,7 @@ fn resources(node: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Upstream looks for swap in the metadata.
+/// Validates the swap status. Upstream reports errors under the metadata path.
 fn swap(node: &Field<'_>, errors: &mut Errors) {
     let metadata = node.at("metadata");
     let place = metadata.at("nodeSwapStatus");
@@ -121,7 +121,7 @@ fn swap(node: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The features of a node's kubelet: names in order, each once.
+/// Validates that the kubelet's declared features are sorted, unique names.
 fn declared_features(node: &Field<'_>, errors: &mut Errors) {
     let status = node.at("status");
     let features = status.at("declaredFeatures");

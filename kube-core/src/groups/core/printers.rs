@@ -9,13 +9,13 @@ use registry::printer::{
 const NAMES: Heading = text("Containers", Doc::Text("Names of each container in the template."));
 const IMAGES: Heading = text("Images", Doc::Text("Images referenced by each container in the template."));
 
-/// Config maps.
+/// Table for config maps.
 pub(super) const CONFIG_MAPS: Table =
     Table::new(&[NAME, text("Data", Doc::Of("core.v1.ConfigMap", "data")), AGE], |map, now| {
         vec![name(map), Value::Int(count(map, &["data"]) + count(map, &["binaryData"])), age(map, now)]
     });
 
-/// Secrets.
+/// Table for secrets.
 pub(super) const SECRETS: Table = Table::new(
     &[NAME, text("Type", Doc::Of("core.v1.Secret", "type")), text("Data", Doc::Of("core.v1.Secret", "data")), AGE],
     |secret, now| {
@@ -23,17 +23,17 @@ pub(super) const SECRETS: Table = Table::new(
     },
 );
 
-/// Service accounts.
+/// Table for service accounts.
 pub(super) const SERVICE_ACCOUNTS: Table =
     Table::new(&[NAME, AGE], |account, now| vec![name(account), age(account, now)]);
 
-/// Namespaces.
+/// Table for namespaces.
 pub(super) const NAMESPACES: Table =
     Table::new(&[NAME, text("Status", Doc::Text("The status of the namespace")), AGE], |namespace, now| {
         vec![name(namespace), text_at(namespace, &["status", "phase"]), age(namespace, now)]
     });
 
-/// Endpoints.
+/// Table for endpoints.
 pub(super) const ENDPOINTS: Table =
     Table::new(&[NAME, text("Endpoints", Doc::Of("core.v1.Endpoints", "subsets")), AGE], |endpoints, now| {
         vec![name(endpoints), addresses(endpoints).into(), age(endpoints, now)]
@@ -61,7 +61,7 @@ fn addresses(endpoints: &Value) -> String {
     some_of(&all, 3, ",")
 }
 
-/// Pod templates.
+/// Table for pod templates.
 pub(super) const POD_TEMPLATES: Table = Table::new(
     &[NAME, NAMES, IMAGES, text("Pod Labels", Doc::Text("The labels for the pod template."))],
     |template, _| {
@@ -70,7 +70,7 @@ pub(super) const POD_TEMPLATES: Table = Table::new(
     },
 );
 
-/// Replication controllers.
+/// Table for replication controllers.
 pub(super) const REPLICATION_CONTROLLERS: Table = Table::new(
     &[
         NAME,
@@ -97,7 +97,7 @@ pub(super) const REPLICATION_CONTROLLERS: Table = Table::new(
     },
 );
 
-/// Resource quotas.
+/// Table for resource quotas.
 pub(super) const RESOURCE_QUOTAS: Table = Table::new(
     &[
         NAME,
@@ -121,7 +121,7 @@ pub(super) const RESOURCE_QUOTAS: Table = Table::new(
     },
 );
 
-/// Component statuses.
+/// Table for component statuses.
 pub(super) const COMPONENT_STATUSES: Table = Table::new(
     &[
         NAME,
@@ -145,7 +145,7 @@ const VOLUME: &str = "core.v1.PersistentVolumeSpec";
 const CLAIM: &str = "core.v1.PersistentVolumeClaimSpec";
 const CLAIM_STATUS: &str = "core.v1.PersistentVolumeClaimStatus";
 
-/// Persistent volumes.
+/// Table for persistent volumes.
 pub(super) const PERSISTENT_VOLUMES: Table = Table::new(
     &[
         NAME,
@@ -181,7 +181,7 @@ pub(super) const PERSISTENT_VOLUMES: Table = Table::new(
     },
 );
 
-/// Claims.
+/// Table for persistent volume claims.
 pub(super) const PERSISTENT_VOLUME_CLAIMS: Table = Table::new(
     &[
         NAME,
@@ -216,7 +216,7 @@ fn phase(object: &Value) -> Value {
     if is_deleting(object) { Value::from("Terminating") } else { text_at(object, &["status", "phase"]) }
 }
 
-/// The class in the annotation from before there was a field, or in the field.
+/// Returns the storage class from the legacy annotation, falling back to the field.
 fn storage_class(object: &Value) -> Value {
     const OLD: [&str; 3] = ["metadata", "annotations", "volume.beta.kubernetes.io/storage-class"];
     match object.at(&OLD) {
@@ -232,7 +232,7 @@ fn access_modes(modes: &[Value]) -> Value {
     held.map(|(_, short)| short).collect::<Vec<_>>().join(",").into()
 }
 
-/// Services.
+/// Table for services.
 pub(super) const SERVICES: Table = Table::new(
     &[
         NAME,
@@ -279,7 +279,7 @@ fn external_ip(service: &Value) -> String {
     }
 }
 
-/// Where a load balancer is, sorted.
+/// Returns the load balancer's addresses, sorted.
 pub(crate) fn balanced_at(object: &Value) -> Vec<Str> {
     let place = |ingress: &Value| {
         ["ip", "hostname"].into_iter().filter_map(|k| ingress.str_at(&[k])).find(|t| !t.is_empty()).map(Str::from)
@@ -292,7 +292,7 @@ pub(crate) fn balanced_at(object: &Value) -> Vec<Str> {
 
 const NODE_INFO: &str = "core.v1.NodeSystemInfo";
 
-/// Nodes.
+/// Table for nodes.
 pub(super) const NODES: Table = Table::new(
     &[
         NAME,
@@ -338,7 +338,7 @@ pub(super) const NODES: Table = Table::new(
     },
 );
 
-/// The roles that labels give a node, in two ways.
+/// Returns a node's roles, from both label conventions.
 fn roles(node: &Value) -> Value {
     let held = node.at(&["metadata", "labels"]).and_then(Value::as_object);
     let role = |(key, value): &(Str, Value)| match key.strip_prefix("node-role.kubernetes.io/") {
@@ -352,7 +352,7 @@ fn roles(node: &Value) -> Value {
     if roles.is_empty() { NONE.into() } else { roles.join(",").into() }
 }
 
-/// For kinds that select by the newer form of selectors.
+/// Formats the selector of kinds that use the newer selector form.
 pub(crate) fn selected(object: &Value) -> Value {
     selector(object.at(&["spec", "selector"]))
 }

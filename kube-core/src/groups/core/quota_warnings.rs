@@ -3,10 +3,10 @@
 use apimachinery::{Value, meta::Quantity};
 use registry::features::Features;
 
-/// Amounts of which there is a request and a limit.
+/// Resources that have both a request and a limit.
 const RESOURCES: [&str; 4] = ["cpu", "memory", "storage", "ephemeral-storage"];
 
-/// A new quota that lets pods ask for more than they may use. Updates are not looked at.
+/// Warns about a new quota whose requests exceed its limits. Updates are not checked.
 pub(super) fn warnings(_features: &Features, quota: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_some() {
         return Vec::new();
@@ -16,7 +16,7 @@ pub(super) fn warnings(_features: &Features, quota: &Value, old: Option<&Value>)
     for resource in RESOURCES {
         let limited = format!("limits.{resource}");
         let Some(limit) = amount(&limited) else { continue };
-        // The bare name counts where nothing else is said of requests.
+        // The bare resource name applies if there is no explicit requests entry.
         let asked = [format!("requests.{resource}"), resource.to_owned()];
         let request = asked.iter().find_map(|name| Some((name, amount(name)?)));
         if let Some((asked, request)) = request.filter(|(_, request)| *request > limit) {

@@ -17,7 +17,7 @@ use crate::validation::{Errors, Field};
 
 type Rule = fn(&Field<'_>, &mut Errors);
 
-/// The sources, in the order in which upstream looks for them.
+/// Volume sources, in the order upstream checks them.
 const SOURCES: &[(&str, Rule)] = &[
     ("hostPath", sources::host_path),
     ("gcePersistentDisk", sources::gce_disk),
@@ -45,12 +45,12 @@ const SOURCES: &[(&str, Rule)] = &[
 
 const MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
-/// What is wrong with a new volume.
+/// Validates a new volume.
 pub(super) fn create(_cx: &WriteContext<'_>, volume: &Field<'_>, errors: &mut Errors) {
     spec(&volume.at("spec"), Some(volume.at("metadata").at("name").text()), errors);
 }
 
-/// What a volume is, of its own (given its name) or as part of an attachment.
+/// Validates a volume spec, either standalone (with a name) or inline in an attachment.
 pub(crate) fn spec(spec: &Field<'_>, name: Option<&str>, errors: &mut Errors) {
     let (is_inline, name) = (name.is_none(), name.unwrap_or_default());
     let not_inline = |member: &'static str, errors: &mut Errors| {
@@ -110,7 +110,7 @@ pub(crate) fn spec(spec: &Field<'_>, name: Option<&str>, errors: &mut Errors) {
     }
 }
 
-/// Whether a path is that of the root, once it is cleaned as Go does.
+/// Returns whether a path is the root after Go-style cleaning.
 fn is_root(path: &str) -> bool {
     let mut depth = 0_usize;
     for part in path.split('/') {
@@ -163,15 +163,15 @@ fn source(spec: &Field<'_>, volume: &str, errors: &mut Errors) {
         if !source.is_set() {
             continue;
         }
-        // Upstream lets this one stand beside others.
+        // Upstream allows `flexVolume` alongside other sources.
         if std::mem::replace(&mut found, true) && *member != "flexVolume" {
-            // Upstream's spelling of this one's path.
+            // Match upstream's spelling of this path.
             let shown = if *member == "cephfs" { "cephFS" } else { *member };
             spec.at(shown).forbidden("may not specify more than 1 volume type", errors);
             continue;
         }
         match *member {
-            // Upstream's spelling of this one's path, too.
+            // Match upstream's spelling of this path too.
             "gcePersistentDisk" => rule(&spec.at("persistentDisk").with(source.value()), errors),
             "iscsi" => sources::iscsi_of_volume(&source, volume, errors),
             _ => rule(&source, errors),
@@ -245,7 +245,7 @@ fn csi(source: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with an update: what a volume is does not change.
+/// Validates an update. The volume source is immutable.
 pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     create(cx, new, errors);
     let secret = ["csi", "controllerExpandSecretRef"];
@@ -260,7 +260,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     };
     let (mut now, before) = (only_sources(new.value()), only_sources(old.value()));
     if before.get("csi").is_some() && before.at(&secret).is_none() {
-        now.remove_at(&secret); // it may be said later
+        now.remove_at(&secret); // it may be set later
     }
     if !now.semantic_eq(&before) {
         let pretty = |sources: &Value| internal::pretty("PersistentVolumeSource", sources);
@@ -289,10 +289,10 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     }
 }
 
-/// The sources whose users are warned, in upstream's order.
+/// Volume sources that trigger a warning, in upstream's order.
 const OLD_SOURCES: [&str; 6] = ["cephfs", "photonPersistentDisk", "scaleIO", "storageos", "glusterfs", "rbd"];
 
-/// Warnings for the author of a volume.
+/// Returns warnings for a volume.
 pub(super) fn warnings(_features: &Features, volume: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(volume);
     if volume.str_at(&["spec", "persistentVolumeReclaimPolicy"]) == Some("Recycle") {

@@ -12,7 +12,7 @@ use crate::{
 
 const V1: GroupVersion = GroupVersion("discovery.k8s.io", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1.namespaced("endpointslices", "EndpointSlice", "qgS0xkrxYAI=")
         .table(printer::ENDPOINT_SLICES)

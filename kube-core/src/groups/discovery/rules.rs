@@ -9,7 +9,7 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of endpoint slices.
+/// Rules for endpoint slices.
 pub(super) const RULES: Rules = Rules::PLAIN
     .counts(&["addressType", "endpoints", "ports", "metadata.labels"])
     .defaults(|slice: &mut Value| {
@@ -24,7 +24,7 @@ pub(super) const RULES: Rules = Rules::PLAIN
     .validate_update(validation::update)
     .warn(validation::warnings);
 
-/// Endpoints that stay as they are keep what they have; others lose it, and that has been a change.
+/// Keeps the deprecated topology if the endpoints are unchanged; otherwise drops it and counts the update as a change.
 fn update(_cx: &WriteContext<'_>, slice: &mut Value, old: &Value) {
     let endpoints = |slice: &Value| slice.get("endpoints").cloned().unwrap_or_default();
     if !endpoints(slice).semantic_eq(&endpoints(old)) {
@@ -34,7 +34,7 @@ fn update(_cx: &WriteContext<'_>, slice: &mut Value, old: &Value) {
     }
 }
 
-/// Topology was a map in an older version; this one takes none.
+/// Drops the topology map of an older version, which this version does not accept.
 fn drop_topology(slice: &mut Value) {
     if slice.get("endpoints").and_then(Value::as_array).is_some_and(|e| e.iter().any(|e| e.get(OLD).is_some())) {
         each(slice, "endpoints", |endpoint| {

@@ -20,12 +20,12 @@ const MAX_ADDRESSES: usize = 100;
 const MAX_PORTS: usize = 20000;
 const MAX_HINTS: usize = 8;
 
-/// What is wrong with a slice.
+/// Validates a slice.
 pub(super) fn slice(_cx: &WriteContext<'_>, slice: &Field<'_>, errors: &mut Errors) {
     whole(slice, None, errors);
 }
 
-/// Endpoints that stay as they are were let pass before.
+/// Validates a whole slice. Unchanged endpoints were already accepted and are skipped.
 fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let kind = slice.at("addressType");
     kind.required_one_of(&["FQDN", "IPv4", "IPv6"], errors);
@@ -40,13 +40,13 @@ fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with an update of a slice.
+/// Validates a slice update.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     whole(new, Some(old), errors);
     new.at("addressType").immutable(&old.at("addressType"), errors);
 }
 
-/// Whether the list is of a length that is looked at.
+/// Returns whether the list is short enough to validate, and reports it if not.
 fn is_short(list: &Field<'_>, most: usize, errors: &mut Errors) -> bool {
     if list.len() > most {
         errors.push(FieldError::too_many(list, list.len(), most));
@@ -131,7 +131,7 @@ fn ports(ports: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// Warnings for the author of a slice. Addresses that the built-in controllers write are not examined.
+/// Returns warnings for a slice. Addresses written by the built-in controllers are not checked.
 pub(super) fn warnings(_features: &Features, slice: &Value, old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     if old.is_none() && slice.str_at(&["addressType"]) == Some("FQDN") {

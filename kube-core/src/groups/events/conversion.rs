@@ -5,7 +5,7 @@ use registry::resource::Conversion;
 
 use crate::conversion::renamed;
 
-/// Names that differ: in events.k8s.io, in the core group.
+/// Field names that differ, as (events.k8s.io, core group) pairs.
 const NAMES: [(&str, &str); 7] = [
     ("deprecatedCount", "count"),
     ("deprecatedFirstTimestamp", "firstTimestamp"),
@@ -16,10 +16,10 @@ const NAMES: [(&str, &str); 7] = [
     ("reportingController", "reportingComponent"),
 ];
 
-/// Texts that only the core group writes when they are empty.
+/// String fields that only the core group serializes when empty.
 const TEXTS: [&str; 2] = ["reportingComponent", "reportingInstance"];
 
-/// The conversion. Each side gets the members that it always writes, also when they say nothing.
+/// Event conversion. Each side gets the members it always serializes, even when empty.
 pub(super) struct Reshaped;
 
 impl Conversion for Reshaped {

@@ -17,7 +17,7 @@ use crate::{
 const V1: GroupVersion = GroupVersion("events.k8s.io", "v1");
 const CORE_V1: GroupVersion = GroupVersion("", "v1");
 
-/// An event is forgotten after an hour.
+/// Rules for events, which expire after an hour.
 const RULES: Rules = Rules {
     traits: KindTraits {
         expires: true,
@@ -29,10 +29,10 @@ const RULES: Rules = Rules {
     ..Rules::PLAIN.validate(validation::event).validate_update(validation::event_update)
 };
 
-/// The core group has never looked at an event's name.
+/// Rules for events in the core group, which has never validated their names.
 pub(crate) const CORE_RULES: Rules = RULES.names(names::any_name).any_finalizers();
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1.namespaced("events", "Event", "r2yiGXH7wu8=")
         .table(printer::EVENTS)
@@ -45,8 +45,8 @@ pub(crate) fn resources() -> Vec<Resource> {
     .collect()
 }
 
-/// In the words of this group, where they are in the stored object; in the order of the core group's fields, since both are
-/// one registry's.
+/// Returns the selectable fields, mapping this group's names to stored paths. The order matches the core group's
+/// because both share a registry.
 fn fields() -> Vec<Field> {
     [
         ("regarding.apiVersion", "involvedObject.apiVersion"),

@@ -3,7 +3,7 @@
 use apimachinery::Value;
 use registry::printer::{Doc, NAME, Table, int, name, since, text, text_at};
 
-/// Events, of both groups.
+/// Table for events of both groups.
 pub(crate) const EVENTS: Table = Table::new(
     &[
         text("Last Seen", Doc::Of("core.v1.Event", "lastTimestamp")),
@@ -26,7 +26,7 @@ const SUBOBJECT: &str = "If referring to a piece of an object instead of an enti
     the container that triggered the event) or if no container name is specified \"spec.containers[2]\" (container with index \
     2 in this pod). This syntax is chosen only to have some well-defined way of referencing a part of an object.";
 
-/// An event in either group's words.
+/// Returns the cells for an event of either group.
 fn event(event: &Value, now: i64) -> Vec<Value> {
     let first_of = |paths: [&[&str]; 2]| {
         paths.into_iter().filter_map(|p| event.str_at(p)).find(|t| !t.is_empty()).unwrap_or_default()

@@ -62,7 +62,7 @@ pub(super) fn event(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What holds for every event. `eventTime` tells the newer ones.
+/// Runs the checks common to all events. `eventTime` identifies new-style events.
 fn plain(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     let (metadata, involved) = (event.at("metadata"), event.at("involvedObject"));
     let (own, its) = (metadata.at("namespace"), involved.at("namespace"));
@@ -82,7 +82,7 @@ fn plain(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     event.at("namespace").with(own.value()).check(names::dns1123_subdomain, errors);
 }
 
-/// Who reports what.
+/// Validates the reporter and the reported fields.
 fn reported(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
     let controller = event.at("reportingComponent");
     let named = event.at(if is_strict(cx) { "reportingController" } else { "reportingComponent" });
@@ -118,7 +118,7 @@ fn series(event: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What an update through events.k8s.io may not change, in upstream's order (the reason comes twice).
+/// Fields that are immutable through events.k8s.io, in upstream's order (the reason appears twice).
 const FIXED: &[&str] = &[
     "involvedObject",
     "reason",

@@ -2,7 +2,7 @@
 
 use apimachinery::{Value, array, object};
 
-/// A priority level: name, shares, lendable percent, and queues, hand size where it queues.
+/// A priority level: name, shares, lendable percent, and (queues, hand size) if it queues.
 type Level = (&'static str, i64, i64, Option<(i64, i64)>);
 
 /// Limited levels. The first is mandatory.
@@ -19,19 +19,19 @@ const LEVELS: [Level; 7] = [
 const MANDATORY: [&str; 2] = ["exempt", "catch-all"];
 const QUEUE_LENGTH: i64 = 50;
 
-/// Who a schema is about.
+/// A flow schema subject.
 enum Who {
     Group(&'static str),
     User(&'static str),
-    /// An account of kube-system.
+    /// A service account in kube-system.
     Account(&'static str),
 }
 
-/// Which requests it is about.
+/// The requests that a flow schema matches.
 enum What {
     Everything,
     Paths(&'static [&'static str]),
-    /// Verbs, and (group, resources, of the cluster too).
+    /// Verbs, and (group, resources, whether cluster scope is included).
     Resources(&'static [&'static str], &'static [(&'static str, &'static [&'static str], bool)]),
 }
 
@@ -110,12 +110,12 @@ const SCHEMAS: &[Schema] = &[
     schema("global-default", "global-default", 9900, BY_USER, EVERYBODY, What::Everything),
 ];
 
-/// Whether the server always keeps the object as it should be.
+/// Returns whether the server always reconciles the object.
 pub(super) fn is_mandatory(name: &str) -> bool {
     MANDATORY.contains(&name)
 }
 
-/// All priority levels: (name, spec).
+/// Returns all priority levels as (name, spec).
 pub(super) fn levels() -> impl Iterator<Item = (&'static str, Value)> {
     let exempt = object! {
         "type" => "Exempt",
@@ -139,7 +139,7 @@ pub(super) fn levels() -> impl Iterator<Item = (&'static str, Value)> {
     std::iter::once(("exempt", exempt)).chain(limited)
 }
 
-/// All flow schemas: (name, spec).
+/// Returns all flow schemas as (name, spec).
 pub(super) fn schemas() -> impl Iterator<Item = (&'static str, Value)> {
     SCHEMAS.iter().map(|schema| {
         let mut rule = rule(&schema.what);

@@ -21,7 +21,7 @@ use super::{bootstrap, producer::PRODUCER};
 
 const MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
 
-/// The task. It begins when the objects of the start are there.
+/// Builds the consumer task, which starts once the bootstrap objects exist.
 pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<FlowControl>) -> Task {
     let run = move |cx: generic_server::tasks::TaskContext| {
         let (schemas, levels, control) = (schemas.clone(), levels.clone(), control.clone());
@@ -77,7 +77,7 @@ async fn digest(schemas: &Arc<Registry>, levels: &Arc<Registry>, control: &FlowC
     Ok(())
 }
 
-/// The objects, and those that must be there but are not: somebody may have removed them a moment ago.
+/// Adds any missing mandatory objects, which may just have been deleted.
 fn with_mandatory(
     mut found: Vec<Value>,
     text: &impl Fn(&Value, &str) -> String,
@@ -91,7 +91,7 @@ fn with_mandatory(
     found
 }
 
-/// What a level's spec asks for; `None` if it contradicts itself, which validation does not let through.
+/// Builds a level's configuration from its spec; `None` if the spec is inconsistent, which validation prevents.
 fn level_config(level: &Value) -> Option<LevelConfig> {
     let name = level.str_at(&["metadata", "name"])?.to_owned();
     let is_exempt = level.str_at(&["spec", "type"])? == "Exempt";
@@ -123,7 +123,7 @@ fn level_config(level: &Value) -> Option<LevelConfig> {
     })
 }
 
-/// Writes the condition, if it says something new.
+/// Writes the condition if it changed.
 async fn note(schemas: &Arc<Registry>, schema: &Value, level: &str, exists: bool) -> TaskResult {
     let (status, reason, end) = match exists {
         true => ("False", "Found", "and it exists"),
@@ -151,7 +151,7 @@ async fn note(schemas: &Arc<Registry>, schema: &Value, level: &str, exists: bool
     };
     match schemas.apply_as(MANAGER, ("", name, "status"), &config).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_not_found() => Ok(()), // deleted meanwhile
+        Err(status) if status.is_not_found() => Ok(()), // concurrently deleted
         Err(status) => Err(status.into()),
     }
 }

@@ -6,7 +6,7 @@ use super::{mandatory, validation::conditions};
 use crate::validation::{Errors, Field, Go, Member, shown};
 
 const MAX_QUEUES: i64 = 10_000_000;
-/// Bits of the hash that picks a flow's queues.
+/// Number of bits in the hash that selects a flow's queues.
 const HASH_BITS: u32 = 60;
 
 const QUEUING: &[Member] = &[
@@ -31,7 +31,7 @@ const SPEC: &[Member] = &[
     Member("Exempt", "exempt", Go::Pointer(EXEMPT)),
 ];
 
-/// Priority levels.
+/// Validates a priority level.
 pub(super) fn level(cx: &WriteContext<'_>, level: &Field<'_>, errors: &mut Errors) {
     let (metadata, spec) = (level.at("metadata"), level.at("spec"));
     let name = metadata.at("name").text();
@@ -140,7 +140,7 @@ fn check_queuing(queuing: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// How many bits it takes to deal a hand.
+/// Returns the number of bits needed to deal a hand.
 fn entropy_bits(deck: i64, hand: i64) -> u32 {
     ((deck as f64).log2() * hand as f64).ceil() as u32
 }

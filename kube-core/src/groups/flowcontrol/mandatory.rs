@@ -4,12 +4,12 @@ use apimachinery::{Value, object};
 
 use super::bootstrap;
 
-/// The spec of a flow schema that nobody may change.
+/// Returns the immutable spec of a mandatory flow schema.
 pub(super) fn flow_schema(name: &str) -> Option<Value> {
     bootstrap::schemas().find(|(known, _)| *known == name && bootstrap::is_mandatory(known)).map(|(_, spec)| spec)
 }
 
-/// The spec of a priority level that nobody may change. Of the exempt level's own part anything may change.
+/// Returns the immutable spec of a mandatory priority level. The exempt level's `exempt` section may change freely.
 pub(super) fn priority_level(name: &str) -> Option<Value> {
     match name {
         "exempt" => Some(object! { "type" => "Exempt" }),

@@ -18,7 +18,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1: GroupVersion = GroupVersion("flowcontrol.apiserver.k8s.io", "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("flowschemas", "FlowSchema", "GJVAJZSZBIw=")
@@ -35,7 +35,7 @@ pub(crate) fn resources() -> Vec<Resource> {
     .collect()
 }
 
-/// What keeps the objects of the start, and tells the pipeline of all.
+/// Builds the tasks that maintain the bootstrap objects and feed all objects to the pipeline.
 pub(crate) fn tasks(schemas: &Arc<Registry>, levels: &Arc<Registry>, control: Option<&Arc<FlowControl>>) -> Vec<Task> {
     let consumer = control.map(|control| consumer::task(schemas.clone(), levels.clone(), control.clone()));
     let producer = producer::task(schemas.clone(), levels.clone());

@@ -3,7 +3,7 @@
 use apimachinery::{Value, codec::scan};
 use registry::printer::{AGE, Doc, NAME, NONE, Table, age, condition, int, name, text, text_at, text_or};
 
-/// Flow schemas.
+/// Table for flow schemas.
 pub(super) const FLOW_SCHEMAS: Table = Table::new(
     &[
         NAME,
@@ -30,7 +30,7 @@ pub(super) const FLOW_SCHEMAS: Table = Table::new(
     precedence.and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok()).unwrap_or(0)
 });
 
-/// The texts of older versions of two fields, which the tables still show.
+/// Older descriptions of two fields, which the tables still show.
 const PRECEDENCE: &str = "`matchingPrecedence` is used to choose among the FlowSchemas that match a given request. The chosen \
     FlowSchema is among those with the numerically lowest (which we take to be logically highest) MatchingPrecedence.  Each \
     MatchingPrecedence value must be ranged in [1,10000]. Note that if the precedence is not specified, it will be set to 1000 \
@@ -46,7 +46,7 @@ const SHARES: &str = "`nominalConcurrencyShares` (NCS) contributes to the comput
 
 const QUEUING: &str = "flowcontrol.v1.QueuingConfiguration";
 
-/// Priority levels.
+/// Table for priority levels.
 pub(super) const PRIORITY_LEVELS: Table = Table::new(
     &[
         NAME,

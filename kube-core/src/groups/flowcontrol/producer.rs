@@ -12,12 +12,12 @@ use super::bootstrap;
 /// The task's name.
 pub(crate) const PRODUCER: &str = "priority-and-fairness-config-producer";
 const MANAGER: &str = "api-priority-and-fairness-config-producer-v1";
-/// `true`: the server may set the spec; `false`: an operator has made the object their own.
+/// Annotation that is `true` if the server may set the spec, and `false` if an operator has taken over the object.
 const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
-/// How often the objects are looked at.
+/// Interval between reconciliations.
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// The task. Levels come first, so that no schema names a missing one.
+/// Builds the producer task. Levels are written first so that no schema references a missing one.
 pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>) -> Task {
     Task::new(PRODUCER, move |cx| {
         let (schemas, levels) = (schemas.clone(), levels.clone());
@@ -45,7 +45,7 @@ async fn ensure_all(registry: &Arc<Registry>, wanted: Vec<(&'static str, Value)>
     for object in snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object()) {
         let object = registry.decode(object.bytes())?;
         let name = object.str_at(&["metadata", "name"]).unwrap_or("");
-        // What an older version made and this one does not know.
+        // Delete objects that an older version created and this one does not define.
         if auto_update(&object) == Some(true) && !wanted.iter().any(|(known, _)| *known == name) {
             match registry.delete_as_server("", name).await {
                 Ok(_) => {}
@@ -68,7 +68,7 @@ async fn ensure(registry: &Arc<Registry>, name: &'static str, spec: &Value) -> T
         };
         return match registry.create_as(MANAGER, object).await {
             Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // another server was faster
+            Err(status) if status.is_already_exists() => Ok(()), // another server won the race
             Err(status) => Err(status.into()),
         };
     };
@@ -78,12 +78,12 @@ async fn ensure(registry: &Arc<Registry>, name: &'static str, spec: &Value) -> T
     }
     match registry.edit_as(MANAGER, ("", name, ""), |current| Ok(mended(name, current, spec))).await {
         Ok(_) => Ok(()),
-        Err(status) if status.is_not_found() => Ok(()), // made anew the next time
+        Err(status) if status.is_not_found() => Ok(()), // recreated next time
         Err(status) => Err(status.into()),
     }
 }
 
-/// The object as it should be.
+/// Returns the desired state of the object.
 fn mended(name: &str, current: &Value, spec: &Value) -> Value {
     let ours = bootstrap::is_mandatory(name)
         || auto_update(current).unwrap_or_else(|| current.at(&["metadata", "generation"]) == Some(&Value::Int(1)));
@@ -95,7 +95,7 @@ fn mended(name: &str, current: &Value, spec: &Value) -> Value {
     new
 }
 
-/// The exempt level's `exempt` is the operator's to set.
+/// Returns whether the level sets `exempt`, which the operator controls on the exempt level.
 fn has_own_exempt(level: &Value) -> bool {
     level.at(&["spec", "exempt"]).is_some()
 }

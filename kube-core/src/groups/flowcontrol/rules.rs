@@ -8,16 +8,16 @@ use crate::{
     strategy::Rules,
 };
 
-/// An update of the status changes nothing else.
+/// Rules under which a status update changes nothing else.
 const STATUS_ALONE: Rules = Rules::WORKLOAD.status_alone();
 
-/// The rules of flow schemas.
+/// Rules for flow schemas.
 pub(super) const FLOW_SCHEMAS: Rules = STATUS_ALONE
     .defaults(|schema| within(schema, "spec", |spec| number(spec, "matchingPrecedence", 1000)))
     .validate(validation::flow_schema)
     .validate_status(validation::conditions);
 
-/// The rules of priority levels.
+/// Rules for priority levels.
 pub(super) const PRIORITY_LEVELS: Rules =
     STATUS_ALONE.defaults(priority_level).validate(levels::level).validate_status(validation::conditions);
 

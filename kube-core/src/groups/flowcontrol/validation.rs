@@ -43,7 +43,7 @@ const SPEC: &[Member] = &[
     Member("Rules", "rules", Go::List(RULE)),
 ];
 
-/// Flow schemas.
+/// Validates a flow schema.
 pub(super) fn flow_schema(cx: &Cx<'_>, schema: &Field<'_>, errors: &mut Errors) {
     let (metadata, spec) = (schema.at("metadata"), schema.at("spec"));
     let name = metadata.at("name").text();
@@ -55,7 +55,7 @@ pub(super) fn flow_schema(cx: &Cx<'_>, schema: &Field<'_>, errors: &mut Errors) 
     conditions(cx, schema, schema, errors);
 }
 
-/// The status of flow schemas and priority levels.
+/// Validates the status of a flow schema or priority level.
 pub(super) fn conditions(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
     let conditions = status.at("conditions");
@@ -111,7 +111,7 @@ fn policy_rule(rule: &Field<'_>, errors: &mut Errors) {
     paths.each(|rule| path_rule(&rule, errors));
 }
 
-/// Kinds of subjects and the members that hold them, in the order in which upstream forbids them.
+/// Subject kinds and their members, in the order upstream reports them as forbidden.
 const SUBJECTS: &[(&str, &str)] = &[("ServiceAccount", "serviceAccount"), ("User", "user"), ("Group", "group")];
 
 fn check_subject(subject: &Field<'_>, errors: &mut Errors) {
@@ -151,7 +151,7 @@ fn has_wildcard(list: &Field<'_>) -> bool {
     list.items().iter().any(|item| item.as_str() == Some("*"))
 }
 
-/// `*` stands alone; answers whether it is there.
+/// Checks that `*`, if present, is the only item. Returns whether it is present.
 fn alone(list: &Field<'_>, what: &str, errors: &mut Errors) -> bool {
     let wild = has_wildcard(list);
     if wild && list.len() > 1 {

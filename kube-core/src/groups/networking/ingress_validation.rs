@@ -12,7 +12,7 @@ use crate::validation::{Errors, Field};
 
 const CLASS: &str = "kubernetes.io/ingress.class";
 
-/// What is wrong with a new ingress.
+/// Validates a new ingress.
 pub(super) fn create(_cx: &WriteContext<'_>, ingress: &Field<'_>, errors: &mut Errors) {
     spec(&ingress.at("spec"), None, errors);
     let metadata = ingress.at("metadata");
@@ -26,12 +26,12 @@ pub(super) fn create(_cx: &WriteContext<'_>, ingress: &Field<'_>, errors: &mut E
     }
 }
 
-/// What is wrong with an update.
+/// Validates an update.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     spec(&new.at("spec"), Some(old.value()), errors);
 }
 
-/// What is wrong with an update of the status.
+/// Validates a status update.
 pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let points = |object: &Value| object.at(&["status", "loadBalancer", "ingress"]).cloned().unwrap_or_default();
     let before = points(old.value());
@@ -54,7 +54,7 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
     });
 }
 
-/// Warnings for the author of an ingress.
+/// Returns warnings for an ingress.
 pub(super) fn warnings(_features: &Features, ingress: &Value, old: Option<&Value>) -> Vec<String> {
     let is_there = |object: &Value| object.at(&["metadata", "annotations", CLASS]).is_some();
     if old.is_none() && is_there(ingress) {
@@ -63,7 +63,7 @@ pub(super) fn warnings(_features: &Features, ingress: &Value, old: Option<&Value
     Vec::new()
 }
 
-/// What is wrong with a name.
+/// A name validator.
 type NameCheck = fn(&str) -> Vec<String>;
 
 fn spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
@@ -90,7 +90,7 @@ fn spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
         }
     });
     let old_secrets = old.and_then(|o| o.at(&["spec", "tls"])).and_then(Value::as_array).unwrap_or_default();
-    // What an object already had and was let pass stays.
+    // Keep tolerating what was already accepted in the old object.
     let any_secret = old_secrets.iter().any(|tls| {
         tls.str_at(&["secretName"]).is_some_and(|name| !name.is_empty() && !names::dns1123_subdomain(name).is_empty())
     });
@@ -115,7 +115,7 @@ fn host_name(host: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether an ingress has a backend whose name only the rule of today allows.
+/// Returns whether an ingress has a backend name that only the relaxed rule allows.
 fn has_relaxed_names(ingress: &Value) -> bool {
     let is_relaxed = |backend: Option<&Value>| {
         let name = backend.and_then(|backend| backend.str_at(&["service", "name"]));
@@ -141,7 +141,7 @@ fn paths(paths: &Field<'_>, service_name: NameCheck, errors: &mut Errors) {
     });
 }
 
-/// What a path may not have in it, and at its end.
+/// Substrings and suffixes that a path must not have.
 const NOT_WITHIN: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const NOT_AT_THE_END: [&str; 2] = ["/..", "/."];
 
@@ -203,7 +203,7 @@ fn service_backend(backend: &Field<'_>, service: &Field<'_>, service_name: NameC
     }
 }
 
-/// The kind and the name of what is referred to are there, and could stand in a path.
+/// Checks that a reference's kind and name are present and are valid path segments.
 fn path_segments(reference: &Field<'_>, errors: &mut Errors) {
     for member in ["kind", "name"] {
         let field = reference.at(member);
@@ -213,12 +213,12 @@ fn path_segments(reference: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with a class.
+/// Validates an ingress class.
 pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
     class_spec(&class.at("spec"), errors);
 }
 
-/// What is wrong with an update of a class.
+/// Validates an ingress class update.
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, before) = (new.at("spec"), old.at("spec"));
     let controller = spec.at("controller");

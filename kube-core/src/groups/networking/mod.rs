@@ -12,7 +12,7 @@ use crate::row::{GroupVersion, Row};
 const V1: GroupVersion = GroupVersion("networking.k8s.io", "v1");
 const V1BETA1: GroupVersion = GroupVersion("networking.k8s.io", "v1beta1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("ingressclasses", "IngressClass", "l/iqIbDgFyQ=")

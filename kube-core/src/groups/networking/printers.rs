@@ -5,7 +5,7 @@ use registry::printer::{AGE, Doc, NAME, NONE, Table, age, items, name, selector,
 
 use crate::groups::core::printers::balanced_at;
 
-/// Ingresses.
+/// Table for ingresses.
 pub(super) const INGRESSES: Table = Table::new(
     &[
         NAME,
@@ -31,20 +31,20 @@ pub(super) const INGRESSES: Table = Table::new(
     },
 );
 
-/// The first three hosts; a rule without one is for all.
+/// Formats the first three hosts. A rule without a host matches all hosts.
 fn hosts(rules: &[Value]) -> String {
     const MAX_HOSTS: usize = 3;
     let hosts = rules.iter().map(|rule| rule.str_at(&["host"]).unwrap_or_default());
     let mut named = hosts.enumerate().filter(|(_, host)| !host.is_empty());
     let shown: Vec<(usize, &str)> = named.by_ref().take(MAX_HOSTS).collect();
     let Some((last, _)) = shown.last() else { return "*".to_owned() };
-    // Rules count that come after the last host shown, with or without a host.
+    // Every rule after the last host shown counts, with or without a host.
     let more = shown.len() == MAX_HOSTS && last + 1 < rules.len();
     let shown = shown.iter().map(|(_, host)| *host).collect::<Vec<_>>().join(",");
     if more { format!("{shown} + {} more...", rules.len() - MAX_HOSTS) } else { shown }
 }
 
-/// Ingress classes.
+/// Table for ingress classes.
 pub(super) const INGRESS_CLASSES: Table = Table::new(
     &[
         NAME,
@@ -70,13 +70,13 @@ pub(super) const INGRESS_CLASSES: Table = Table::new(
     },
 );
 
-/// Network policies.
+/// Table for network policies.
 pub(super) const NETWORK_POLICIES: Table = Table::new(
     &[NAME, text("Pod-Selector", Doc::Of("networking.v1.NetworkPolicySpec", "podSelector")), AGE],
     |policy, now| vec![name(policy), selector(policy.at(&["spec", "podSelector"])), age(policy, now)],
 );
 
-/// Addresses of services.
+/// Table for service IP addresses.
 pub(super) const IP_ADDRESSES: Table =
     Table::new(&[NAME, text("ParentRef", Doc::Of("networking.v1.IPAddressSpec", "parentRef"))], |address, now| {
         let parent = address.at(&["spec", "parentRef"]).filter(|p| !p.is_null()).map_or_else(
@@ -89,11 +89,11 @@ pub(super) const IP_ADDRESSES: Table =
                 place.into_iter().flatten().collect::<Vec<_>>().join("/")
             },
         );
-        // The age has no column, upstream neither.
+        // As upstream, the age cell has no column.
         vec![name(address), parent.into(), age(address, now)]
     });
 
-/// Ranges of addresses of services.
+/// Table for service CIDRs.
 pub(super) const SERVICE_CIDRS: Table =
     Table::new(&[NAME, text("CIDRs", Doc::Of("networking.v1.ServiceCIDRSpec", "cidrs")), AGE], |range, now| {
         let cidrs: Vec<&str> = items(range, &["spec", "cidrs"]).iter().filter_map(Value::as_str).collect();

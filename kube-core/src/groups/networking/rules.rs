@@ -10,7 +10,7 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of ingresses.
+/// Rules for ingresses.
 pub(super) const INGRESSES: Rules = Rules::WORKLOAD
     .validate(ingresses::create)
     .validate_update(ingresses::update)
@@ -18,7 +18,7 @@ pub(super) const INGRESSES: Rules = Rules::WORKLOAD
     .warn(ingresses::warnings)
     .warn_status(balancer_warnings);
 
-/// The rules of addresses.
+/// Rules for IP addresses.
 pub(super) const IP_ADDRESSES: Rules =
     Rules { traits: KindTraits { has_literal_names: true, ..KindTraits::PLAIN }, ..Rules::PLAIN }
         .names(validation::address_name)
@@ -26,15 +26,15 @@ pub(super) const IP_ADDRESSES: Rules =
         .revalidate(|cx, new, _, errors| validation::address(cx, new, errors))
         .validate_update(validation::address_update);
 
-/// The rules of ranges of addresses.
+/// Rules for service CIDRs.
 pub(super) const SERVICE_CIDRS: Rules =
     WITH_ANY_STATUS.with_status().unless("ServiceCIDRStatusFieldWiping", &WITH_ANY_STATUS);
 
-/// Those of ranges whose status anybody may write.
+/// Rules for service CIDRs whose status any writer may set.
 const WITH_ANY_STATUS: Rules =
     Rules::PLAIN.status_alone().validate(validation::range).validate_update(validation::range_update);
 
-/// The rules of ingress classes.
+/// Rules for ingress classes.
 pub(super) const INGRESS_CLASSES: Rules = Rules::COUNTED
     .defaults(|class| {
         within(class, "spec", |spec| within(spec, "parameters", |p| pointer(p, "scope", "Cluster")));
@@ -42,7 +42,7 @@ pub(super) const INGRESS_CLASSES: Rules = Rules::COUNTED
     .validate(ingresses::class)
     .validate_update(ingresses::class_update);
 
-/// The rules of network policies.
+/// Rules for network policies.
 pub(super) const NETWORK_POLICIES: Rules = Rules::COUNTED
     .defaults(network_policy)
     .validate(validation::policy)

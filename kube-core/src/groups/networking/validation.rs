@@ -17,21 +17,21 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// As it is written by whoever knows how.
+/// IP rules that require the canonical form.
 const CANONICAL: IpRules = IpRules { sloppy: false, canonical: true, family: None };
 const IMMUTABLE: &str = "field is immutable";
 
-/// What is wrong with a policy.
+/// Validates a network policy.
 pub(super) fn policy(_cx: &WriteContext<'_>, policy: &Field<'_>, errors: &mut Errors) {
     policy_spec(&policy.at("spec"), None, errors);
 }
 
-/// What is wrong with an update of a policy.
+/// Validates a network policy update.
 pub(super) fn policy_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     policy_spec(&new.at("spec"), Some(old.value()), errors);
 }
 
-/// Every network that a policy names.
+/// Returns every CIDR in a network policy.
 fn networks(policy: &Value) -> Vec<String> {
     let mut out = Vec::new();
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
@@ -137,7 +137,7 @@ fn ip_block(block: &Field<'_>, old_networks: &HashSet<&str>, errors: &mut Errors
     });
 }
 
-/// Warnings for the author of a policy.
+/// Returns warnings for a network policy.
 pub(super) fn policy_warnings(_features: &Features, policy: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
@@ -159,12 +159,12 @@ pub(super) fn policy_warnings(_features: &Features, policy: &Value, _old: Option
     out
 }
 
-/// The name of an address is the address.
+/// Validates an IPAddress name, which is the address itself.
 pub(super) fn address_name(name: &str, _prefix: bool) -> Vec<String> {
     ip::ip(name, CANONICAL)
 }
 
-/// What is wrong with an address.
+/// Validates an IPAddress.
 pub(super) fn address(_cx: &WriteContext<'_>, address: &Field<'_>, errors: &mut Errors) {
     let spec = address.at("spec");
     let parent = spec.at("parentRef");
@@ -181,7 +181,7 @@ pub(super) fn address(_cx: &WriteContext<'_>, address: &Field<'_>, errors: &mut 
     parent.at("namespace").check_some(names::path_segment_name, errors);
 }
 
-/// What is wrong with an update of an address.
+/// Validates an IPAddress update.
 pub(super) fn address_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, before) = (new.at("spec"), old.at("spec"));
     let (parent, old_parent) = (spec.at("parentRef"), before.at("parentRef"));
@@ -190,7 +190,7 @@ pub(super) fn address_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Fiel
     }
 }
 
-/// What is wrong with a range.
+/// Validates a ServiceCIDR.
 pub(super) fn range(_cx: &WriteContext<'_>, range: &Field<'_>, errors: &mut Errors) {
     let spec = range.at("spec");
     let cidrs = spec.at("cidrs");
@@ -214,7 +214,7 @@ pub(super) fn range(_cx: &WriteContext<'_>, range: &Field<'_>, errors: &mut Erro
     cidrs.each(|cidr| cidr.check(|text| ip::cidr(text, CANONICAL), errors));
 }
 
-/// What is wrong with an update of a range: it may gain a second family, and nothing else.
+/// Validates a ServiceCIDR update, which may only add a second family.
 pub(super) fn range_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (spec, before) = (new.at("spec"), old.at("spec"));
     let (cidrs, old_cidrs) = (spec.at("cidrs"), before.at("cidrs"));

@@ -20,7 +20,7 @@ const RULES: Rules = Rules::PLAIN
     .revalidate(|cx, new, _, errors| validation::class(cx, new, errors))
     .validate_update(validation::class_update);
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1.cluster("runtimeclasses", "RuntimeClass", "WQTu1GL3T2Q=").table(printer::RUNTIME_CLASSES).strategy(RULES)]
         .into_iter()

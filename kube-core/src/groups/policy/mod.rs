@@ -21,7 +21,7 @@ const RULES: Rules = Rules::WORKLOAD
     .validate_update(|_, new, old, errors| validation::budget(new, Some(old), errors))
     .validate_status(validation::status);
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1.namespaced("poddisruptionbudgets", "PodDisruptionBudget", "EVWiDmWqyJw=")
         .table(printer::DISRUPTION_BUDGETS)

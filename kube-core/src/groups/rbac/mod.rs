@@ -21,7 +21,7 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 
 const V1: GroupVersion = GroupVersion(GROUP, "v1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("clusterrolebindings", "ClusterRoleBinding", "48tpQ8gZHFc=")
@@ -38,12 +38,12 @@ pub(crate) fn resources() -> Vec<Resource> {
     .collect()
 }
 
-/// Cluster roles, cluster role bindings, roles and role bindings.
+/// Returns the entries for cluster roles, cluster role bindings, roles and role bindings.
 fn sources<T: Clone>(all: &ByResource<T>) -> [T; 4] {
     ["clusterroles", "clusterrolebindings", "roles", "rolebindings"].map(|plural| all.of(GROUP, plural).clone())
 }
 
-/// Makes the roles and bindings that every cluster has.
+/// Creates the default roles and bindings.
 pub(crate) fn bootstrap(registries: &Registries) -> Task {
     bootstrap::bootstrap_roles(sources(registries))
 }

@@ -3,7 +3,7 @@
 use apimachinery::Value;
 use registry::printer::{AGE, Doc, NAME, Table, age, items, name, text};
 
-/// Bindings in a namespace.
+/// Table for role bindings.
 pub(super) const ROLE_BINDINGS: Table = Table::new(
     &[
         NAME,
@@ -22,7 +22,7 @@ pub(super) const ROLE_BINDINGS: Table = Table::new(
     binding,
 );
 
-/// Bindings in the cluster.
+/// Table for cluster role bindings.
 pub(super) const CLUSTER_ROLE_BINDINGS: Table = Table::new(
     &[
         NAME,

@@ -11,12 +11,12 @@ const GROUP: &str = "rbac.authorization.k8s.io";
 const ROLE_REF: &[Member] =
     &[Member("APIGroup", "apiGroup", Go::Text), Member("Kind", "kind", Go::Text), Member("Name", "name", Go::Text)];
 
-/// Roles in a namespace.
+/// Validates a role.
 pub(super) fn role(_cx: &Cx<'_>, role: &Field<'_>, errors: &mut Errors) {
     role.at("rules").each(|rule| policy_rule(&rule, true, errors));
 }
 
-/// Roles of the cluster.
+/// Validates a cluster role.
 pub(super) fn cluster_role(_cx: &Cx<'_>, role: &Field<'_>, errors: &mut Errors) {
     role.at("rules").each(|rule| policy_rule(&rule, false, errors));
     let aggregation = role.at("aggregationRule");
@@ -59,12 +59,12 @@ fn policy_rule(rule: &Field<'_>, namespaced: bool, errors: &mut Errors) {
     }
 }
 
-/// Bindings in a namespace.
+/// Validates a role binding.
 pub(super) fn role_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut Errors) {
     check_binding(binding, &["Role", "ClusterRole"], true, errors);
 }
 
-/// Bindings of the cluster.
+/// Validates a cluster role binding.
 pub(super) fn cluster_role_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut Errors) {
     check_binding(binding, &["ClusterRole"], false, errors);
 }
@@ -100,7 +100,7 @@ fn check_subject(subject: &Field<'_>, namespaced: bool, errors: &mut Errors) {
     }
 }
 
-/// A binding is of one role for its life.
+/// Checks that a binding's role reference is unchanged.
 pub(super) fn keeps_role(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let role = new.at("roleRef");
     if !role.same(&old.at("roleRef")) {

@@ -17,20 +17,20 @@ use registry::{Consult, Lister, ValidationRequest};
 
 use super::identity::DeviceId;
 
-/// The label of namespaces whose claims may ask for admin access.
+/// The namespace label that lets claims request admin access.
 const ADMIN_LABEL: &str = "resource.kubernetes.io/admin-access";
-/// Where a token that is bound to a node says so.
+/// The user extra key that names the node a token is bound to.
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
 
-/// The rules, of claims and of their templates.
+/// Authorization checks for claims and claim templates.
 pub(crate) struct Grants {
-    /// The namespaces.
+    /// The namespace lister.
     pub(crate) namespaces: Arc<Lister>,
-    /// Who may do what.
+    /// The authorizer.
     pub(crate) authorizer: Arc<dyn Authorizer>,
-    /// Where the devices are that are asked for.
+    /// Path to the requested devices.
     pub(crate) devices: &'static [&'static str],
-    /// Whether parts of the status have permissions of their own (DRAResourceClaimGranularStatusAuthorization).
+    /// Whether parts of the status require separate permissions (DRAResourceClaimGranularStatusAuthorization).
     pub(crate) is_granular: bool,
 }
 
@@ -46,7 +46,7 @@ impl Consult for Grants {
 }
 
 impl Grants {
-    /// A claim asks for admin access: the first request that does is told.
+    /// Checks a claim that requests admin access. The error points to the first such request.
     fn admin_request(&self, write: &ValidationRequest<'_>, object: &Value) -> Option<FieldError> {
         let requests = object.at(self.devices)?.get("requests")?.as_array()?;
         let admin = |r: &Value| r.at(&["exactly", "adminAccess"]).and_then(Value::as_bool) == Some(true);
@@ -69,7 +69,7 @@ impl Grants {
         errors
     }
 
-    /// The namespace lacks the label.
+    /// Returns an error if the namespace lacks the admin label.
     fn admin(&self, namespace: &str, field: String) -> Option<FieldError> {
         let snapshot = self.namespaces.cache().latest();
         let found = snapshot.get(&self.namespaces.key("", namespace)).and_then(|entry| entry.object().cloned());
@@ -84,7 +84,7 @@ impl Grants {
         (!labelled).then(|| FieldError::forbidden(field, detail))
     }
 
-    /// Whoever allocates and reserves may bind claims, of all namespaces.
+    /// Requires cluster-wide permission to bind claims when the allocation or reservations change.
     async fn binding(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Option<FieldError> {
         let changed = |member: &str| {
             let of = |claim: &Value| claim.at(&["status", member]).cloned().unwrap_or(Value::Null);
@@ -105,7 +105,8 @@ impl Grants {
         Some(FieldError::forbidden("status", detail))
     }
 
-    /// Whoever reports on a driver's devices may speak for the driver: from the node that has them, or from anywhere.
+    /// Requires permission to act for a driver, from the devices' node or from any node, when its device statuses
+    /// change.
     async fn reports(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut verbs = vec![format!("arbitrary-node:{}", write.verb.name())];
         if allocated_node(new).is_some_and(|node| is_on(write.user, node)) {
@@ -124,7 +125,7 @@ impl Grants {
         errors
     }
 
-    /// Why none of the verbs is allowed, if none is.
+    /// Returns the denial reason if none of the verbs is allowed.
     async fn refusal(&self, write: &ValidationRequest<'_>, verbs: &[String], driver: &str) -> Option<String> {
         let mut first = None;
         for verb in verbs {
@@ -147,13 +148,13 @@ const GROUP: &str = "resource.k8s.io";
 const VERSION: &str = "v1";
 const CLAIMS: &str = "resourceclaims";
 
-/// The first result that grants admin access.
+/// Returns the index of the first result that grants admin access.
 fn admin_result(claim: &Value) -> Option<usize> {
     let results = claim.at(&["status", "allocation", "devices", "results"])?.as_array()?;
     results.iter().position(|result| result.get("adminAccess").and_then(Value::as_bool) == Some(true))
 }
 
-/// The drivers whose reports an update adds, changes or takes away.
+/// Returns the drivers whose device statuses an update adds, changes or removes.
 fn changed_drivers<'a>(new: &'a Value, old: &'a Value) -> BTreeSet<&'a str> {
     fn reports(claim: &Value) -> &[Value] {
         claim.at(&["status", "devices"]).and_then(Value::as_array).unwrap_or_default()
@@ -170,7 +171,7 @@ fn changed_drivers<'a>(new: &'a Value, old: &'a Value) -> BTreeSet<&'a str> {
     drivers
 }
 
-/// The one node that a claim's devices can be used on.
+/// Returns the single node on which a claim's devices are usable.
 fn allocated_node(claim: &Value) -> Option<&str> {
     let terms = claim.at(&["status", "allocation", "nodeSelector", "nodeSelectorTerms"])?.as_array()?;
     let [term] = terms else { return None };
@@ -181,7 +182,7 @@ fn allocated_node(claim: &Value) -> Option<&str> {
     name.as_str().filter(|name| by_name && !name.is_empty())
 }
 
-/// Whether the user is a service account whose token is bound to the node.
+/// Returns whether the user is a service account whose token is bound to the node.
 fn is_on(user: &User, node: &str) -> bool {
     let bound = user.extra.iter().find(|(key, _)| key == NODE_NAME).map(|(_, values)| values.as_slice());
     let Some([name]) = bound else { return false };

@@ -9,10 +9,10 @@ use crate::{
     defaults::{each, within},
 };
 
-/// The conversion of v1beta1.
+/// Conversion to and from v1beta1.
 pub(super) struct V1Beta1;
 
-/// What a request says of the one kind of device that it is for.
+/// The members of a request for exactly one kind of device.
 const REQUEST: [&str; 7] =
     ["adminAccess", "allocationMode", "capacity", "count", "deviceClassName", "selectors", "tolerations"];
 
@@ -23,7 +23,7 @@ impl Conversion for V1Beta1 {
             if let Some(Value::Object(exactly)) = request.remove("exactly") {
                 request.extend(exactly.into_entries());
             }
-            // Go writes it always.
+            // Go always serializes this field.
             if !request.contains_key("deviceClassName") {
                 request.insert("deviceClassName", "");
             }
@@ -61,7 +61,7 @@ impl Conversion for V1Beta1 {
     }
 }
 
-/// Whether the member of a request holds what it holds when nothing is said. `adminAccess` tells false from nothing.
+/// Returns whether a request member has its unset value. `adminAccess` distinguishes false from unset.
 fn is_unsaid(name: &str, value: &Value) -> bool {
     match value {
         Value::Null => true,
@@ -71,7 +71,7 @@ fn is_unsaid(name: &str, value: &Value) -> bool {
     }
 }
 
-/// The requests of a claim, or of a template of claims.
+/// Visits each request of a claim or claim template.
 fn each_request(object: &mut Value, mut rule: impl FnMut(&mut Map)) {
     let mut of_spec = |spec: &mut Value| {
         within(spec, "devices", |devices| {
@@ -85,7 +85,7 @@ fn each_request(object: &mut Value, mut rule: impl FnMut(&mut Map)) {
     }
 }
 
-/// The devices of a slice.
+/// Visits each device of a slice.
 fn each_device(object: &mut Value, mut rule: impl FnMut(&mut Map)) {
     if object.str_at(&["kind"]) == Some("ResourceSlice") {
         within(object, "spec", |spec| {

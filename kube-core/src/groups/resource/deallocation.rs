@@ -6,7 +6,7 @@ use apimachinery::Value;
 
 use super::identity::DeviceId;
 
-/// Takes from a claim's status the reports of devices that an update gives back.
+/// Removes from a claim the statuses of devices that an update deallocates.
 pub(super) fn drop_deallocated(new: &mut Value, old: &Value) {
     let kept: HashSet<DeviceId<'_>> = DeviceId::allocated(new).collect();
     let gone: HashSet<DeviceId<'_>> = DeviceId::allocated(old).filter(|id| !kept.contains(id)).collect();

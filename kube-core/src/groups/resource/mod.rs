@@ -19,11 +19,11 @@ const V1BETA2: GroupVersion = GroupVersion("resource.k8s.io", "v1beta2");
 const V1BETA1: GroupVersion = GroupVersion("resource.k8s.io", "v1beta1");
 const V1ALPHA3: GroupVersion = GroupVersion("resource.k8s.io", "v1alpha3");
 
-/// Resources that ask for devices, and where they do.
+/// Resources that request devices, with the path to the requests.
 pub(crate) const CLAIMED: [(&str, &[&str]); 2] =
     [("resourceclaims", &["spec", "devices"]), ("resourceclaimtemplates", &["spec", "spec", "devices"])];
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     let stored = [classes, claims, templates, slices].map(|row| row(V1).since(34));
     let renamed = |row: fn(GroupVersion) -> Row| row(V1BETA2).renamed_from(V1).deprecated_since(36, None);

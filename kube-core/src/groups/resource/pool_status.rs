@@ -19,7 +19,7 @@ use crate::{
     },
 };
 
-/// The rules.
+/// Rules for pool status requests.
 pub(super) const RULES: Rules = Rules::STATUS
     .returns_deleted()
     .conditional()
@@ -30,7 +30,7 @@ pub(super) const RULES: Rules = Rules::STATUS
     .validate_update(|cx, new, old, errors| declared::check(cx, &REQUEST, new, Some(old), errors))
     .validate_status(status);
 
-/// An answer is given once.
+/// Validates a status update. The status can be set only once.
 fn status(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
     if before.is_set() {
@@ -70,7 +70,7 @@ const STATUS: Type = Type {
     ],
 };
 
-/// Conditions have rules of their own.
+/// The condition type, which is validated separately.
 const CONDITION: Type = Type { name: "apimachinery.pkg.apis.meta.v1.Condition", one_of: &[], members: &[] };
 
 const COUNT: &[Rule] = &[Rule::Unset, Rule::Minimum(0)];
@@ -92,7 +92,7 @@ const POOL: Type = Type {
     ],
 };
 
-/// The name of a pool: subdomains between slashes.
+/// Validates a pool name: subdomains separated by slashes.
 fn pool(pool: &Field<'_>, errors: &mut Errors) {
     const MAX: usize = 253;
     if pool.text().len() > MAX {
@@ -109,7 +109,7 @@ fn pool(pool: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// How many devices there are.
+/// Table of device counts.
 pub(super) const TABLE: Table = Table::new(
     &[
         NAME,
@@ -130,7 +130,7 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
     let pools = items(request, &["status", "pools"]);
     let count = request.at(&["status", "poolCount"]).and_then(Value::as_i64).unwrap_or(0);
     let of = |kind| registry::printer::condition(request, kind);
-    // The first condition that holds tells the state.
+    // The first true condition determines the state.
     let conditions = items(request, &["status", "conditions"]);
     let decided = conditions.iter().find(|c| c.str_at(&["status"]) == Some("True")).and_then(|c| c.str_at(&["type"]));
     let complete = decided == Some("Complete") && holds(request, "Complete");

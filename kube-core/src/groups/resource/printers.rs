@@ -2,10 +2,10 @@
 
 use registry::printer::{AGE, Doc, NAME, Table, age, is_deleting, items, name, since, text, text_at};
 
-/// Kinds of which a table shows no more than that they are there.
+/// Table for kinds that show only name and age.
 pub(super) const NAMED: Table = Table::new(&[NAME, AGE], |object, now| vec![name(object), age(object, now)]);
 
-/// Claims.
+/// Table for resource claims.
 pub(super) const CLAIMS: Table = Table::new(
     &[NAME, text("State", Doc::Text("A summary of the current state (allocated, pending, reserved, etc.).")), AGE],
     |claim, now| {
@@ -22,7 +22,7 @@ pub(super) const CLAIMS: Table = Table::new(
     },
 );
 
-/// Slices of devices.
+/// Table for resource slices.
 pub(super) const SLICES: Table = Table::new(
     &[
         NAME,
@@ -42,7 +42,7 @@ pub(super) const SLICES: Table = Table::new(
     },
 );
 
-/// Taints that an administrator gives devices.
+/// Table for device taint rules.
 pub(super) const TAINT_RULES: Table = Table::new(
     &[
         NAME,

@@ -11,14 +11,14 @@ use crate::{
     strategy::{Rules, restore_metadata},
 };
 
-/// The rules of classes.
+/// Rules for device classes.
 pub(super) const CLASSES: Rules = Rules::COUNTED
     .names(names::name_is_declared_subdomain)
     .returns_deleted()
     .validate(validation::class)
     .validate_update(validation::class_update);
 
-/// The rules of claims.
+/// Rules for resource claims.
 pub(super) const CLAIMS: Rules = Rules::STATUS
     .returns_deleted()
     .defaults(claim)
@@ -31,7 +31,7 @@ pub(super) const CLAIMS: Rules = Rules::STATUS
     .validate_update(validation::claim_update)
     .validate_status(validation::claim_status);
 
-/// The rules of templates of claims.
+/// Rules for resource claim templates.
 pub(super) const TEMPLATES: Rules = Rules::PLAIN
     .returns_deleted()
     .defaults(|template| within(template, "spec", |spec| within(spec, "spec", claim_spec)))
@@ -39,7 +39,7 @@ pub(super) const TEMPLATES: Rules = Rules::PLAIN
     .revalidate(|cx, new, _, errors| validation::template(cx, new, errors))
     .validate_update(validation::template_update);
 
-/// The rules of slices.
+/// Rules for resource slices.
 pub(super) const SLICES: Rules = Rules::COUNTED
     .returns_deleted()
     .defaults(slice)
@@ -47,7 +47,7 @@ pub(super) const SLICES: Rules = Rules::COUNTED
     .validate_update(validation::slice_update)
     .warn(|_, slice, _| validation::slice_warnings(slice));
 
-/// The rules of taints that an administrator gives devices. A taint whose effect changes is there from then on.
+/// Rules for DeviceTaintRule objects. Changing a taint's effect resets its `timeAdded`.
 pub(super) const TAINT_RULES: Rules = Rules::WORKLOAD
     .returns_deleted()
     .defaults(|rule| within(rule, "spec", |spec| within(spec, "taint", taint)))
@@ -108,7 +108,7 @@ fn device(device: &mut Value) {
     }
 }
 
-/// A taint that does not say since when it is there is there from now on.
+/// Defaults a taint's `timeAdded` to now.
 fn taint(taint: &mut Value) {
     pointer(taint, "timeAdded", Timestamp::now().text(TimeForm::Seconds));
 }

@@ -23,12 +23,12 @@ const PREEMPTION: &str = "WorkloadAwarePreemption";
 /// The highest priority that a user may define.
 const MAX_PRIORITY: i64 = 1_000_000_000;
 
-/// The rules of workloads.
+/// Rules for workloads.
 pub(super) const WORKLOADS: Rules = Rules::PLAIN
     .validate(|cx, new, errors| declared::check(cx, &WORKLOAD, new, None, errors))
     .validate_update(|cx, new, old, errors| declared::check(cx, &WORKLOAD, new, Some(old), errors));
 
-/// The rules of groups of pods.
+/// Rules for pod groups.
 pub(super) const GROUPS: Rules = Rules::STATUS
     .defaults(|group| within(group, "spec", |spec| pointer(spec, "disruptionMode", "Pod")))
     .status_alone()
@@ -191,11 +191,11 @@ const CLAIM_STATUS: Type = Type {
     members: &[("resourceClaimName", &[Rule::Unset, Rule::Text(names::dns1123_subdomain)])],
 };
 
-/// Workloads.
+/// Table for workloads.
 pub(super) const WORKLOAD_TABLE: Table =
     Table::new(&[NAME, AGE], |workload, now| vec![name(workload), age(workload, now)]);
 
-/// Groups, and whether they run.
+/// Table for pod groups, including their state.
 pub(super) const GROUP_TABLE: Table = Table::new(
     &[
         NAME,
@@ -217,7 +217,7 @@ pub(super) const GROUP_TABLE: Table = Table::new(
     },
 );
 
-/// Of equal conditions the last one counts.
+/// Returns the group's state. If conditions share a type, the last one wins.
 fn state(group: &Value) -> String {
     let last = |kind: &str| items(group, &["status", "conditions"]).iter().rfind(|c| c.str_at(&["type"]) == Some(kind));
     if condition(group, "DisruptionTarget").is_some() {

@@ -14,7 +14,7 @@ use crate::{
 const V1: GroupVersion = GroupVersion("scheduling.k8s.io", "v1");
 const V1ALPHA2: GroupVersion = GroupVersion("scheduling.k8s.io", "v1alpha2");
 
-/// A class has a generation, and nothing of it that may change counts.
+/// Rules for priority classes. They have a generation, but no mutable field increments it.
 const RULES: Rules = Rules { traits: KindTraits { refuse_delete, ..CLASSES.traits }, ..CLASSES };
 
 const CLASSES: Rules = Rules::PLAIN
@@ -28,7 +28,7 @@ fn refuse_delete(name: &str) -> Option<&'static str> {
     of_the_system.then_some("this is a system priority class and cannot be deleted")
 }
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("priorityclasses", "PriorityClass", "1QwjyaZjj3Y=")

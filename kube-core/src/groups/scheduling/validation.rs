@@ -4,10 +4,10 @@ use registry::resource::WriteContext;
 
 use crate::validation::{Errors, Field};
 
-/// The greatest value of a class that is not the system's.
+/// Maximum value of a non-system class.
 const HIGHEST: i64 = 1_000_000_000;
 
-/// The system's own classes: name, value.
+/// The system classes, as (name, value).
 const SYSTEM: &[(&str, i64)] = &[("system-node-critical", 2_000_001_000), ("system-cluster-critical", 2_000_000_000)];
 
 pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {

@@ -11,7 +11,7 @@ use crate::row::{GroupVersion, Row};
 const V1: GroupVersion = GroupVersion("storage.k8s.io", "v1");
 const V1BETA1: GroupVersion = GroupVersion("storage.k8s.io", "v1beta1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [
         V1.cluster("csidrivers", "CSIDriver", "hL6j/rwBV5w=").table(printers::DRIVERS).strategy(rules::CSI_DRIVERS),

@@ -5,7 +5,7 @@ use registry::printer::{AGE, Doc, NAME, NONE, Table, UNSET, age, boolean, flag, 
 
 const CLASS: &str = "storage.v1.StorageClass";
 
-/// Storage classes.
+/// Table for storage classes.
 pub(super) const STORAGE_CLASSES: Table = Table::new(
     &[
         NAME,
@@ -34,7 +34,7 @@ pub(super) const STORAGE_CLASSES: Table = Table::new(
     },
 );
 
-/// Classes of attributes of volumes.
+/// Table for volume attributes classes.
 pub(super) const ATTRIBUTES_CLASSES: Table = Table::new(
     &[NAME, text("DriverName", Doc::Of("storage.v1.VolumeAttributesClass", "driverName")), AGE],
     |class, now| vec![name(class), text_at(class, &["driverName"]), age(class, now)],
@@ -42,7 +42,7 @@ pub(super) const ATTRIBUTES_CLASSES: Table = Table::new(
 
 const DRIVER: &str = "storage.v1.CSIDriverSpec";
 
-/// Drivers.
+/// Table for CSI drivers.
 pub(super) const DRIVERS: Table = Table::new(
     &[
         NAME,
@@ -74,13 +74,13 @@ pub(super) const DRIVERS: Table = Table::new(
     },
 );
 
-/// Drivers of nodes.
+/// Table for CSI nodes.
 pub(super) const NODES: Table = Table::new(
     &[NAME, integer("Drivers", Doc::Text("Drivers indicates the number of CSI drivers registered on the node")), AGE],
     |node, now| vec![name(node), Value::Int(items(node, &["spec", "drivers"]).len() as i64), age(node, now)],
 );
 
-/// Attachments.
+/// Table for volume attachments.
 pub(super) const ATTACHMENTS: Table = Table::new(
     &[
         NAME,

@@ -11,7 +11,7 @@ use crate::{
     validation::Field,
 };
 
-/// The rules of storage classes.
+/// Rules for storage classes.
 pub(super) const STORAGE_CLASSES: Rules = Rules { warn: class_warnings, ..CLASSES };
 
 const CLASSES: Rules = Rules::PLAIN
@@ -24,7 +24,7 @@ const CLASSES: Rules = Rules::PLAIN
     .revalidate(|cx, new, _, errors| validation::class(cx, new, errors))
     .validate_update(validation::class_update);
 
-/// Warnings for the author of a storage class: labels of nodes that have newer names.
+/// Returns warnings for deprecated node labels in a storage class.
 fn class_warnings(_features: &Features, class: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
     Field::root(class).at("allowedTopologies").each(|topology| {
@@ -36,7 +36,7 @@ fn class_warnings(_features: &Features, class: &Value, _old: Option<&Value>) -> 
     out
 }
 
-/// The rules of CSI drivers.
+/// Rules for CSI drivers.
 pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
     .conditional()
     .returns_deleted()
@@ -54,7 +54,7 @@ pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
     .validate(validation::driver)
     .validate_update(validation::driver_update);
 
-/// Warnings for the author of a driver that is given tokens, when these are new.
+/// Returns warnings for a driver with new token requests.
 fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> Vec<String> {
     if !features.is_on("CSIServiceAccountTokenSecrets") {
         return Vec::new();
@@ -73,11 +73,11 @@ fn driver_warnings(features: &Features, driver: &Value, old: Option<&Value>) -> 
     ]
 }
 
-/// The rules of what drivers tell of nodes.
+/// Rules for CSI nodes.
 pub(super) const CSI_NODES: Rules =
     Rules::PLAIN.conditional().returns_deleted().validate(validation::node).validate_update(validation::node_update);
 
-/// The rules of attachments.
+/// Rules for volume attachments.
 pub(super) const ATTACHMENTS: Rules = Rules::STATUS
     .conditional()
     .returns_deleted()
@@ -86,14 +86,14 @@ pub(super) const ATTACHMENTS: Rules = Rules::STATUS
     .validate_update(validation::attachment_update)
     .validate_status(validation::attachment_update);
 
-/// The rules of capacities.
+/// Rules for storage capacities.
 pub(super) const CAPACITIES: Rules = Rules::PLAIN
     .conditional()
     .validate(validation::capacity)
     .revalidate(validation::capacity_again)
     .validate_update(validation::capacity_update);
 
-/// The rules of classes of attributes.
+/// Rules for volume attributes classes.
 pub(super) const ATTRIBUTES_CLASSES: Rules =
     Rules::PLAIN.returns_deleted().validate(validation::attributes).validate_update(validation::attributes_update);
 
@@ -110,7 +110,7 @@ fn driver(driver: &mut Value) {
     });
 }
 
-/// A driver's generation counts the changes of its spec. A new driver has none.
+/// Increments a driver's generation when its spec changes. A new driver has no generation.
 fn update_driver(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let generation = ["metadata", "generation"];
     restore(new, old, &generation);

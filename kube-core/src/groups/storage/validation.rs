@@ -18,15 +18,15 @@ use crate::{
 
 const MAX_PARAMETERS: usize = 512;
 const MAX_PARAMETER_BYTES: usize = 256 * 1024;
-/// Bounds of the life of a token that a driver asks for, in seconds.
+/// Bounds on the token lifetime that a driver may request, in seconds.
 const MIN_TOKEN: i64 = 600;
 const MAX_TOKEN: i64 = 1 << 32;
-/// How much an attachment may say: of itself, and of what went wrong.
+/// Maximum sizes of an attachment's metadata and error messages, in bytes.
 const MAX_ATTACHMENT_BYTES: usize = 256 * 1024;
 const MAX_ERROR_BYTES: usize = 1024;
 const ONE_SOURCE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
 
-/// What is wrong with a storage class.
+/// Validates a storage class.
 pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
     provisioner(&class.at("provisioner"), errors);
     parameters(&class.at("parameters"), false, errors);
@@ -43,10 +43,10 @@ pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Erro
     topologies(&class.at("allowedTopologies"), errors);
 }
 
-/// How often one term is called a duplicate. Differs: upstream has no limit.
+/// Maximum number of duplicate errors per term. Differs: upstream has no limit.
 const MAX_DUPLICATES: usize = 50;
 
-/// Where volumes may be made: each term says something, and something else than those before it.
+/// Validates allowed topologies. Each term must be non-empty and unique.
 fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
     let mut terms = HashMap::new();
     topologies.each(|term| {
@@ -65,7 +65,7 @@ fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
         });
         let expressions = term.at("matchLabelExpressions");
         let required: BTreeMap<String, BTreeSet<String>> = expressions.items().iter().map(requirement).collect();
-        // Upstream compares each with all before it, and begins with as many empty ones as there are terms.
+        // Upstream compares each term with all earlier ones, starting from as many empty terms as there are terms.
         let empty = if required.is_empty() { topologies.len() } else { 0 };
         let before = terms.entry(required).or_insert(empty);
         for _ in 0..(*before).min(MAX_DUPLICATES) {
@@ -75,14 +75,14 @@ fn topologies(topologies: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// A key and the values that it may have.
+/// Returns a requirement's key and allowed values.
 fn requirement(requirement: &Value) -> (String, BTreeSet<String>) {
     let values = requirement.get("values").and_then(Value::as_array).unwrap_or_default();
     let values = values.iter().filter_map(Value::as_str).map(str::to_owned).collect();
     (requirement.str_at(&["key"]).unwrap_or_default().to_owned(), values)
 }
 
-/// Who makes volumes: a name in any case.
+/// Validates a provisioner name, ignoring case.
 fn provisioner(provisioner: &Field<'_>, errors: &mut Errors) {
     if provisioner.is_given(errors) {
         let name = provisioner.text().to_lowercase();
@@ -112,14 +112,14 @@ fn parameters(parameters: &Field<'_>, needed: bool, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with an update of a storage class.
+/// Validates a storage class update.
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     for member in ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"] {
         new.at(member).immutable(&old.at(member), errors);
     }
 }
 
-/// What is wrong with a driver.
+/// Validates a CSI driver.
 pub(super) fn driver(_cx: &WriteContext<'_>, driver: &Field<'_>, errors: &mut Errors) {
     let spec = driver.at("spec");
     let needed = |member: &'static str, shown: &'static str, errors: &mut Errors| {
@@ -172,7 +172,7 @@ fn token_requests(requests: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// What is wrong with an update of a driver.
+/// Validates a CSI driver update.
 pub(super) fn driver_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     driver(cx, new, errors);
     let (spec, before) = (new.at("spec"), old.at("spec"));
@@ -181,7 +181,7 @@ pub(super) fn driver_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<
     spec.at("volumeLifecycleModes").immutable(&before.at("volumeLifecycleModes"), errors);
 }
 
-/// What is wrong with the drivers of a node.
+/// Validates a CSI node's drivers.
 pub(super) fn node(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors) {
     let spec = node.at("spec");
     let mut seen = Seen::default();
@@ -212,8 +212,8 @@ pub(super) fn node(_cx: &WriteContext<'_>, node: &Field<'_>, errors: &mut Errors
     });
 }
 
-/// What is wrong with an update of the drivers of a node: one that is there stays as it is, but (with
-/// the gate MutableCSINodeAllocatableCount) for how much it can take.
+/// Validates a CSI node update. Existing drivers are immutable, except for the allocatable count with the
+/// MutableCSINodeAllocatableCount gate.
 pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     node(cx, new, errors);
     let may_take_more = errors.has("MutableCSINodeAllocatableCount");
@@ -240,7 +240,7 @@ pub(super) fn node_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_
     }
 }
 
-/// What is wrong with an attachment.
+/// Validates an attachment.
 pub(super) fn attachment(_cx: &WriteContext<'_>, attachment: &Field<'_>, errors: &mut Errors) {
     let spec = attachment.at("spec");
     sources::csi_driver(&spec.at("attacher"), errors);
@@ -259,7 +259,7 @@ pub(super) fn attachment(_cx: &WriteContext<'_>, attachment: &Field<'_>, errors:
     }
 }
 
-/// How attaching and detaching went.
+/// Validates an attachment's status.
 fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     let metadata = status.at("attachmentMetadata");
     let mut bytes = 0;
@@ -270,7 +270,7 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     for member in ["attachError", "detachError"] {
         let error = status.at(member);
         if error.at("message").text().len() > MAX_ERROR_BYTES {
-            // Upstream names the other limit.
+            // Upstream reports the metadata limit here.
             errors.push(FieldError::too_long(error.at("message"), MAX_ATTACHMENT_BYTES));
         }
         let code = error.at("errorCode");
@@ -280,7 +280,7 @@ fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What is wrong with an update of an attachment, or of its status.
+/// Validates an update to an attachment or its status.
 pub(super) fn attachment_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     attachment(cx, new, errors);
     attachment_state(&new.at("status"), errors);
@@ -290,7 +290,7 @@ pub(super) fn attachment_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Fi
     }
 }
 
-/// What is wrong with a capacity.
+/// Validates a storage capacity.
 pub(super) fn capacity(_cx: &WriteContext<'_>, capacity: &Field<'_>, errors: &mut Errors) {
     whole_capacity(capacity, None, errors);
 }
@@ -305,8 +305,7 @@ fn whole_capacity(capacity: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Er
     }
 }
 
-/// What is wrong with an update of a capacity.
-/// What is wrong with the new object of an update, of its own.
+/// Validates the new object of a storage capacity update on its own.
 pub(super) fn capacity_again(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     whole_capacity(new, Some(old), errors);
 }
@@ -316,13 +315,13 @@ pub(super) fn capacity_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Fie
     new.at("storageClassName").immutable(&old.at("storageClassName"), errors);
 }
 
-/// What is wrong with a class of attributes.
+/// Validates a volume attributes class.
 pub(super) fn attributes(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
     provisioner(&class.at("driverName"), errors);
     parameters(&class.at("parameters"), true, errors);
 }
 
-/// What is wrong with an update of a class of attributes.
+/// Validates a volume attributes class update.
 pub(super) fn attributes_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     for member in ["driverName", "parameters"] {
         if !new.at(member).same(&old.at(member)) {

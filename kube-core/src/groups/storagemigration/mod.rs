@@ -12,7 +12,7 @@ use crate::row::{GroupVersion, Row};
 
 const V1BETA1: GroupVersion = GroupVersion("storagemigration.k8s.io", "v1beta1");
 
-/// The group's rows.
+/// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
     [V1BETA1
         .cluster("storageversionmigrations", "StorageVersionMigration", "pCjmmKOkLy4=")
@@ -26,7 +26,7 @@ pub(crate) fn resources() -> Vec<Resource> {
     .collect()
 }
 
-/// What is migrated, and how far it is.
+/// Table showing the migrated resource and its progress.
 const TABLE: Table = Table::new(
     &[
         text("Name", Doc::Of("apimachinery.pkg.apis.meta.v1.ObjectMeta", "name")),

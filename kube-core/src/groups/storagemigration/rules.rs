@@ -11,7 +11,7 @@ use crate::{
     validation::{Errors, Field, shown_of},
 };
 
-/// The rules.
+/// Rules for storage version migrations.
 pub(super) const RULES: Rules = Rules::STATUS
     .conditional()
     .status_alone()
@@ -40,7 +40,7 @@ fn resource(migration: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// All that is wrong is told as one.
+/// Reports all of a rule's messages as a single error.
 fn whole(field: &Field<'_>, rule: fn(&str) -> Vec<String>, errors: &mut Errors) {
     let found = rule(field.text());
     if !found.is_empty() {
@@ -79,7 +79,7 @@ fn status(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// A number without leading zeros.
+/// Returns whether the string is a number without leading zeros.
 fn is_revision(text: &str) -> bool {
     !text.is_empty() && !text.starts_with('0') && text.bytes().all(|b| b.is_ascii_digit())
 }

@@ -1,4 +1,4 @@
-//! A signer on a socket, what it may say and what it must not.
+//! Tests valid and invalid responses from a signer on a socket.
 
 use std::{
     convert::Infallible,
@@ -20,7 +20,7 @@ use tonic::{Request, Response, body::Body};
 
 use super::*;
 
-/// What the signer is like, and how often it was asked for its keys.
+/// The signer's configuration and key fetch count.
 struct State {
     keys: Vec<(String, EcdsaKeyPair, bool)>,
     header: String,
@@ -51,7 +51,7 @@ fn serve(socket: &Path) -> Shared {
             let service = hyper::service::service_fn(move |request| answer(state.clone(), request));
             tokio::spawn(async move {
                 let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-                let _ = builder.serve_connection(TokioIo::new(stream), service).await; // clients go away
+                let _ = builder.serve_connection(TokioIo::new(stream), service).await; // clients may disconnect
             });
         }
     });
@@ -123,7 +123,7 @@ async fn connect(path: &Path) -> Result<Arc<ExternalSigner>, String> {
 #[tokio::test]
 async fn a_token_is_signed_by_the_signer_and_checked_by_its_keys() {
     let (_dir, path) = socket();
-    // It may come later than this server.
+    // The signer may start after this server.
     let connecting = tokio::spawn({
         let path = path.clone();
         async move { connect(&path).await }
@@ -139,7 +139,7 @@ async fn a_token_is_signed_by_the_signer_and_checked_by_its_keys() {
     assert_eq!(signer.check_signature(&token).await, Ok(()));
     assert_eq!(lock(&state).fetches, 1);
 
-    // A key that is not known yet is asked for.
+    // An unknown key triggers a fetch.
     lock(&state).keys.push(key("new", false));
     lock(&state).header = r#"{"alg":"ES256","kid":"new","typ":"JWT"}"#.to_owned();
     let text = signer.sign(&object! {}).await.expect("signed");

@@ -5,7 +5,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 
-/// The container that is asked for, or the only one there is.
+/// Returns the requested container, or the pod's only one.
 ///
 /// # Errors
 /// 400 if there is no such container, or none is named and there are several.

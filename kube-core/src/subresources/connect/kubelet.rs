@@ -11,11 +11,11 @@ use registry::Lister;
 
 use super::target::authority;
 
-/// How to find kubelets, and how to talk to them.
+/// Kubelet address resolution and clients.
 pub(super) struct Kubelets {
     pub(super) nodes: Arc<Lister>,
     pub(super) client: HttpsClient,
-    /// For clients that ask not to check the kubelet's certificate.
+    /// The client for requests that skip verification of the kubelet's certificate.
     pub(super) unchecked: HttpsClient,
     pub(super) address_types: Vec<Str>,
     pub(super) default_port: u16,
@@ -26,23 +26,24 @@ pub(super) struct Kubelets {
 pub(super) struct Kubelet {
     pub(super) host: String,
     pub(super) port: String,
-    /// It says that it speaks WebSocket as this server would (the feature ExtendWebSocketsToKubelet).
+    /// Whether the kubelet advertises the same WebSocket support as this server (the ExtendWebSocketsToKubelet
+    /// feature).
     pub(super) has_websockets: bool,
 }
 
 impl Kubelet {
-    /// Host and port, as in a URL.
+    /// Returns the host and port in URL form.
     pub(super) fn authority(&self) -> String {
         authority(&self.host, &self.port)
     }
 }
 
 impl Kubelets {
-    /// The kubelet of a node, for a request about this resource.
+    /// Resolves a node's kubelet for a request to this resource.
     ///
     /// # Errors
-    /// 404 if there is no such node, as if it were one of the resource: upstream names what the request is about. 500 if it
-    /// has no address.
+    /// 404 if the node does not exist, reported against the requested resource, as upstream does. 500 if the
+    /// node has no address.
     pub(super) async fn find(&self, node: &str, resource: &GroupResource) -> Result<Kubelet, Status> {
         let node = match self.nodes.get_value("", node).await {
             Err(status) if status.is_not_found() => return Err(Status::not_found(resource, node)),
@@ -61,7 +62,7 @@ impl Kubelets {
     }
 }
 
-/// The best of a node's addresses.
+/// Returns a node's preferred address.
 fn preferred<'a>(node: &'a Value, types: &[Str]) -> Result<&'a str, String> {
     let addresses = node.at(&["status", "addresses"]).and_then(Value::as_array).unwrap_or_default();
     let part = |address: &'a Value, key: &str| address.str_at(&[key]).unwrap_or_default();

@@ -20,14 +20,14 @@ use super::{Outlets, container, target::with_query, websocket};
 /// Serves logs.
 pub(super) struct Logs {
     pub(super) outlets: Arc<Outlets>,
-    /// Whether one of a container's streams may be asked for (PodLogsQuerySplitStreams).
+    /// Whether a single container stream can be requested (PodLogsQuerySplitStreams).
     pub(super) splits: bool,
 }
 
-/// What a container writes to, and both.
+/// A container's output streams, and the name for both.
 const STREAMS: [&str; 3] = ["All", "Stderr", "Stdout"];
 
-/// How much of a kubelet's refusal is read, in bytes.
+/// Maximum bytes read from a kubelet's error response.
 const REFUSAL_LIMIT: usize = 50_000;
 
 #[async_trait]
@@ -72,7 +72,7 @@ impl Endpoint for Logs {
     }
 }
 
-/// What a kubelet's refusal means for the client.
+/// Converts a kubelet's error response to a status for the client.
 async fn refusal(answer: Response, name: &str) -> Status {
     let code = answer.status();
     let body = Limited::new(answer.into_body(), REFUSAL_LIMIT).collect().await;
@@ -84,7 +84,7 @@ async fn refusal(answer: Response, name: &str) -> Status {
     }
 }
 
-/// What of a log is asked for.
+/// Log request options.
 #[derive(Debug, Default)]
 struct Options {
     follow: bool,
@@ -147,7 +147,7 @@ impl Options {
         errors
     }
 
-    /// The query for the kubelet.
+    /// Builds the query for the kubelet.
     fn query(&self, splits: bool) -> impl Iterator<Item = (&'static str, String)> {
         let flag = |key, on: bool| on.then(|| (key, "true".to_owned()));
         let number = |key, number: Option<i64>| number.map(|n| (key, n.to_string()));

@@ -38,7 +38,7 @@ impl Default for StreamMetrics {
 }
 
 impl StreamMetrics {
-    /// Counters that the server shows.
+    /// Creates and registers the counters.
     pub fn registered(registry: &Registry) -> Self {
         let metrics = StreamMetrics::default();
         for counter in [&metrics.translated, &metrics.tunnelled, &metrics.routed] {

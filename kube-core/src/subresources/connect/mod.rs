@@ -28,59 +28,59 @@ use streaming::throttle::Rate;
 /// Settings for connecting to kubelets.
 #[derive(Clone, Default)]
 pub struct KubeletSettings {
-    /// What this server shows them.
+    /// The client identity presented to kubelets.
     pub identity: Identity,
-    /// Whose certificates they have, as PEM; none: they are not checked.
+    /// The PEM CA bundle for kubelet certificates; `None` skips verification.
     pub authorities: Option<Vec<u8>>,
-    /// How kubelets, and what is proxied to, are reached; `None`: as usual.
+    /// The dialer for kubelets and proxy targets; `None` uses the default.
     pub dial: Option<Dial>,
-    /// Which of a node's addresses to use, best first.
+    /// Node address types, in order of preference.
     pub address_types: Vec<Str>,
     /// The port of a kubelet whose node does not report one.
     pub default_port: u16,
-    /// Whether streams that are upgraded by GET need the permission to create as those by POST do.
+    /// Whether streams upgraded with GET need the create permission, as with POST.
     pub streams_need_create: bool,
-    /// Whether one of the streams of a container's log may be asked for (PodLogsQuerySplitStreams).
+    /// Whether a single stream of a container's log can be requested (PodLogsQuerySplitStreams).
     pub splits_logs: bool,
-    /// Who speaks WebSocket.
+    /// WebSocket handling settings.
     pub websockets: Websockets,
-    /// What an upgraded connection carries a second in each direction (`--max-connection-bytes-per-sec`).
+    /// Rate limit for each direction of an upgraded connection (`--max-connection-bytes-per-sec`).
     pub rate: Option<Rate>,
-    /// What is counted of streams.
+    /// Stream metrics.
     pub metrics: StreamMetrics,
 }
 
 /// The feature gates that determine which component terminates client WebSockets.
 #[derive(Clone, Copy, Default)]
 pub struct Websockets {
-    /// This server translates commands (TranslateStreamCloseWebsocketRequests).
+    /// Whether this server translates remote commands (TranslateStreamCloseWebsocketRequests).
     pub translates: bool,
-    /// This server has a tunnel for forwarded ports (PortForwardWebsockets).
+    /// Whether this server tunnels port forwarding (PortForwardWebsockets).
     pub tunnels: bool,
-    /// Kubelets that say that they can do either do it themselves (ExtendWebSocketsToKubelet).
+    /// Whether kubelets that advertise support handle these themselves (ExtendWebSocketsToKubelet).
     pub extends: bool,
 }
 
-/// What all of them need.
+/// Dependencies shared by all connect handlers.
 struct Outlets {
     pods: Arc<Registry>,
     services: Arc<Registry>,
     nodes: Arc<Registry>,
     endpoints: Arc<Lister>,
     kubelets: Kubelets,
-    /// For what pods, services and nodes serve beside the kubelet.
+    /// The client for pod, service and node targets other than the kubelet.
     plain: HttpsClient,
-    /// What an upgraded connection carries a second in each direction.
+    /// Rate limit for each direction of an upgraded connection.
     rate: Option<Rate>,
 }
 
-/// A subresource of the core group, as `resource/subresource`, and who serves it.
+/// A core group subresource, as `resource/subresource`, and its handler.
 pub(crate) type Served = (&'static str, Arc<dyn Endpoint>);
 
-/// Who serves what.
+/// Builds the handler for each subresource.
 ///
 /// # Errors
-/// Certificates that cannot be used.
+/// A certificate is unusable.
 pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> Result<Vec<Served>, ClientError> {
     let lister = |plural: &str| registries.of("", plural).lister().clone();
     let trust = settings.authorities.as_deref().map_or(Trust::Anybody, Trust::Bundle);
@@ -122,7 +122,7 @@ pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> 
     ])
 }
 
-/// Lets admission judge the request, by its options, which are of this kind.
+/// Runs admission on the request's options object of the given kind.
 async fn admit(registry: &Registry, request: &Request, kind: &str, warnings: &mut Vec<String>) -> Result<(), Status> {
     let write_options = WriteOptions::default();
     let mut write = Write {
@@ -138,7 +138,8 @@ async fn admit(registry: &Registry, request: &Request, kind: &str, warnings: &mu
     registry.admit_connect(&mut write, &request.info.name, &mut document).await
 }
 
-/// The answer with the warnings of admission. Those of an upgrade are lost, as upstream's: what follows is the backend's.
+/// Adds admission warnings to the response. As upstream, they are dropped on an upgrade, whose response comes from the
+/// backend.
 fn warned(answer: Result<Response, Status>, request: &Request, warnings: &[String]) -> Result<Response, Status> {
     match answer {
         answer if warnings.is_empty() => answer,

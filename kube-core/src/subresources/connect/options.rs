@@ -3,7 +3,7 @@
 use apimachinery::{Value, object, request::Query};
 use generic_server::request::Request;
 
-/// The options of a kind, as the request has them.
+/// Builds an options object of the given kind from the request.
 pub(super) fn document(kind: &str, request: &Request) -> Value {
     of(kind, &request.query, &request.info.path, &request.info.rest)
 }

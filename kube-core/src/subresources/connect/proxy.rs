@@ -20,7 +20,7 @@ use super::{
     warned,
 };
 
-/// What is proxied to.
+/// The kind of proxy target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Proxied {
     Pod,
@@ -28,13 +28,13 @@ pub(super) enum Proxied {
     Node,
 }
 
-/// Serves proxying.
+/// Serves proxy requests.
 pub(super) struct Proxy {
     pub(super) what: Proxied,
     pub(super) outlets: Arc<Outlets>,
 }
 
-/// Where a request goes.
+/// The destination of a request.
 struct Location<'a> {
     scheme: &'a str,
     authority: String,
@@ -144,7 +144,7 @@ impl Proxy {
         Ok(self.plain(scheme, open.swap_remove(any)))
     }
 
-    /// The address of an endpoint, if it is that of the pod that it names: an endpoint may be written by anybody.
+    /// Returns an endpoint's IP if it belongs to the referenced pod, since anyone may have written the endpoint.
     async fn checked_ip<'v>(&self, namespace: &str, address: &'v Value) -> Option<&'v str> {
         let ip = address.str_at(&["ip"])?;
         if address.str_at(&["targetRef", "namespace"]) != Some(namespace) {
@@ -162,7 +162,7 @@ impl Proxy {
         let resolved = tokio::net::lookup_host((kubelet.host.as_str(), 0)).await;
         let addresses: Vec<IpAddr> =
             resolved.map_err(|e| Status::bad_request(e.to_string()))?.map(|a| a.ip()).collect();
-        // The kubelet's own port too: a node says of itself where that is.
+        // This also applies to the kubelet port, because a node reports its own address.
         if addresses.is_empty() || !addresses.into_iter().all(is_proxyable) {
             return Err(Status::bad_request("address not allowed"));
         }
@@ -178,7 +178,7 @@ impl Proxy {
     }
 }
 
-/// The first port that a container of the pod names; empty if there is none.
+/// Returns the pod's first container port; empty if there is none.
 fn first_port(pod: &Value) -> String {
     let containers = pod.at(&["spec", "containers"]).and_then(Value::as_array).unwrap_or_default();
     let first = |container: &Value| container.get("ports")?.as_array()?.first()?.get("containerPort")?.as_i64();
@@ -190,7 +190,7 @@ fn pod_ips(pod: &Value) -> impl Iterator<Item = &str> {
     ips.iter().filter_map(|ip| ip.str_at(&["ip"]))
 }
 
-/// The path up to `proxy`, and what follows it, as the client has written it.
+/// Splits the path after `proxy`, preserving the client's spelling.
 fn split_path(path: &str, namespaced: bool) -> (&str, &str) {
     // /api/v1/namespaces/NAMESPACE/RESOURCE/NAME/proxy or /api/v1/RESOURCE/NAME/proxy
     let segments = if namespaced { 7 } else { 5 };
@@ -198,7 +198,7 @@ fn split_path(path: &str, namespaced: bool) -> (&str, &str) {
     path.split_at(end)
 }
 
-/// The headers for what is proxied to: it is asked as this server was, and is told where it is to be found.
+/// Builds the headers for the proxy target: the original request's, plus the location where clients reach the target.
 fn headers_for(request: &Request, host: &str, path: Option<String>) -> HeaderMap {
     let mut headers = headers_of(request);
     for name in ["x-forwarded-host", "x-forwarded-proto", "x-forwarded-uri"] {
@@ -216,13 +216,13 @@ fn headers_for(request: &Request, host: &str, path: Option<String>) -> HeaderMap
     headers
 }
 
-/// The host that the client has asked.
+/// Returns the host that the client requested.
 fn host_of(request: &Request) -> String {
     let named = request.header(header::HOST.as_str()).map(str::to_owned);
     named.or_else(|| request.uri.authority().map(ToString::to_string)).unwrap_or_default()
 }
 
-/// Relative links need a slash at the end of the root.
+/// Redirects to the root with a trailing slash, which relative links need.
 fn with_slash(uri: &Uri) -> Response {
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let mut response = response::text(StatusCode::MOVED_PERMANENTLY, "");

@@ -25,7 +25,7 @@ use super::{
     websocket,
 };
 
-/// What is streamed.
+/// The kind of stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Streamed {
     /// A command in a container.
@@ -40,7 +40,7 @@ pub(super) enum Streamed {
 pub(super) struct Stream {
     pub(super) what: Streamed,
     pub(super) outlets: Arc<Outlets>,
-    /// The gate AuthorizePodWebsocketUpgradeCreatePermission.
+    /// Whether the AuthorizePodWebsocketUpgradeCreatePermission gate is enabled.
     pub(super) needs_create: bool,
     pub(super) websockets: Websockets,
     pub(super) metrics: StreamMetrics,
@@ -91,7 +91,7 @@ impl Stream {
         forwarded.await.map_err(failed)
     }
 
-    /// Whether this server speaks WebSocket, and not the kubelet.
+    /// Returns whether this server, rather than the kubelet, handles WebSocket.
     fn speaks_websocket(&self, kubelet: &Kubelet) -> bool {
         let speaks =
             if self.what == Streamed::PortForward { self.websockets.tunnels } else { self.websockets.translates };
@@ -102,7 +102,7 @@ impl Stream {
         speaks && !by_kubelet
     }
 
-    /// Whether a client asks for one of the protocols that this server speaks; others are the kubelet's.
+    /// Returns whether the client requests a protocol that this server implements. Others are left to the kubelet.
     fn is_asked_for(&self, headers: &HeaderMap) -> bool {
         let is_ours = |protocol: &str| match self.what {
             Streamed::PortForward => tunnel::carried(protocol).is_some(),
@@ -136,7 +136,7 @@ impl Stream {
     }
 }
 
-/// What a client is told when its request could not be handed on.
+/// Converts a forwarding error to a status for the client.
 fn failed(why: ForwardError) -> Status {
     match why {
         ForwardError::Unreachable(why) => Status::unknown_error(format!("error dialing backend: {why}")),
@@ -144,7 +144,7 @@ fn failed(why: ForwardError) -> Status {
     }
 }
 
-/// Who upgrades by GET, as WebSockets do, needs what who upgrades by POST needs: a permission to read runs no commands.
+/// Requires the same permission for GET upgrades (WebSockets) as for POST upgrades, so read access cannot run commands.
 async fn may_create(request: &Request) -> Result<(), Status> {
     if request.info.verb == Verb::Create {
         return Ok(());
@@ -161,7 +161,7 @@ async fn may_create(request: &Request) -> Result<(), Status> {
     }
 }
 
-/// The query for the kubelet, which has names of its own for the streams.
+/// Builds the query for the kubelet, which uses different stream names.
 fn parameters(what: Streamed, asked: &Query) -> Vec<(&'static str, String)> {
     if what == Streamed::PortForward {
         let ports: Vec<&str> = asked.all("ports").collect();

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// `name`, `name:port` or `scheme:name:port`, as scheme, name and port; what is left out is empty.
+/// Parses `name`, `name:port` or `scheme:name:port` into scheme, name and port. Omitted parts are empty.
 pub(super) fn parse(id: &str) -> Option<(&str, &str, &str)> {
     let parts: Vec<&str> = id.split(':').collect();
     let (scheme, name, port) = match parts[..] {
@@ -16,14 +16,14 @@ pub(super) fn parse(id: &str) -> Option<(&str, &str, &str)> {
     (!name.is_empty()).then_some((scheme, name, port))
 }
 
-/// Host and port as in a URL; an empty port is left out.
+/// Formats a host and port for a URL, omitting an empty port.
 pub(super) fn authority(host: &str, port: &str) -> String {
     let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
     if port.is_empty() { host } else { format!("{host}:{port}") }
 }
 
-/// Whether requests may be handed to an address: not to this machine, not to its links, not to everybody. An IPv4 address in
-/// the clothes of an IPv6 one is what it is.
+/// Returns whether requests may be proxied to an address: not local, link-local, broadcast or multicast. An IPv4-mapped
+/// IPv6 address is treated as IPv4.
 pub(super) fn is_proxyable(ip: IpAddr) -> bool {
     let ip = ip.to_canonical();
     let link_local = match ip {
@@ -33,14 +33,13 @@ pub(super) fn is_proxyable(ip: IpAddr) -> bool {
     !(link_local || ip.is_unspecified() || ip.is_loopback() || ip.is_multicast())
 }
 
-/// What stays as it is in a query (RFC 3986, 2.3).
+/// The escape set for queries, which spares unreserved characters (RFC 3986, 2.3).
 const UNRESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A path with a query of these pairs, as Go's encoder writes it: sorted by key, and with nothing behind the path if there
-/// are none.
+/// Appends a query to a path as Go encodes it: sorted by key, and omitted if empty.
 pub(super) fn with_query<'a>(path: &str, pairs: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let mut pairs: Vec<_> = pairs.into_iter().collect();
-    pairs.sort_by_key(|(key, _)| *key); // a stable sort: values of one key stay in their order
+    pairs.sort_by_key(|(key, _)| *key); // stable: values of a key keep their order
     let mut out = path.to_owned();
     for (i, (key, value)) in pairs.iter().enumerate() {
         let value = utf8_percent_encode(value, UNRESERVED).to_string().replace("%20", "+");

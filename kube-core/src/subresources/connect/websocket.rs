@@ -34,7 +34,7 @@ use super::metrics::StreamMetrics;
 
 const PROTOCOL_VERSION: &str = "x-stream-protocol-version";
 
-/// How much of a kubelet's refusal is read, in bytes, and how long it may take.
+/// Byte limit and timeout for reading a kubelet's error response.
 const REFUSAL_LIMIT: usize = 64 * 1024;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -60,7 +60,7 @@ pub(super) fn command(
     })
 }
 
-/// What upstream's library answers to a handshake that is none, on a connection that it closes.
+/// Builds the response of upstream's library to an invalid handshake, which closes the connection.
 fn refused(refusal: &Refusal) -> Response {
     let mut response = Response::new(Body::full(refusal.text));
     *response.status_mut() = refusal.status;
@@ -71,17 +71,17 @@ fn refused(refusal: &Refusal) -> Response {
     response
 }
 
-/// Why there is no connection on which a kubelet runs a command. Shown, it is what upstream's clients are told.
+/// A failure to open a command connection to a kubelet. Displays as the message upstream's clients receive.
 #[derive(Debug, thiserror::Error)]
 enum DialError {
-    /// It could not be asked, or the connection broke.
+    /// The request could not be sent, or the connection broke.
     #[error("error sending request: Post {}: {fault}", quote(.url))]
     Request {
-        /// Where it was asked.
+        /// The request URL.
         url: String,
         fault: DialFault,
     },
-    /// It does not change the protocol, and says this.
+    /// The kubelet rejected the upgrade with this message.
     #[error("unable to upgrade connection: {0}")]
     Refused(String),
 }
@@ -94,7 +94,7 @@ enum DialFault {
     Redirect,
 }
 
-/// A connection on which a kubelet runs a command.
+/// Opens a command connection to a kubelet.
 async fn dial(client: HttpsClient, target: Uri) -> Result<Kubelet<Switched>, DialError> {
     let url = target.to_string();
     let mut headers = spdy_headers();
@@ -126,7 +126,7 @@ fn header_of(headers: &HeaderMap, name: impl header::AsHeaderName) -> &str {
     headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-/// Whether an answer switches to SPDY.
+/// Returns whether a response upgrades to SPDY.
 fn speaks_spdy(answer: &Answer) -> bool {
     let says = |name, word: &str| header_of(&answer.headers, name).to_ascii_lowercase().contains(word);
     answer.status == StatusCode::SWITCHING_PROTOCOLS
@@ -134,7 +134,7 @@ fn speaks_spdy(answer: &Answer) -> bool {
         && says(header::UPGRADE, "spdy/3.1")
 }
 
-/// Where an answer sends on to, if it does.
+/// Returns a response's redirect target, if any.
 fn redirect(url: &str, answer: &Answer) -> Option<String> {
     if !matches!(answer.status.as_u16(), 301 | 302 | 303 | 307 | 308) {
         return None;
@@ -144,7 +144,7 @@ fn redirect(url: &str, answer: &Answer) -> Option<String> {
     Some(base.join(&reference))
 }
 
-/// What a kubelet says instead of switching the protocol.
+/// Reads the kubelet's error message for a rejected upgrade.
 async fn refusal_of(answer: Answer) -> String {
     let body = Limited::new(answer.body, REFUSAL_LIMIT).collect();
     match tokio::time::timeout(REFUSAL_TIMEOUT, body).await {
@@ -153,7 +153,7 @@ async fn refusal_of(answer: Answer) -> String {
     }
 }
 
-/// The message of a Status, the error of a document that is like one, or the text itself.
+/// Returns the message of a Status, the error of a similar object, or the raw body.
 fn message_of(body: &[u8]) -> String {
     let document = json::decode(body).unwrap_or(Value::Null);
     let member = |name: &str| document.str_at(&[name]).map(str::trim).filter(|text| !text.is_empty());
@@ -162,7 +162,7 @@ fn message_of(body: &[u8]) -> String {
     if text.is_empty() { "empty server response".to_owned() } else { text }
 }
 
-/// Forwards ports for a client that carries SPDY through a WebSocket.
+/// Forwards ports for a client that tunnels SPDY through a WebSocket.
 pub(super) async fn ports(
     request: &mut Request,
     client: &HttpsClient,
@@ -206,7 +206,7 @@ pub(super) async fn ports(
     carried.map_err(|status| ForwardError::Protocol(status.message))
 }
 
-/// The headers of the request for SPDY that stands for one for a WebSocket.
+/// Builds SPDY request headers from a WebSocket request.
 fn tunnel_headers(request: &Request) -> HeaderMap {
     let mut headers = headers_of(request);
     for name in [header::SEC_WEBSOCKET_PROTOCOL, header::SEC_WEBSOCKET_KEY, header::SEC_WEBSOCKET_VERSION] {
@@ -222,7 +222,7 @@ fn tunnel_headers(request: &Request) -> HeaderMap {
     headers
 }
 
-/// The handshake of a tunnel, whose key is 16 bytes in Base64.
+/// Parses a tunnel handshake, whose key must be 16 bytes in Base64.
 fn tunnel_handshake(request: &Request) -> Result<Handshake, Refusal> {
     let key = header_of(&request.headers, header::SEC_WEBSOCKET_KEY);
     if STANDARD.decode(key).map_or(0, |key| key.len()) != 16 {
@@ -238,7 +238,7 @@ fn refused_tunnel(request: &Request) -> Response {
     response
 }
 
-/// Sends a body to a client as messages of a WebSocket.
+/// Sends a body to the client as WebSocket messages.
 pub(super) fn messages(request: &mut Request, body: Body) -> Result<Response, Status> {
     let handshake = match Handshake::read(&request.method, &request.headers) {
         Ok(handshake) => handshake,
@@ -256,7 +256,7 @@ struct Frames(Body);
 impl Pieces for Frames {
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            // What breaks ends: there is no other way to say so.
+            // An error ends the stream, since there is no other way to signal it.
             if let Ok(data) = self.0.frame().await?.ok()?.into_data() {
                 return Some(data);
             }

@@ -13,14 +13,13 @@ pub fn decode(bytes: &[u8]) -> Result<Value, CborError> {
     reader.root()
 }
 
-/// Reads items of bytes that are well-formed. Whatever a method returns, it stands behind the item then: what is wrong
-/// inside of an item is no reason not to look at what comes behind it.
+/// A reader of well-formed CBOR. Methods advance past the item even on error, so that decoding can continue after it.
 pub(super) struct Reader<'a> {
     data: &'a [u8],
     at: usize,
-    /// The encodings that tags expect later for byte strings, the innermost last.
+    /// The expected later encodings that tags set for byte strings, innermost last.
     pub(super) later: Vec<u64>,
-    /// How many containers are open.
+    /// The number of open containers.
     depth: usize,
 }
 
@@ -29,7 +28,7 @@ impl<'a> Reader<'a> {
         Reader { data, at: 0, later: Vec::new(), depth: 0 }
     }
 
-    /// The head of the next item, which stays the next.
+    /// Returns the head of the next item without consuming it.
     pub(super) fn peek(&self) -> Head {
         const NOTHING: Head = Head { major: PRIMITIVE, info: 22, argument: 22, size: 0 };
         Head::read(self.data.get(self.at..).unwrap_or_default()).unwrap_or(NOTHING)
@@ -45,19 +44,19 @@ impl<'a> Reader<'a> {
         self.data.get(self.at).copied().unwrap_or(BREAK)
     }
 
-    /// Whether the next item is `null` or `undefined`.
+    /// Returns whether the next item is `null` or `undefined`.
     pub(super) fn is_nil(&self) -> bool {
         matches!(self.byte(), 0xf6 | 0xf7)
     }
 
-    /// Whether what is open ends here; passes the end.
+    /// Returns whether a break code is next, consuming it if so.
     pub(super) fn is_break(&mut self) -> bool {
         let ends = self.byte() == BREAK;
         self.at += usize::from(ends);
         ends
     }
 
-    /// Passes one item.
+    /// Skips one item.
     pub(super) fn skip(&mut self) {
         let mut left: Vec<Option<u64>> = vec![Some(1)];
         while let Some(last) = left.last_mut() {
@@ -90,13 +89,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The members or items that are open: how many, if that is known.
+    /// Opens a map or array and returns its entries, with their count if known.
     pub(super) fn entries(&mut self) -> Entries {
         let head = self.head();
         Entries { left: (!head.is_indefinite()).then_some(head.argument), index: 0 }
     }
 
-    /// Passes what is left of a map behind a key whose value is next.
+    /// Skips the rest of a map, starting at the current key's value.
     pub(super) fn skip_rest(&mut self, entries: &mut Entries) {
         self.skip();
         while entries.next(self).is_some() {
@@ -105,14 +104,14 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes the tags of self-described CBOR.
+    /// Skips self-described CBOR tags.
     pub(super) fn strip(&mut self) {
         while self.peek().major == TAG && self.peek().argument == TAG_SELF_DESCRIBED {
             self.head();
         }
     }
 
-    /// Checks that what stands behind known tags is of their kind. The item is passed if not.
+    /// Checks that known tags have content of the right type, and skips the item if not.
     pub(super) fn check_tags(&mut self) -> Result<(), CborError> {
         let before = self.at;
         while self.peek().major == TAG {
@@ -126,7 +125,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The bytes of a byte string or a text.
+    /// Reads the bytes of a byte string or text string.
     pub(super) fn bytes(&mut self) -> Cow<'a, [u8]> {
         let head = self.head();
         if !head.is_indefinite() {
@@ -147,7 +146,7 @@ impl<'a> Reader<'a> {
         taken
     }
 
-    /// The bytes of a text, each of whose pieces must be UTF-8.
+    /// Reads the bytes of a text string, each chunk of which must be UTF-8.
     pub(super) fn text_bytes(&mut self) -> Result<Cow<'a, [u8]>, CborError> {
         let head = self.peek();
         if !head.is_indefinite() {
@@ -165,7 +164,7 @@ impl<'a> Reader<'a> {
         if is_valid { Ok(Cow::Owned(whole)) } else { Err(invalid_utf8()) }
     }
 
-    /// Goes into a container, if there is room for one more on the stack.
+    /// Enters a container, unless that exceeds the depth limit.
     pub(super) fn enter(&mut self) -> Result<(), CborError> {
         if self.depth >= MAX_DEPTH {
             self.skip();
@@ -179,7 +178,7 @@ impl<'a> Reader<'a> {
         self.depth -= 1;
     }
 
-    /// A document: Go reads it into a map.
+    /// Reads a document, which Go decodes into a map.
     fn root(&mut self) -> Result<Value, CborError> {
         const MAP_TYPE: &str = "map[string]interface {}";
         self.strip();
@@ -201,7 +200,7 @@ impl<'a> Reader<'a> {
         value
     }
 
-    /// Passes a tag. One that expects an encoding later holds until `later` is cut.
+    /// Consumes a tag. An expected later encoding stays in effect until `later` is truncated.
     pub(super) fn tag(&mut self) {
         let tag = self.head().argument;
         if matches!(tag, TAG_BASE64URL | TAG_BASE64 | TAG_BASE16) {
@@ -209,7 +208,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next item. In lists and maps it may say once more that it is CBOR.
+    /// Reads the next item. Items in lists and maps may repeat the self-described CBOR tag.
     pub(super) fn any(&mut self) -> Result<Value, CborError> {
         self.strip();
         self.check_tags()?;
@@ -249,7 +248,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `true`, `false` or `null`; nothing else is taken.
+    /// Reads `true`, `false` or `null`, and rejects anything else.
     pub(super) fn simple(&mut self, head: Head) -> Result<Value, CborError> {
         self.head();
         match head.argument {
@@ -291,7 +290,7 @@ impl<'a> Reader<'a> {
         self.map(&mut Reader::any)
     }
 
-    /// A map from texts to what `value` reads.
+    /// Reads a map with string keys, decoding values with `value`.
     pub(super) fn map(
         &mut self,
         value: &mut dyn FnMut(&mut Self) -> Result<Value, CborError>,
@@ -335,7 +334,7 @@ impl<'a> Reader<'a> {
         wrong.map_or(Ok(members), Err)
     }
 
-    /// A value of Go's type `string`.
+    /// Reads a value of the Go type `string`.
     pub(super) fn text(&mut self) -> Result<Str, CborError> {
         self.strip();
         self.check_tags()?;
@@ -361,14 +360,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The entries of an array or map, one after the other.
+/// A cursor over the entries of an array or map.
 pub(super) struct Entries {
     left: Option<u64>,
     index: usize,
 }
 
 impl Entries {
-    /// The position of the next entry; `None` behind the last one.
+    /// Returns the index of the next entry; `None` after the last.
     pub(super) fn next(&mut self, reader: &mut Reader<'_>) -> Option<usize> {
         match &mut self.left {
             Some(0) => return None,
@@ -376,7 +375,7 @@ impl Entries {
             None if reader.is_break() => return None,
             None => {}
         }
-        // Bytes that are well-formed do not end before their items do.
+        // Well-formed input does not end before its items do.
         (reader.at < reader.data.len()).then(|| {
             self.index += 1;
             self.index - 1
@@ -388,7 +387,7 @@ fn invalid_utf8() -> CborError {
     CborError::Other("cbor: invalid UTF-8 string".into())
 }
 
-/// Whether an item that begins with this byte may stand behind a tag.
+/// Checks that an item starting with this byte is valid content for a tag.
 fn check_tag(tag: u64, first: u8) -> Result<(), CborError> {
     let major = first >> 5;
     let wanted = match tag {

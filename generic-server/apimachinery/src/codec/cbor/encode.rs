@@ -68,7 +68,7 @@ pub fn put(out: &mut Vec<u8>, value: &Value, schema: Option<&Schema>) {
     }
 }
 
-/// The bytes that a text stands for, if its place holds bytes.
+/// Decodes a string to bytes if its schema is a byte string.
 fn bytes_of(text: &str, shape: Option<&Shape>) -> Option<Vec<u8>> {
     matches!(shape, Some(Shape::String(StringFormat::Byte))).then(|| STANDARD.decode(text).ok()).flatten()
 }
@@ -113,7 +113,7 @@ fn put_head(out: &mut Vec<u8>, major: u8, argument: u64) {
     }
 }
 
-/// Appends a number in the fewest bytes that hold it exactly.
+/// Appends a float in its shortest exact encoding.
 fn put_float(out: &mut Vec<u8>, f: f64) {
     if let Some(bits) = exact_half(f) {
         out.push(0xf9);
@@ -127,7 +127,7 @@ fn put_float(out: &mut Vec<u8>, f: f64) {
     }
 }
 
-/// The number in half precision, if that holds it exactly.
+/// Converts a float to half precision, if that is exact.
 fn exact_half(f: f64) -> Option<u16> {
     let (bits, size) = (f.to_bits(), f.abs());
     let sign = (bits >> 48) as u16 & 0x8000;
@@ -136,7 +136,7 @@ fn exact_half(f: f64) -> Option<u16> {
     } else {
         let exponent = (bits >> 52 & 0x7ff) as i32 - 1023;
         match exponent {
-            // The lower 42 of the 52 bits of the fraction have no place; the number is read again to see whether they are zero.
+            // The low 42 of the 52 fraction bits are dropped; converting back checks that they are zero.
             -14..=15 => sign | ((exponent + 15) as u16) << 10 | (bits >> 42 & 0x3ff) as u16,
             -24..=-15 => sign | (size * 2f64.powi(24)) as u16,
             _ => return None,

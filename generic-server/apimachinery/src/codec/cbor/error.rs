@@ -5,24 +5,24 @@ use std::fmt;
 /// A CBOR syntax or type error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CborError {
-    /// An item that its place in a type cannot hold.
+    /// An item that does not match the target type.
     Type(Box<Mismatch>),
-    /// A member that its type does not have, by its position among the members.
+    /// An unknown member, by index.
     UnknownField(usize),
-    /// Anything else.
+    /// Any other error.
     Other(String),
 }
 
 /// A mismatch between an item and its target type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mismatch {
-    /// What the item is.
+    /// The item's type.
     pub(super) found: &'static str,
-    /// What the place holds, as Go calls it.
+    /// The Go name of the target type.
     pub(super) wanted: String,
-    /// The member of the outermost struct that leads there.
+    /// The member of the outermost struct that contains the item.
     pub(super) field: String,
-    /// What else is to be said.
+    /// Additional detail.
     pub(super) detail: String,
 }
 
@@ -43,7 +43,7 @@ impl CborError {
         CborError::Other(format!("cbor: data item of cbor type {what} is not accepted by protocol: {why}"))
     }
 
-    /// The error of a value as that of the struct's member which holds it.
+    /// Attributes a value's error to the struct member that holds it.
     pub(super) fn of_field(mut self, name: impl FnOnce() -> String) -> Self {
         if let CborError::Type(mismatch) = &mut self {
             mismatch.field = name();

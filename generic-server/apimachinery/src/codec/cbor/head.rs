@@ -10,12 +10,12 @@ pub(super) const MAP: u8 = 5;
 pub(super) const TAG: u8 = 6;
 pub(super) const PRIMITIVE: u8 = 7;
 
-/// What stands in place of an argument where a length is not known in advance.
+/// The marker for an indefinite length, in place of an argument.
 pub(super) const INDEFINITE: u8 = 31;
-/// What ends an item of such a length.
+/// The terminator of an indefinite-length item.
 pub(super) const BREAK: u8 = 0xff;
 
-/// Tags that mean something to readers.
+/// The tags that decoders recognize.
 pub(super) const TAG_TIME: u64 = 0;
 pub(super) const TAG_EPOCH: u64 = 1;
 pub(super) const TAG_BIGNUM: u64 = 2;
@@ -25,7 +25,7 @@ pub(super) const TAG_BASE64: u64 = 22;
 pub(super) const TAG_BASE16: u64 = 23;
 pub(super) const TAG_SELF_DESCRIBED: u64 = 55799;
 
-/// What errors call a major type.
+/// Returns the name of a major type, for errors.
 pub(super) fn name(major: u8) -> &'static str {
     match major {
         POSITIVE => "positive integer",
@@ -46,12 +46,12 @@ pub(super) struct Head {
     /// The lower five bits of the first byte.
     pub(super) info: u8,
     pub(super) argument: u64,
-    /// How many bytes these are.
+    /// The size of the head, in bytes.
     pub(super) size: usize,
 }
 
 impl Head {
-    /// The head at the start of `bytes`; `None` if they end in it.
+    /// Reads the head at the start of `bytes`; `None` if it is truncated.
     pub(super) fn read(bytes: &[u8]) -> Option<Head> {
         let (&first, rest) = bytes.split_first()?;
         let (major, info) = (first >> 5, first & 0x1f);
@@ -69,7 +69,7 @@ impl Head {
         self.info == INDEFINITE
     }
 
-    /// The floating-point number that it is, if it is one.
+    /// Returns the value if the item is a float.
     pub(super) fn float(self) -> Option<f64> {
         match (self.major, self.info) {
             (PRIMITIVE, 25) => Some(half(self.argument as u16)),
@@ -80,7 +80,7 @@ impl Head {
     }
 }
 
-/// A number of half precision.
+/// Decodes a half-precision float.
 pub(super) fn half(bits: u16) -> f64 {
     let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f64::from(bits & 0x3ff));
     let size = match exponent {

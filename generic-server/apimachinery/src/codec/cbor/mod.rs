@@ -1,12 +1,12 @@
 //! CBOR (RFC 8949) as Kubernetes reads and writes it (KEP-4222).
 //!
-//! Documents are enclosed in the tag of self-described CBOR, texts and the names of members are byte strings, and members
-//! stand in the order of deterministic encoding: by length, then by their bytes. Go's `[]byte` is a byte string with the
-//! tag that expects base64 later; the same without the tag holds base64 already. Readers take any well-formed item: other
-//! tags are looked through, text and byte strings mean the same, lengths need not be known in advance.
+//! Documents are wrapped in the self-described CBOR tag, strings and member names are byte strings, and members are in
+//! deterministic order: by length, then bytewise. Go's `[]byte` is a byte string tagged for later base64 encoding;
+//! without the tag it already holds base64. Decoders accept any well-formed item: other tags are ignored, text and byte
+//! strings are equivalent, and lengths may be indefinite.
 //!
-//! The bytes are checked to be well-formed before anything is made of them, so that what is made is never larger than what
-//! was sent promises.
+//! Input is checked for well-formedness before decoding, so the size of the result is bounded by the data actually
+//! sent.
 
 mod any;
 mod encode;
@@ -47,7 +47,7 @@ pub fn watch_frame(kind: &str, object: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// The schema of a document of a built-in kind, by what the document says that it is.
+/// Returns the schema of the built-in kind that a document declares.
 fn schema_of(document: &Value) -> Option<&'static Schema> {
     let kind = document.str_at(&["kind"])?;
     let api_version = document.str_at(&["apiVersion"])?;

@@ -10,7 +10,7 @@ use base64::{
 use super::{error::CborError, head::*};
 use crate::{Str, json};
 
-/// An integer, which must fit Go's int64.
+/// Decodes an integer, which must fit Go's int64.
 pub(super) fn integer(head: Head) -> Result<i64, CborError> {
     match i64::try_from(head.argument) {
         Ok(size) if head.major == POSITIVE => Ok(size),
@@ -19,18 +19,18 @@ pub(super) fn integer(head: Head) -> Result<i64, CborError> {
     }
 }
 
-/// An integer that the type `wanted` does not hold; `holder` is what the message says it overflows.
+/// Builds the error for an integer that does not fit `wanted`. `holder` is the overflowed type as named in the message.
 pub(super) fn overflow(head: Head, wanted: &str, holder: &str) -> CborError {
     CborError::detailed(name(head.major), wanted, format!("{} overflows {holder}", value(head)))
 }
 
-/// An integer of any size.
+/// Decodes an integer of any size.
 pub(super) fn value(head: Head) -> i128 {
     let size = i128::from(head.argument);
     if head.major == POSITIVE { size } else { -1 - size }
 }
 
-/// The text of a byte string, encoded as a tag has said; bytes that are not UTF-8 become U+FFFD, as they would in JSON.
+/// Converts a byte string to a string, in the encoding a tag requested. Invalid UTF-8 becomes U+FFFD, as in JSON.
 pub(super) fn text(bytes: &[u8], later: Option<u64>) -> Str {
     match later {
         Some(TAG_BASE64URL) => URL_SAFE_NO_PAD.encode(bytes).into(),

@@ -15,7 +15,7 @@ fn value(text: &str) -> Value {
     json::decode(text.as_bytes()).expect("JSON")
 }
 
-/// What a document `{"a": ITEM}` is read as: JSON, or what is said of it.
+/// Decodes the document `{"a": ITEM}` and returns the item as JSON, or the error message.
 fn read(item: &str) -> String {
     match decode(&[bytes("a1 41 61"), bytes(item)].concat()) {
         Ok(value) => json::encode_text(value.get("a").expect("a member")),
@@ -95,7 +95,7 @@ fn items_are_values() {
         ("7f616162c3bcff", r#""aü""#),
         ("9f0102ff", "[1,2]"),
         ("bf4162014163 02ff", r#"{"b":1,"c":2}"#),
-        // Tags are looked through, but for those that expect an encoding of the byte strings in them.
+        // Tags are ignored, except those that specify an encoding for the enclosed byte strings.
         ("d9d9f7 4161", r#""a""#),
         ("c6 4161", r#""a""#),
         ("d6 426869", r#""aGk=""#),
@@ -166,7 +166,7 @@ fn nesting_has_limits() {
     }
     let tags = [vec![0xa1, 0x41, b'a'], vec![0xc6; 9_999], vec![0xf6]].concat();
     assert!(decode(&tags).is_ok());
-    // What a type does not have may nest as deep as upstream's may.
+    // Unknown members may nest as deeply as upstream allows.
     let pod = builtin::schema_of(GvkRef::new("", "v1", "Pod")).expect("a kind");
     let (value, unknown) = decode_as(pod, &nested(9_999)).expect("a pod");
     assert_eq!((value, unknown), (Value::object(), Some(CborError::UnknownField(0))));
@@ -197,7 +197,7 @@ fn types_take_what_upstreams_take() {
             "a1 6464617461 a1 4161 6461476b3d",
             "cbor: cannot unmarshal UTF-8 text string into Go struct field v1.Secret.data of type []uint8",
         ),
-        // members that are unknown, twice, or of other types
+        // unknown, duplicate or mistyped members
         ("Secret", "a2 4178 01 4464617461 a0", r#"{"data":{}} cbor: found unknown field at map element index 0"#),
         ("Secret", "a2 4464617461 a0 6464617461 a0", "cbor: found duplicate map key \"data\" at map element index 1"),
         ("Secret", "a2 4178 01 4178 02", "cbor: found duplicate map key \"x\" at map element index 1"),
@@ -208,7 +208,7 @@ fn types_take_what_upstreams_take() {
             "cbor: cannot unmarshal positive integer into Go struct field v1.Pod.spec of type v1.PodSpec",
         ),
         (
-            // The members that lead there are told from the outside alone.
+            // Only the outermost member of the path is reported.
             "Pod",
             "a1 4473706563 a1 4d726573746172 74506f6c696379 05",
             "cbor: cannot unmarshal positive integer into Go struct field v1.Pod.spec of type v1.RestartPolicy",

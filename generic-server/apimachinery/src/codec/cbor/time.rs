@@ -4,7 +4,7 @@
 use super::{error::CborError, head::*, scalar};
 use crate::meta::{TimeForm, Timestamp};
 
-/// The time of a text, in its own zone.
+/// Decodes a time from a string, keeping its zone.
 pub(super) fn of_text(text: &str) -> Result<String, CborError> {
     let time = Timestamp::parse(text, TimeForm::Seconds)
         .map_err(|error| CborError::Other(format!("cbor: cannot set {text} for time.Time: {error}")))?;
@@ -16,14 +16,14 @@ pub(super) fn of_text(text: &str) -> Result<String, CborError> {
     Ok(shown(time.plus_seconds(seconds), zone))
 }
 
-/// How many seconds a zone, `+01:00`, is before the common time.
+/// Returns the UTC offset of a zone such as `+01:00`, in seconds.
 fn offset(zone: &str) -> Option<i64> {
     let (hours, minutes) = (zone.get(1..3)?.parse::<i64>().ok()?, zone.get(4..6)?.parse::<i64>().ok()?);
     let seconds = hours * 3600 + minutes * 60;
     Some(if zone.starts_with('-') { -seconds } else { seconds })
 }
 
-/// The time of a number of seconds.
+/// Decodes a time from a number of seconds.
 pub(super) fn of_number(head: Head) -> Result<String, CborError> {
     let (seconds, nanos) = match head.float() {
         Some(f) => {
@@ -42,11 +42,11 @@ pub(super) fn of_number(head: Head) -> Result<String, CborError> {
     Ok(shown(Timestamp::new(seconds, nanos as u32), "Z"))
 }
 
-/// The seconds of the years 0 to 9999.
+/// The range of the years 0 to 9999, in seconds.
 const FIRST: i64 = -62_167_219_200;
 const LAST: i64 = 253_402_300_799;
 
-/// The same error where a time was wanted.
+/// Rewrites an error to name a time as the target type.
 fn of_time(error: CborError) -> CborError {
     match error {
         CborError::Type(mut mismatch) => {

@@ -46,18 +46,18 @@ pub fn decode_as(schema: &Schema, bytes: &[u8]) -> Result<(Value, Option<CborErr
 
 struct Decoder<'a> {
     reader: Reader<'a>,
-    /// Whether a member that a type does not have is an error.
+    /// Whether unknown members are errors.
     strict: bool,
 }
 
-/// A place in a type.
+/// A position within a type.
 struct Place<'s> {
     schema: &'s Schema,
-    /// Go holds a pointer there.
+    /// Whether the Go type is a pointer.
     pointer: bool,
-    /// The struct and the member, for the name of its type in Go.
+    /// The struct and member, used to find the Go type name.
     member: Option<(&'s Object, &'s Field)>,
-    /// It is an item of that member.
+    /// Whether this is an item of that member.
     is_item: bool,
 }
 
@@ -66,7 +66,7 @@ impl<'s> Place<'s> {
         Place { schema, pointer: false, member: None, is_item: false }
     }
 
-    /// What Go calls its type.
+    /// Returns the Go type name.
     fn go_type(&self) -> String {
         let named = self.member.and_then(|(object, field)| named_go_type(object.definition?, &field.name));
         let named = if self.is_item { named.and_then(|name| name.strip_prefix("[]")) } else { named };
@@ -83,7 +83,7 @@ impl Decoder<'_> {
         self.value(&Place::of(schema))
     }
 
-    /// The next item, as its place has it.
+    /// Decodes the next item as the type at the given position.
     fn value(&mut self, place: &Place<'_>) -> Result<Value, CborError> {
         let before = self.reader.later.len();
         let value = loop {
@@ -107,7 +107,7 @@ impl Decoder<'_> {
         value
     }
 
-    /// A value of a type that reads itself. It does not know of the tags around it.
+    /// Decodes a type with a custom unmarshaler, which does not see enclosing tags.
     fn special(&mut self, place: &Place<'_>) -> Option<Result<Value, CborError>> {
         let shape = &place.schema.resolve().shape;
         let is_text = match shape {
@@ -204,7 +204,7 @@ impl Decoder<'_> {
                 },
             },
             (TEXT, _) => {
-                // What is no text is a wrong text all the same.
+                // Invalid UTF-8 takes precedence over the type mismatch.
                 self.reader.text_bytes()?;
                 Err(place.wrong(TEXT))
             }
@@ -215,7 +215,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// A text; a byte string is encoded as the tags around it say.
+    /// Reads a string; a byte string is encoded as the enclosing tags specify.
     fn reader_text(&mut self, head: Head) -> Result<Str, CborError> {
         match head.major {
             TEXT => Ok(scalar::text(&self.reader.text_bytes()?, None)),
@@ -226,7 +226,8 @@ impl Decoder<'_> {
         }
     }
 
-    /// The base64 of Go's `[]byte`: bytes if a tag expects an encoding later, and else base64 already.
+    /// Reads Go's `[]byte` as base64. The input is raw bytes if a tag expects a later encoding, and already base64
+    /// otherwise.
     fn byte_string(&mut self) -> Result<Value, CborError> {
         let is_raw = !self.reader.later.is_empty();
         let bytes = self.reader.bytes();
@@ -240,7 +241,7 @@ impl Decoder<'_> {
         })
     }
 
-    /// Go also reads bytes from a list of small numbers.
+    /// Reads bytes from a list of small integers, which Go also accepts.
     fn byte_list(&mut self) -> Result<Value, CborError> {
         let item = Schema::of(Shape::Integer(IntFormat::Uint8));
         let place = Place::of(&item);
@@ -289,8 +290,8 @@ impl Decoder<'_> {
         found.map(|members| Value::Object(Map::from_entries(members)))
     }
 
-    /// The members of a struct. A member that comes twice, or that nobody knows where that counts, ends the struct and is
-    /// what is told of it; of all else that is wrong the first is.
+    /// Decodes the members of a struct. A duplicate member, or an unknown one in strict mode, aborts the struct and is
+    /// the reported error; otherwise the first error is.
     fn members(&mut self, object: &Object, own: &str) -> Result<Vec<(Str, Value)>, CborError> {
         let mut entries = self.reader.entries();
         let (mut members, mut wrong): (Vec<(Str, Value)>, Option<CborError>) = (Vec::new(), None);
@@ -340,7 +341,7 @@ impl Decoder<'_> {
         wrong.map_or(Ok(members), Err)
     }
 
-    /// A key of a struct's member; `None` if it is one that nothing can be compared with.
+    /// Reads a struct member's key; `None` if it is not comparable.
     fn key(&mut self, wrong: &mut Option<CborError>) -> Result<Option<Key>, CborError> {
         let head = self.reader.peek();
         match head.major {
@@ -408,7 +409,7 @@ fn integer(head: Head, format: IntFormat, wanted: &str) -> Result<Value, CborErr
     }
 }
 
-/// The error of a value that holds any item, for which upstream's types have words of their own.
+/// Wraps the error of a value that holds an arbitrary item, for which upstream's types have their own messages.
 fn of_raw(schema: &Schema, error: &CborError) -> CborError {
     let held = match schema.shape {
         Shape::Ref(id) => crate::schema::builtin::type_name(id),

@@ -3,14 +3,14 @@
 
 use super::{error::CborError, head::*};
 
-/// How deep arrays, maps and tags in tags may nest.
+/// The maximum nesting depth of arrays, maps and nested tags.
 const MAX_DEPTH: usize = 10_000;
-/// How many members a map may have.
+/// The maximum number of members in a map.
 const MAX_PAIRS: u64 = 2_097_152;
-/// How many items an array may have.
+/// The maximum number of items in an array.
 const MAX_ITEMS: u64 = 2_147_483_647;
 
-/// What is open: how many items are to come in it, or that nobody knows.
+/// An open container, with its remaining item count if known.
 struct Open {
     left: Left,
     depth: usize,
@@ -18,16 +18,16 @@ struct Open {
 
 enum Left {
     Known(u64),
-    /// An array, or a map with this many keys and values so far.
+    /// An indefinite-length array or map, with the number of keys and values so far.
     Unknown {
         is_map: bool,
         come: u64,
     },
-    /// A string in pieces.
+    /// A chunked string.
     Pieces(u8),
 }
 
-/// Checks the bytes. What holds of them then: heads and lengths lie within them, and everything that is open is closed.
+/// Checks that all heads and lengths are in bounds and every container is closed.
 pub(super) fn check(bytes: &[u8]) -> Result<(), CborError> {
     let end = match bytes.is_empty() {
         true => return Err(CborError::Other("EOF".into())),
@@ -39,12 +39,12 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), CborError> {
     }
 }
 
-/// Where the first item ends.
+/// Returns the end offset of the first item.
 fn item(bytes: &[u8]) -> Result<usize, CborError> {
     let mut open: Vec<Open> = Vec::new();
     let mut at = 0;
     loop {
-        // Closes what is complete.
+        // Close completed containers.
         while let Some(last) = open.last_mut() {
             match &mut last.left {
                 Left::Known(0) => {}
@@ -87,7 +87,7 @@ fn item(bytes: &[u8]) -> Result<usize, CborError> {
     }
 }
 
-/// The head of the next item behind its tags, and the depth that it stands in. Each tag in a tag is a level.
+/// Returns the head of the next item after its tags, and its depth. Each nested tag adds a level.
 fn tagged(bytes: &[u8], at: &mut usize, mut depth: usize) -> Result<(Head, usize), CborError> {
     let mut head = next(bytes, at)?;
     let mut is_first = true;
@@ -108,7 +108,7 @@ fn tagged(bytes: &[u8], at: &mut usize, mut depth: usize) -> Result<(Head, usize
     Ok((head, depth))
 }
 
-/// What an item opens; what it holds itself is passed over.
+/// Returns the container an item opens, if any, and skips its inline payload.
 fn opens(bytes: &[u8], at: &mut usize, head: Head, depth: usize) -> Result<Option<Open>, CborError> {
     match head.major {
         BYTES | TEXT if head.is_indefinite() => Ok(Some(Open { left: Left::Pieces(head.major), depth })),
@@ -149,7 +149,7 @@ fn check_depth(depth: usize) -> Result<(), CborError> {
     if depth > MAX_DEPTH { Err(too_deep()) } else { Ok(()) }
 }
 
-/// Upstream's limit, for what nests deeper.
+/// Builds the error for exceeding upstream's nesting limit.
 pub(super) fn too_deep() -> CborError {
     CborError::Other(format!("cbor: exceeded max nested level {MAX_DEPTH}"))
 }
@@ -166,7 +166,7 @@ fn check_count(is_map: bool, count: u64) -> Result<(), CborError> {
     }
 }
 
-/// A piece of a string must be a string of the same kind whose length is known.
+/// Checks that a string chunk is a definite-length string of the same type.
 fn check_piece(of: u8, first: u8) -> Result<(), CborError> {
     let (major, info) = (first >> 5, first & 0x1f);
     let why = match (major == of, info) {
@@ -181,7 +181,7 @@ fn unexpected_end() -> CborError {
     CborError::Other("unexpected EOF".into())
 }
 
-/// The next head, if it is one that may be.
+/// Reads and validates the next head.
 fn next(bytes: &[u8], at: &mut usize) -> Result<Head, CborError> {
     let rest = bytes.get(*at..).unwrap_or_default();
     let head = Head::read(rest).ok_or_else(unexpected_end)?;

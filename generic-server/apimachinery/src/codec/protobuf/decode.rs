@@ -18,10 +18,11 @@ use crate::{
     stacks::{self, Lent},
 };
 
-/// How deep messages may nest; protobuf's usual limit.
+/// The maximum message nesting depth; protobuf's usual limit.
 const MAX_DEPTH: usize = 100;
 
-/// An empty message takes two bytes in a list but much more memory: so many are enough for the largest object.
+/// The maximum number of messages, enough for the largest object. An empty message takes two bytes in a list but far
+/// more memory.
 const MAX_MESSAGES: usize = 400_000;
 
 /// Decodes the object in an envelope, including its apiVersion and kind.
@@ -42,19 +43,19 @@ pub fn decode_raw(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
 
 pub(super) struct Decoder {
     messages: usize,
-    /// The values of all messages and lists and the entries of all maps that are not yet whole, the innermost last.
+    /// The values and entries of all unfinished messages, lists and maps, innermost last.
     stacks: Lent,
-    /// Entries of maps whose first ones stood elsewhere in the message, with the place of the map among the values.
+    /// Map entries not contiguous with the map's first ones, with the map's index on the value stack.
     scattered: Vec<(usize, Vec<(Str, Value)>)>,
 }
 
-/// Which members of a message have been found.
+/// The members of a message decoded so far.
 struct Found {
-    /// Where its values begin.
+    /// The stack index of its first value.
     first: usize,
     /// A bit for each member that has a value, by its index in the plan.
     present: u64,
-    /// Which value it is, counted from the first.
+    /// The offset of each member's value from the first.
     places: [u8; MAX_MEMBERS],
 }
 
@@ -64,10 +65,10 @@ impl Found {
         (self.present & 1 << index != 0).then(|| self.first + usize::from(self.places[index]))
     }
 
-    /// Notes that the member's value is at a place.
+    /// Records the stack index of a member's value.
     #[inline]
     fn note(&mut self, index: usize, place: usize) {
-        self.places[index] = (place - self.first) as u8; // no more than there are members
+        self.places[index] = (place - self.first) as u8; // bounded by the number of members
         self.present |= 1 << index;
     }
 }
@@ -102,7 +103,7 @@ impl Decoder {
         Ok(Value::Object(Map::from_sorted(self.members(plan, None, bytes, 0, depth)?)))
     }
 
-    /// Reads a message into what an earlier occurrence of the same field has left, if one has.
+    /// Decodes a message, merging it into any earlier occurrence of the same field.
     pub(super) fn merged(
         &mut self,
         plan: &'static Plan,
@@ -114,7 +115,7 @@ impl Decoder {
         Ok(Value::Object(Map::from_sorted(self.members(plan, old, bytes, 0, depth)?)))
     }
 
-    /// The members of the JSON object, sorted by name, with room for more. They begin as those of `old`.
+    /// Decodes the JSON object's members on top of those of `old`, sorted by name and with spare capacity.
     fn members(
         &mut self,
         plan: &'static Plan,
@@ -138,7 +139,7 @@ impl Decoder {
         self.fields(plan, &plan.fields, bytes, &mut found, depth + 1)?;
         for (place, more) in self.scattered.drain(scattered..) {
             let map = self.stacks.values[place].make_object();
-            self.messages += map.len() / 32; // a map that is joined again and again has an end too
+            self.messages += map.len() / 32; // also bounds repeated merges into a map
             map.extend(more);
         }
         let mut rest = found.present | plan.kept;
@@ -160,7 +161,7 @@ impl Decoder {
         Ok(members)
     }
 
-    /// Goes on where an earlier occurrence of the message has ended: its members are found already.
+    /// Resumes from an earlier occurrence of the message by marking its members as found.
     #[cold]
     fn resume(&mut self, plan: &'static Plan, old: Map, found: &mut Found) {
         for (name, value) in old.into_entries() {
@@ -209,7 +210,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads a member that has one value. Of several the last counts, but messages are merged; none is kept that Go omits.
+    /// Decodes a singular member. The last occurrence wins, except that messages merge; values that Go omits are
+    /// dropped.
     #[inline]
     fn single(
         &mut self,
@@ -245,7 +247,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads the items of a list that stand together.
+    /// Decodes a contiguous run of list items.
     fn list(
         &mut self,
         member: &'static Member,
@@ -282,7 +284,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads the entries of a map that stand together.
+    /// Decodes a contiguous run of map entries.
     fn map(
         &mut self,
         member: &'static Member,
@@ -302,7 +304,7 @@ impl Decoder {
             self.stacks.values.push(Value::Object(Map::from_entries(entries)));
             return Ok(());
         };
-        // Joined at once in the end: one by one would take a hostile message's square.
+        // Merge once at the end; merging each run would be quadratic on hostile input.
         match self.scattered.iter_mut().rev().take_while(|(p, _)| *p >= found.first).find(|(p, _)| *p == place) {
             Some((_, more)) => more.extend(entries),
             None => self.scattered.push((place, entries)),
@@ -310,12 +312,12 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads an entry of a map and puts it on the stack of entries.
+    /// Decodes a map entry onto the entry stack.
     fn entry(&mut self, member: &'static Member, bytes: &[u8], depth: usize) -> Result<(), Fault> {
         let first = self.stacks.values.len();
         let mut key = Str::default();
         let mut reader = Reader::new(bytes, "");
-        // Here upstream's code looks at the numbers alone.
+        // Upstream checks only the field numbers here.
         while let Some((number, wire)) = reader.unchecked_key()? {
             match number {
                 1 => key = text(reader.bytes()?),
@@ -329,14 +331,14 @@ impl Decoder {
         let value = if self.stacks.values.len() > first { self.stacks.values.pop() } else { None };
         let value = match value {
             Some(value) => value,
-            None if member.kind == Kind::Bytes => Value::from(""), // here Go has empty bytes, not none
+            None if member.kind == Kind::Bytes => Value::from(""), // Go has empty bytes here, not nil
             None => self.zero(member.kind, depth)?,
         };
         self.stacks.members.push((key, value));
         Ok(())
     }
 
-    /// Reads a value and puts it on the stack of values, where it is made in place: moving it costs more than reading.
+    /// Decodes a value in place on the value stack, since moving it costs more than decoding it.
     fn value(&mut self, member: &'static Member, wire: u8, reader: &mut Reader<'_>, depth: usize) -> Result<(), Fault> {
         let kind = member.kind;
         if wire != kind.wire() {
@@ -344,7 +346,7 @@ impl Decoder {
         }
         match kind {
             Kind::Bool => self.stacks.values.push(Value::Bool(reader.varint()? != 0)),
-            Kind::Int32 => self.stacks.values.push(Value::Int(i64::from(reader.varint()? as i32))), // as Go does: the low bits
+            Kind::Int32 => self.stacks.values.push(Value::Int(i64::from(reader.varint()? as i32))), // truncates, like Go
             Kind::Int => self.stacks.values.push(Value::Int(reader.varint()? as i64)),
             Kind::Double => self.stacks.values.push(double(f64::from_bits(reader.fixed64()?))?),
             Kind::Text => self.stacks.values.push(Value::String(text(reader.bytes()?))),
@@ -365,7 +367,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Reads a further occurrence of a message into what the earlier ones have made.
+    /// Merges another occurrence of a message into the earlier ones.
     #[cold]
     fn again(&mut self, kind: Kind, old: Value, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
         match kind {
@@ -377,7 +379,7 @@ impl Decoder {
         }
     }
 
-    /// The JSON of Go's zero value.
+    /// Returns the JSON form of Go's zero value.
     fn zero(&mut self, kind: Kind, depth: usize) -> Result<Value, Fault> {
         Ok(match kind {
             Kind::Text => Value::from(""),
@@ -395,7 +397,7 @@ impl Decoder {
     }
 }
 
-/// Whether Go omits a value that is not always shown.
+/// Returns whether Go omits this value from an omittable field.
 #[inline]
 fn is_omitted(value: &Value, pointer: bool) -> bool {
     match value {

@@ -53,7 +53,7 @@ pub fn encode_raw(id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), Pr
 }
 
 struct Encoder<'v> {
-    /// The values of the members of all messages that are being written, the innermost last.
+    /// The member values of all messages being encoded, innermost last.
     found: Vec<Option<&'v Value>>,
 }
 
@@ -74,7 +74,7 @@ impl<'v> Encoder<'v> {
         Ok(())
     }
 
-    /// Puts the object's values beside the plan's members: both are sorted by name.
+    /// Aligns the object's values with the plan's members; both are sorted by name.
     fn find(&mut self, plan: &'static Plan, members: &'v Map) {
         let mut rest = members.iter().peekable();
         for member in &plan.members {
@@ -131,7 +131,7 @@ impl<'v> Encoder<'v> {
         }
     }
 
-    /// One value with its key; `null` is the zero value.
+    /// Encodes one value with its key; `null` is the zero value.
     fn value(
         &mut self,
         key: u32,
@@ -166,7 +166,7 @@ impl<'v> Encoder<'v> {
     fn schema_or(&mut self, form: ShortForm, value: &'v Value, out: &mut Vec<u8>) -> Result<(), ProtoError> {
         let schema_key = if form == ShortForm::Bool { KEY_2 } else { KEY_1 };
         if form == ShortForm::Bool {
-            // A schema implies that others than the named members are allowed.
+            // A schema implies that additional members are allowed.
             put_int(out, key(1, VARINT), i64::from(*value != Value::Bool(false)));
         }
         match value {
@@ -187,7 +187,7 @@ const KEY_1: u32 = key(1, BYTES);
 const KEY_2: u32 = key(2, BYTES);
 const KEY_3: u32 = key(3, BYTES);
 
-/// Appends the content of a message that JSON shows as something else than an object of its fields.
+/// Appends the content of a message whose JSON form is not an object of its fields.
 fn special(kind: Kind, member: &Member, value: &Value, out: &mut Vec<u8>) -> Result<(), ProtoError> {
     match (kind, value) {
         (Kind::Time | Kind::MicroTime, Value::Null) | (Kind::Empty, _) | (Kind::Raw | Kind::Strings, Value::Null) => {}

@@ -11,13 +11,13 @@ pub const MAGIC: &[u8; 4] = b"k8s\0";
 /// A parsed envelope.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Envelope<'a> {
-    /// The group and version; empty if not said.
+    /// The group and version; empty if unset.
     pub api_version: &'a str,
-    /// The kind; empty if not said.
+    /// The kind; empty if unset.
     pub kind: &'a str,
     /// The message.
     pub raw: &'a [u8],
-    /// How `raw` is compressed; empty in practice.
+    /// The compression of `raw`; empty in practice.
     pub content_encoding: &'a str,
     /// The media type of `raw` if it is not protobuf; empty in practice.
     pub content_type: &'a str,

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::Value;
 
-/// The number of the field `items` in every list's message; no field comes after it.
+/// The field number of `items`, the last field of every list message.
 const ITEMS: u32 = 2;
 
 /// Returns the bytes before and after the items of an enveloped list. `list` is the list without items; `items` is the

@@ -1,7 +1,7 @@
 //! Kubernetes protobuf: the `k8s\0` envelope and, driven by the schemas' field numbers, the messages in it.
 //!
-//! The bytes are those of upstream's generated code: fields in the order of their numbers, values that Go does not hold
-//! behind a pointer always written, maps sorted by key. Unknown fields are skipped, as upstream does.
+//! The output matches upstream's generated code: fields are in numeric order, values that are not pointers in Go are
+//! always written, and maps are sorted by key. Unknown fields are skipped, as upstream does.
 
 mod decode;
 mod encode;
@@ -26,33 +26,33 @@ pub use plan::has_message;
 /// A protobuf decoding or encoding error, with upstream's message where one exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtoError {
-    /// No bytes at all.
+    /// Empty input.
     #[error("empty data")]
     Empty,
-    /// Nothing behind the four bytes that begin an envelope.
+    /// No data after the four-byte envelope prefix.
     #[error("empty body")]
     EmptyBody,
-    /// Not the four bytes that begin an envelope.
+    /// A missing four-byte envelope prefix.
     #[error("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")]
     Prefix,
-    /// The bytes end inside a field.
+    /// Input that ends inside a field.
     #[error("unexpected EOF")]
     UnexpectedEof,
     /// A number of more than 64 bits.
     #[error("proto: integer overflow")]
     Overflow,
-    /// A length beyond all bounds.
+    /// An out-of-range length.
     #[error("proto: negative length found during unmarshaling")]
     Length,
-    /// A field whose key says another kind of value than its message.
+    /// A field whose wire type does not match the message definition.
     #[error("proto: wrong wireType = {wire} for field {field}")]
     WireType {
-        /// What the key says.
+        /// The wire type in the key.
         wire: u8,
         /// The field.
         field: String,
     },
-    /// A field number that is not above 0.
+    /// A non-positive field number.
     #[error("proto: {message}: illegal tag {tag} (wire type {key})")]
     Tag {
         /// The message.
@@ -62,28 +62,28 @@ pub enum ProtoError {
         /// The whole key, which upstream calls the wire type here.
         key: u64,
     },
-    /// The end of a group that has not begun.
+    /// An end-group marker without a matching start.
     #[error("proto: {0}: wiretype end group for non-group")]
     EndGroup(&'static str),
-    /// The same in an entry of a map.
+    /// An unmatched end-group marker in a map entry.
     #[error("proto: unexpected end of group")]
     UnexpectedEndGroup,
-    /// A wire type that does not exist.
+    /// An unknown wire type.
     #[error("proto: illegal wireType {0}")]
     IllegalWireType(u8),
-    /// Messages in messages without end.
+    /// Messages nested too deeply.
     #[error("proto: exceeded max depth")]
     Depth,
-    /// More messages than a body of the largest allowed size can mean well.
+    /// More messages than a legitimate body of the maximum size can contain.
     #[error("proto: too many messages")]
     TooMany,
-    /// JSON inside a message that is none.
+    /// Invalid JSON embedded in a message.
     #[error("{0}")]
     Json(#[from] super::json::JsonError),
-    /// A quantity that is none.
+    /// An invalid quantity.
     #[error("{0}")]
     Quantity(#[from] crate::meta::QuantityError),
-    /// A time or another value that a message cannot hold or JSON cannot show.
+    /// A time or other value that protobuf or JSON cannot represent.
     #[error("{0}")]
     Value(String),
     /// A kind that has no message, or is not known.
@@ -98,7 +98,7 @@ pub enum ProtoError {
     },
 }
 
-/// An error on its way out: small, so that what usually is there instead moves cheaply.
+/// An error, boxed so that successful results are cheap to move.
 type Fault = Box<ProtoError>;
 
 impl From<Fault> for ProtoError {

@@ -2,22 +2,22 @@
 
 use super::{Fault, ProtoError};
 
-/// Words with which members begin and that Go's names have in capitals.
+/// The leading words of member names that are all uppercase in Go.
 const INITIALISMS: &[&str] = &[
     "api", "aws", "ca", "cidr", "csi", "dns", "fc", "fs", "gce", "gmsa", "grpc", "http", "id", "ip", "iqn", "iscsi",
     "json", "nfs", "os", "pd", "qos", "rbd", "se", "tcp", "tls", "ttl", "tty", "uid", "url",
 ];
 
-/// Members whose names in Go no rule makes.
+/// Members with irregular Go names.
 const IRREGULAR: &[(&str, &str)] = &[("cephfs", "CephFS"), ("storageos", "StorageOS"), ("wwids", "WWIDs")];
 
-/// The error for a field of the wrong kind: it is called as in Go.
+/// Builds the error for a wrong wire type, using the field's Go name.
 #[cold]
 pub(super) fn wrong_wire(wire: u8, name: &str) -> Fault {
     Box::new(ProtoError::WireType { wire, field: of_member(name) })
 }
 
-/// A field's name in Go, by its name in JSON.
+/// Converts a field's JSON name to its Go name.
 pub(super) fn of_member(name: &str) -> String {
     if let Some((_, irregular)) = IRREGULAR.iter().find(|(json, _)| *json == name) {
         return (*irregular).to_owned();

@@ -15,23 +15,23 @@ use crate::{
     schema::{IntFormat, Object, ProtoField, Schema, Shape, ShortForm, StringFormat, TypeId, builtin},
 };
 
-/// A message: its fields by number, and the members that they become by name.
+/// The layout of a message: its fields by number, and the corresponding members by name.
 pub(super) struct Plan {
     /// The Go type's name.
     pub(super) message: &'static str,
     pub(super) fields: Fields,
     pub(super) members: Vec<Member>,
-    /// The members that JSON shows even when they are zero: a bit each, by index.
+    /// A bitset, by index, of the members written to JSON even when zero.
     pub(super) kept: u64,
 }
 
-/// No message has more members; a bit stands for each.
+/// The maximum number of members in a message, one bit each.
 pub(super) const MAX_MEMBERS: usize = u64::BITS as usize;
 
-/// The fields of a message, in the order of their numbers.
+/// The fields of a message, in numeric order.
 pub(super) struct Fields {
     pub(super) list: Vec<Field>,
-    /// Where in the list a number is, from 0 on; [`NOWHERE`] if it is nobody's.
+    /// The list index of each field number, starting at 0; [`NOWHERE`] if unused.
     by_number: Vec<u8>,
 }
 
@@ -64,15 +64,15 @@ pub(super) struct Member {
     pub(super) name: Str,
     pub(super) kind: Kind,
     pub(super) many: Many,
-    /// Zero and absent differ.
+    /// Whether zero and absent differ.
     pub(super) pointer: bool,
-    /// Written in JSON even when it is zero.
+    /// Whether it is written to JSON even when zero.
     pub(super) keep: bool,
 }
 
 impl Member {
-    /// What errors call it, before [`wrong_wire`](super::names::wrong_wire) makes a name in Go of it: objects and lists
-    /// embed their metadata.
+    /// Returns the name used in errors, before [`wrong_wire`](super::names::wrong_wire) converts it to a Go name.
+    /// Objects and lists embed their metadata.
     pub(super) fn go_name(&self) -> &str {
         match self.kind {
             Kind::Message(Target::Definition(id)) if self.name == "metadata" => builtin::type_name(id),
@@ -80,7 +80,7 @@ impl Member {
         }
     }
 
-    /// Whether a single zero byte in the message (0, false, an empty text) is nothing in JSON.
+    /// Returns whether a single zero byte in the message (0, false or an empty string) is omitted from JSON.
     #[inline]
     pub(super) fn omits_zero(&self) -> bool {
         !self.keep
@@ -104,16 +104,16 @@ pub(super) enum Holds {
     Embedded(String, Fields),
 }
 
-/// How many values a field has.
+/// The cardinality of a field.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Many {
     One,
     List,
-    /// A message of key and value each.
+    /// One key-value message per entry.
     Map,
 }
 
-/// What one value is.
+/// The type of a single value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Text,
@@ -137,7 +137,7 @@ pub(super) enum Kind {
     Message(Target),
 }
 
-/// A message: that of a definition, or one that the facts table has without a definition.
+/// A message, either of a definition or listed in the facts table without one.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target {
     Definition(TypeId),
@@ -145,8 +145,8 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// The message of a kind. A few kinds are no definitions of the published API: PartialObjectMetadata, RangeAllocation,
-    /// documents of discovery, the options that come as query parameters.
+    /// Returns the message of a kind. A few kinds have no definition in the published API: PartialObjectMetadata,
+    /// RangeAllocation, discovery documents, and options passed as query parameters.
     pub(super) fn of_kind(kind: GvkRef<'_>) -> Option<Target> {
         if let Some(id) = builtin::by_gvk(kind) {
             return Some(Target::Definition(id));
@@ -160,7 +160,7 @@ impl Target {
         builtin::message(&format!("{package}.{}", kind.kind)).map(|m| Target::Message(m.name))
     }
 
-    /// As [`Target::of_kind`]. Discovery documents of the core group say no version.
+    /// Like [`Target::of_kind`]. Discovery documents of the core group declare no version.
     pub(super) fn of_api_version(api_version: &str, kind: &str) -> Option<Target> {
         match GroupVersion::parse(api_version) {
             Ok(gv) if !gv.version.is_empty() => Target::of_kind(GvkRef::new(&gv.group, &gv.version, kind)),
@@ -169,7 +169,7 @@ impl Target {
         }
     }
 
-    /// What to do with its fields; `None` if it has no message.
+    /// Returns the plan for its fields; `None` if it has no message.
     pub(super) fn plan(self) -> Option<&'static Plan> {
         match self {
             Target::Definition(id) => {
@@ -200,7 +200,7 @@ impl Kind {
         }
     }
 
-    /// Whether a further occurrence adds to the earlier one: messages do, texts and bytes take its place.
+    /// Returns whether a repeated occurrence merges into the earlier one. Messages do; strings and bytes replace it.
     #[inline]
     pub(super) fn merges(self) -> bool {
         self.wire() == BYTES && !matches!(self, Kind::Text | Kind::Bytes)
@@ -210,10 +210,10 @@ impl Kind {
 static PLANS: LazyLock<Vec<OnceLock<Option<Plan>>>> =
     LazyLock::new(|| builtin::definitions().map(|_| OnceLock::new()).collect());
 
-/// Those of messages without a definition: less than a hundred, made once each.
+/// The plans of messages without a definition: fewer than a hundred, each built once.
 static MESSAGE_PLANS: RwLock<BTreeMap<&'static str, &'static Plan>> = RwLock::new(BTreeMap::new());
 
-/// The plan of a definition that should have one.
+/// Returns the plan of a definition that is expected to have one.
 pub(super) fn plan_of(id: TypeId) -> Result<&'static Plan, ProtoError> {
     Target::Definition(id).plan().ok_or_else(|| ProtoError::NoMessage {
         kind: builtin::type_name(id).into(),
@@ -229,7 +229,7 @@ pub fn has_message(id: TypeId) -> bool {
     }
 }
 
-/// The schema of CRDs' schemas, which the short forms hold.
+/// Returns the plan of the CRD schema type, which the short forms contain.
 pub(super) fn json_schema_props() -> &'static Plan {
     builtin::by_name("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
         .and_then(|id| Target::Definition(id).plan())
@@ -242,7 +242,7 @@ fn make(id: TypeId, object: &Object) -> Plan {
     finish(builtin::type_name(id), fields, members)
 }
 
-/// Of a message without a definition: all that its members say of Go is their type.
+/// Builds the plan of a message without a definition, for which only the members' types are known.
 fn make_bare(message: &'static builtin::Message) -> Plan {
     let mut members = Vec::new();
     let mut fields = Vec::new();
@@ -259,7 +259,7 @@ fn make_bare(message: &'static builtin::Message) -> Plan {
     finish(message.name.rsplit('.').next().unwrap_or_default(), fields, members)
 }
 
-/// What a value is by its type in the .proto alone.
+/// Returns a value's kind from its .proto type alone.
 fn bare_kind(type_name: &str, message: &str) -> Option<Kind> {
     Some(match type_name {
         "string" => Kind::Text,
@@ -285,12 +285,12 @@ fn finish(message: &'static str, fields: Vec<Named>, mut members: Vec<Member>) -
     Plan { message, fields: number(fields, &members), members, kept }
 }
 
-/// The name as one that every object can have without counting its users: plans last as long as the process.
+/// Returns a static name that objects share without reference counting; plans live as long as the process.
 fn lasting(name: &Str) -> Str {
     if name.is_heap_allocated() { Str::new_static(Box::leak(Box::from(name.as_str()))) } else { name.clone() }
 }
 
-/// The full name of a type that `message` names; it may leave out its own package.
+/// Returns the full name of a type referenced by `message`, which may omit its own package.
 fn full_name(type_name: &str, message: &str) -> Option<String> {
     match type_name.strip_prefix('.').unwrap_or(type_name) {
         name if name.starts_with("k8s.io.") => Some(name.to_owned()),
@@ -298,14 +298,14 @@ fn full_name(type_name: &str, message: &str) -> Option<String> {
     }
 }
 
-/// A field whose member is still known by name.
+/// A field that still refers to its member by name.
 struct Named {
     number: u32,
     /// A member, or an embedded type's name and fields.
     holds: Result<(Str, Kind, Many), (String, Vec<Named>)>,
 }
 
-/// The fields of `message`, whose members (in JSON) are those of `object`.
+/// Collects the fields of `message`, whose JSON members belong to `object`.
 fn collect(message: &Object, object: &Object, members: &mut Vec<Member>) -> Vec<Named> {
     let package = message.message.as_deref().unwrap_or_default();
     let mut out = Vec::new();
@@ -355,7 +355,8 @@ fn number(named: Vec<Named>, members: &[Member]) -> Fields {
     Fields::new(fields)
 }
 
-/// `type_name` as the .proto has it, `message` the full name of the message that has the field.
+/// Returns a field's kind and cardinality. `type_name` is as in the .proto; `message` is the containing message's full
+/// name.
 fn kind_of(schema: &Schema, type_name: &str, message: &str) -> Option<(Kind, Many)> {
     if let (Some(item), Shape::List(items)) = (type_name.strip_prefix("repeated "), &schema.shape) {
         return Some((one(items, item, message)?, Many::List));

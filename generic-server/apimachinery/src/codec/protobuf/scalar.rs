@@ -12,7 +12,7 @@ use crate::{
     meta::{GoDuration, Quantity, TimeForm, Timestamp},
 };
 
-/// Text; bytes that are not UTF-8 become U+FFFD, as they would in JSON.
+/// Decodes a string. Invalid UTF-8 becomes U+FFFD, as in JSON.
 pub(super) fn text(bytes: &[u8]) -> Str {
     match std::str::from_utf8(bytes) {
         Ok(text) => text.into(),

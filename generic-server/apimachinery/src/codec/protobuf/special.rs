@@ -1,6 +1,6 @@
 //! Messages whose JSON form is not an object of their fields.
 //!
-//! Each is read into what an earlier occurrence of its field has left: a field of it that does not come keeps its value.
+//! Each is merged into any earlier occurrence of its field, so absent fields keep their values.
 
 use std::sync::Arc;
 
@@ -16,7 +16,8 @@ use super::{
 use crate::{Value, json, meta::TimeForm, schema::ShortForm};
 
 impl Decoder {
-    /// Reads such a message; `old` is null where it comes for the first time. Times begin anew each time, as upstream's do.
+    /// Decodes a special message; `old` is null on the first occurrence. Times are replaced rather than merged, as in
+    /// upstream.
     pub(super) fn special(&mut self, kind: Kind, old: Value, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
         match kind {
             Kind::Time => time(bytes, TimeForm::Seconds),
@@ -49,7 +50,8 @@ impl Decoder {
         }
     }
 
-    /// A schema, or one of two short forms: a flag (1, with the schema as 2), or a list (2, with the schema as 1).
+    /// Decodes a schema or one of two short forms: a flag (field 1, with the schema as 2) or a list (field 2, with the
+    /// schema as 1).
     fn schema_or(&mut self, form: ShortForm, old: Value, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
         let (message, schema_number, other) = match form {
             ShortForm::Bool => ("JSONSchemaPropsOrBool", 2, "allows"),

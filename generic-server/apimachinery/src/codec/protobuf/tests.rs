@@ -18,14 +18,14 @@ fn show(value: &Value) -> String {
     String::from_utf8(json::encode(value)).expect("UTF-8")
 }
 
-/// What the real server sent of a recorded file, if the environment names the folder.
+/// Loads a recording of upstream's output, if the environment specifies the directory.
 fn recorded(file: &str) -> Option<Value> {
     let folder = std::env::var_os("KUBE_REFERENCE_DIR")?;
     let text = std::fs::read(std::path::Path::new(&folder).join(file)).expect("the folder has the file");
     Some(json::decode(&text).expect("JSON"))
 }
 
-/// Some kinds are stored in a version that is not served.
+/// Looks up a kind in any version, since some are stored in a version that is not served.
 fn other_version(said: &Envelope<'_>) -> Option<TypeId> {
     let group = said.api_version.split_once('/').map_or("", |(group, _)| group);
     builtin::kinds().iter().find(|k| k.group == group && k.kind == said.kind).map(|k| k.id)
@@ -38,7 +38,7 @@ fn decode_any_version(bytes: &[u8]) -> Result<Value, ProtoError> {
     }
 }
 
-/// Decodes and encodes; the bytes may differ only where JSON text inside the message had another layout.
+/// Checks a round trip. The bytes may differ only in the formatting of embedded JSON.
 fn check_round_trip(name: &str, bytes: &[u8], inexact: &mut usize) -> Value {
     let value = decode_any_version(bytes).unwrap_or_else(|e| panic!("{name}: {e}"));
     let again = match encode(&value) {
@@ -73,7 +73,7 @@ fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
         if !bytes.starts_with(MAGIC) {
             continue;
         }
-        // The server knows the type of claim templates without reading it: it is not in the message.
+        // The message omits the type of claim templates, since the server already knows it.
         if let Some(templates) = want.get_mut("spec").and_then(|s| s.get_mut("volumeClaimTemplates")) {
             for template in templates.as_array_mut().expect("a list") {
                 template.remove_at(&["apiVersion"]);
@@ -121,7 +121,7 @@ fn objects_are_read_and_written() {
             },
         ),
         (
-            // With a field that nobody knows.
+            // With an unknown field.
             "azhzAAoPCgJ2MRIJQ29uZmlnTWFwEhkKBQoDcGJ4EgYKAWsSAXbiAwd1bmtub3duGgAiAA==",
             object! {
                 "apiVersion" => "v1", "kind" => "ConfigMap",

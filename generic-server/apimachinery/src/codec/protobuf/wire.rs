@@ -20,7 +20,7 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// `message` is the Go type's name, for error texts.
+    /// Creates a reader. `message` is the Go type name, for errors.
     pub(super) fn new(bytes: &'a [u8], message: &'static str) -> Self {
         Reader { bytes, message }
     }
@@ -29,14 +29,14 @@ impl<'a> Reader<'a> {
         self.bytes.is_empty()
     }
 
-    /// The next field's number and wire type; `None` at the end.
+    /// Reads the next field's number and wire type; `None` at the end.
     #[inline(always)] // so that the parts stay in registers: this is the hottest loop of all reading
     pub(super) fn key(&mut self) -> Result<Option<(u32, u8)>, Fault> {
         let key = self.packed_key()?;
         Ok(if key == 0 { None } else { Some(((key >> 3) as u32, (key & 7) as u8)) })
     }
 
-    /// Number and wire type as one number; 0 at the end.
+    /// Reads the field number and wire type as one integer; 0 at the end.
     #[inline]
     fn packed_key(&mut self) -> Result<u64, Fault> {
         if self.bytes.is_empty() {
@@ -44,7 +44,7 @@ impl<'a> Reader<'a> {
         }
         let key = self.varint()?;
         let wire = (key & 7) as u8;
-        let number = (key >> 3) as i32; // as Go does: the low bits
+        let number = (key >> 3) as i32; // truncates, like Go
         if wire == END_GROUP || number <= 0 {
             return Err(self.no_field(number, key));
         }
@@ -59,7 +59,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// As [`Reader::key`], of a map's entry, where any number may stand.
+    /// Like [`Reader::key`], but for a map entry, where any field number is allowed.
     pub(super) fn unchecked_key(&mut self) -> Result<Option<(i32, u8)>, Fault> {
         if self.bytes.is_empty() {
             return Ok(None);
@@ -68,7 +68,7 @@ impl<'a> Reader<'a> {
         Ok(Some(((key >> 3) as i32, (key & 7) as u8)))
     }
 
-    /// Whether a zero comes next, as a varint or a length; it is passed then.
+    /// Returns whether a zero varint or length is next, consuming it if so.
     #[inline]
     pub(super) fn zero_follows(&mut self) -> bool {
         let [0, rest @ ..] = self.bytes else { return false };
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
         true
     }
 
-    /// Whether this key comes next; it is passed then.
+    /// Returns whether this key is next, consuming it if so.
     #[inline]
     pub(super) fn key_follows(&mut self, key: u32) -> bool {
         let mut ahead = *self;
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         Ok(u64::from_le_bytes(*value))
     }
 
-    /// Passes over a field of whatever kind.
+    /// Skips a field of any wire type.
     pub(super) fn skip(&mut self, wire: u8) -> Result<(), Fault> {
         let mut groups = 0usize;
         let mut wire = wire;

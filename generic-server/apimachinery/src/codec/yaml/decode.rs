@@ -33,7 +33,7 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError>
     Ok((decoder.value, text))
 }
 
-/// The text, if its characters are those that a document may hold.
+/// Returns the input as a string if all its characters are allowed in YAML.
 fn source(bytes: &[u8]) -> Result<&str, YamlError> {
     let text = std::str::from_utf8(bytes).map_err(|e| match bytes[e.valid_up_to()] {
         0x80..0xc0 | 0xf8.. => YamlError::new("invalid leading UTF-8 octet"),
@@ -64,11 +64,11 @@ enum Key {
     Float(u64),
     Bool(bool),
     Merge,
-    /// A key that was refused; reading goes on only to find errors of syntax.
+    /// A rejected key; parsing continues only to find syntax errors.
     Refused,
 }
 
-/// What go-yaml counts, to refuse documents that are mostly aliases.
+/// The counts that go-yaml uses to reject documents consisting mostly of aliases.
 #[derive(Clone, Copy, Default)]
 struct Size {
     nodes: u64,
@@ -80,14 +80,14 @@ struct Decoder<'a> {
     open: Vec<Open>,
     /// Finished anchored nodes; `None` while one is open.
     anchors: HashMap<usize, Option<(Value, Size)>>,
-    /// Of each open collection: `[` or `{` if it is written in the flow style.
+    /// For each open collection, `[` or `{` if it uses flow style.
     flow: Vec<Option<char>>,
     nodes: u64,
     alias_nodes: u64,
     strict: bool,
     has_duplicates: bool,
     duplicates: Vec<String>,
-    /// The first error that is not one of syntax: go-yaml has read the whole document before it would see it.
+    /// The first non-syntax error, deferred because go-yaml parses the whole document first.
     failure: Option<YamlError>,
     value: Value,
 }
@@ -167,7 +167,7 @@ impl<'a> Decoder<'a> {
         self.failure.get_or_insert_with(|| YamlError::new(text()));
     }
 
-    /// What a scalar is by its style, tag and text.
+    /// Resolves a scalar from its style, tag and content.
     fn scalar(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Scalar {
         let tag: Cow<'_, str> = match tag {
             None if style == ScalarStyle::Plain => return resolve(text),
@@ -205,7 +205,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// A scalar that stands where a key is due becomes that key; else it is a value.
+    /// Adds a scalar as a key if one is expected, and as a value otherwise.
     fn add_scalar(&mut self, scalar: Scalar, merge: bool, anchor: usize, line: usize) {
         let key_is_due = matches!(self.open.last(), Some(Open::Mapping { key: None, .. }));
         if key_is_due {
@@ -322,10 +322,10 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// Gives a finished value to the innermost open collection, or makes it the document.
+    /// Adds a finished value to the innermost open collection, or makes it the root.
     fn add(&mut self, value: Value, added: Size, line: usize) {
         if self.failure.is_some() {
-            // Nothing more is kept; the rest is read for its syntax alone.
+            // After a failure, the rest is parsed only to check its syntax.
             if let Some(Open::Mapping { key, .. }) = self.open.last_mut() {
                 *key = if key.is_none() { Some(Key::Refused) } else { None };
             }
@@ -361,7 +361,7 @@ impl<'a> Decoder<'a> {
         entries.push((key.name(), value));
     }
 
-    /// `<<: *base`, `<<: [*a, *b]`: of several, the first one's members win.
+    /// Handles `<<: *base` and `<<: [*a, *b]`; members of earlier mappings win.
     fn merge(&mut self, value: Value, line: usize) {
         match value {
             Value::Object(members) => {
@@ -379,7 +379,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// The share of a document's nodes that may come from aliases: 99 % of small ones, down to 10 % of large ones.
+/// Returns the share of nodes that may come from aliases: 99% for small documents, down to 10% for large ones.
 fn ratio(nodes: u64) -> f64 {
     const LOW: f64 = 400_000.0;
     const HIGH: f64 = 4_000_000.0;
@@ -404,7 +404,7 @@ fn scalar_key(value: &Value) -> Option<Key> {
 }
 
 impl Key {
-    /// The name of the member in JSON.
+    /// Returns the JSON member name.
     fn name(self) -> Str {
         match self {
             Key::Text(s) => s,
@@ -427,7 +427,7 @@ impl Key {
     }
 }
 
-/// A value as Go's `%#v` shows what go-yaml read.
+/// Formats a value as Go's `%#v` prints go-yaml's result.
 fn go_syntax(value: &Value) -> String {
     match value {
         Value::Null => "interface {}(nil)".into(),

@@ -2,20 +2,20 @@
 
 use super::style::{Style, is_break, is_printable, style_of};
 
-/// Lines are folded at the first space beyond this column.
+/// The column after which lines are folded at the next space.
 const BEST_WIDTH: usize = 80;
-/// A longer key is written as `? key`.
+/// The maximum length of a simple key; longer ones are written as `? key`.
 const MAX_SIMPLE_KEY: usize = 128;
 
-/// The text so far, and what the next token must know of it.
+/// The output so far and the state needed to emit the next token.
 #[derive(Default)]
 pub(super) struct Emitter {
     out: String,
     /// The column of the next character, in characters.
     column: usize,
-    /// The last thing written was white space.
+    /// Whether the output ends in whitespace.
     whitespace: bool,
-    /// The line has only indentation (and `-`, `?`, `:` that count as it) so far.
+    /// Whether the line so far has only indentation (including `-`, `?` and `:`).
     pub(super) indention: bool,
 }
 
@@ -41,7 +41,7 @@ impl Emitter {
         self.column = 0;
     }
 
-    /// Goes to column `indent` of this line if it is still free, else of the next.
+    /// Moves to column `indent`, on this line if possible and otherwise on the next.
     pub(super) fn indent(&mut self, indent: usize) {
         if !self.indention || self.column > indent || (self.column == indent && !self.whitespace) {
             self.put_break('\n');
@@ -53,7 +53,7 @@ impl Emitter {
         self.indention = true;
     }
 
-    /// A space if one is needed, then an indicator.
+    /// Writes an indicator, preceded by a space if needed.
     pub(super) fn indicator(&mut self, text: &str, needs_space: bool, is_indention: bool) {
         if needs_space && !self.whitespace {
             self.put(' ');
@@ -63,12 +63,12 @@ impl Emitter {
         self.indention &= is_indention;
     }
 
-    /// Whether a key can be written as `key:`.
+    /// Returns whether a key can be written as `key:`.
     pub(super) fn is_simple_key(text: &str) -> bool {
         text.len() <= MAX_SIMPLE_KEY && !text.contains(is_break)
     }
 
-    /// A string. `indent` is the column of its further lines; a `key` is never folded.
+    /// Writes a string. `indent` is the column of continuation lines; a `key` is never folded.
     pub(super) fn string(&mut self, text: &str, indent: usize, key: bool) {
         match style_of(text, key) {
             Style::Plain => self.plain(text, indent, key),
@@ -78,7 +78,7 @@ impl Emitter {
         }
     }
 
-    /// A scalar that needs no quotes.
+    /// Writes an unquoted scalar.
     pub(super) fn plain(&mut self, text: &str, indent: usize, key: bool) {
         if !self.whitespace {
             self.put(' ');

@@ -10,14 +10,14 @@ pub fn encode(value: &Value) -> Vec<u8> {
     emitter.finish()
 }
 
-/// Where a node stands.
+/// The position of a node.
 #[derive(Clone, Copy)]
 struct Place {
     /// The column where a collection's entries begin.
     indent: usize,
-    /// The column of the further lines of a scalar.
+    /// The column of a scalar's continuation lines.
     scalar_indent: usize,
-    /// It is the value of a mapping's key: a list does not go deeper.
+    /// Whether this is a mapping value, where a list is not indented further.
     in_mapping: bool,
 }
 
@@ -62,7 +62,8 @@ fn write_mapping(emitter: &mut Emitter, members: &Map, indent: usize) {
     }
 }
 
-/// A float as go-yaml writes what it read from its JSON text: digits if they fit an unsigned integer, else Go's `%g`.
+/// Formats a float as go-yaml does after reading it from JSON: as digits if they fit an unsigned integer, otherwise
+/// with Go's `%g`.
 fn float(f: f64) -> String {
     let mut json = Vec::new();
     write_float(&mut json, f);
@@ -73,12 +74,12 @@ fn float(f: f64) -> String {
     general(format!("{f:e}"), || format!("{f}"))
 }
 
-/// Go's `%g` of a 32-bit float, which is how a float becomes a key.
+/// Formats a 32-bit float with Go's `%g`, as used for float keys.
 pub(super) fn general_float_32(f: f32) -> String {
     general(format!("{f:e}"), || format!("{f}"))
 }
 
-/// From the shortest digits in e notation: decimal notation for exponents from -4 to 5.
+/// Reformats the shortest scientific notation, using decimal notation for exponents from -4 to 5.
 fn general(scientific: String, decimal: impl FnOnce() -> String) -> String {
     let (digits, exponent) = scientific.split_once('e').expect("the e format has an e");
     let exponent: i32 = exponent.parse().expect("the e format ends in an integer");

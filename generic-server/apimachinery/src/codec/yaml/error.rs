@@ -15,9 +15,9 @@ impl YamlError {
         YamlError { text: text.into() }
     }
 
-    /// A scanner's or parser's error, `flow` telling in which flow collection it came up (`[` or `{`).
+    /// Converts a scanner or parser error. `flow` is the enclosing flow collection (`[` or `{`).
     ///
-    /// go-yaml counts lines from 0 in what its parser says, from 1 in what its scanner says, and leaves out line 0.
+    /// go-yaml numbers lines from 0 in parser errors and from 1 in scanner errors, and omits line 0.
     pub(super) fn from_scan(error: &ScanError, source: &str, flow: Option<char>) -> Self {
         let (text, layer, place) = words(error.kind(), source, flow);
         let line = match place {
@@ -42,7 +42,7 @@ impl fmt::Display for YamlError {
 
 impl std::error::Error for YamlError {}
 
-/// Which of libyaml's layers would have noticed.
+/// The libyaml layer that would report the error.
 #[derive(Clone, Copy)]
 enum Layer {
     Scanner,
@@ -56,12 +56,12 @@ const NO_KEY: &str = "did not find expected key";
 const FLOW_MAPPING: &str = "did not find expected ',' or '}'";
 const FLOW_SEQUENCE: &str = "did not find expected ',' or ']'";
 
-/// Where libyaml would have noticed, seen from where our scanner did.
+/// The position libyaml would report, relative to our scanner's.
 #[derive(Clone, Copy)]
 enum Place {
     Here,
     NextLine,
-    /// In the last line.
+    /// On the last line.
     EndOfText,
     /// After the last line.
     End,

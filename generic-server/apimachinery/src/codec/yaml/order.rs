@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 
-/// Sorts by key. go-yaml's order is not one for all sets of keys (of three, each may come before the next), which the
-/// standard library's sort answers with a panic: so this is a merge sort of our own, which does not mind.
+/// Sorts by key. go-yaml's ordering is not total (three keys can form a cycle), which makes the standard library's sort
+/// panic, so this is a custom merge sort that tolerates it.
 pub(super) fn sort<T>(mut items: Vec<&T>, key: impl Fn(&T) -> &str) -> Vec<&T> {
     let mut width = 1;
     while width < items.len() {
@@ -41,7 +41,7 @@ fn compare_from<T: PartialEq>(a: &[T], b: &[T], char_of: impl Fn(&T) -> char) ->
         (true, false) => Ordering::Greater,
         (false, true) => Ordering::Less,
         (false, false) => {
-            // A number that has begun before the difference makes a zero count.
+            // A zero is significant if the number started before the first difference.
             let begun = (x == '0' || y == '0')
                 && a[..i].iter().rev().map(&char_of).take_while(|c| c.is_numeric()).any(|c| c != '0');
             let (a_number, a_end) = number_at(a, i, begun, &char_of);
@@ -51,7 +51,7 @@ fn compare_from<T: PartialEq>(a: &[T], b: &[T], char_of: impl Fn(&T) -> char) ->
     }
 }
 
-/// The number that the digits from `i` on make, and where they end.
+/// Parses the digits starting at `i`, returning the number and its end.
 fn number_at<T>(text: &[T], i: usize, begun: bool, char_of: impl Fn(&T) -> char) -> (i64, usize) {
     let mut number = i64::from(begun);
     let mut end = i;

@@ -2,7 +2,7 @@
 
 use crate::{Str, Value};
 
-/// A resolved scalar. Like [`Value`], but tells apart what JSON cannot.
+/// A resolved scalar. Like [`Value`], but with distinctions that JSON lacks.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Scalar {
     Null,
@@ -11,7 +11,7 @@ pub(super) enum Scalar {
     /// An integer beyond `i64`.
     Uint(u64),
     Float(f64),
-    /// A date or time: text to JSON, but quoted when it is written.
+    /// A date or time: a string in JSON, but quoted on output.
     Timestamp(Str),
     Text(Str),
 }
@@ -65,7 +65,7 @@ fn number(text: &str) -> Scalar {
     }
 }
 
-/// An integer with Go's prefixes: `0x`, `0b`, `0o`, and `0` for octal.
+/// Parses an integer with Go's prefixes: `0x`, `0b`, `0o`, and `0` for octal.
 fn integer(plain: &str) -> Option<Scalar> {
     let (negative, signed, digits) = match plain.as_bytes() {
         [b'-', ..] => (true, true, &plain[1..]),
@@ -91,7 +91,7 @@ fn integer(plain: &str) -> Option<Scalar> {
     }
 }
 
-/// `-1.5e+3`, `.5`, `1.`; not Go's hexadecimal floats, not infinities, nothing out of range.
+/// Parses floats such as `-1.5e+3`, `.5` and `1.`, but not Go's hexadecimal floats, infinities or out-of-range values.
 fn float(text: &str) -> Option<f64> {
     let digits = |s: &str| s.bytes().take_while(u8::is_ascii_digit).count();
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -117,7 +117,7 @@ fn float(text: &str) -> Option<f64> {
     text.parse().ok().filter(|f: &f64| f.is_finite())
 }
 
-/// Whether go-yaml reads a plain scalar as a time: `2001-1-2`, `2001-1-2 3:4:5.6`, `2001-1-2T3:4:5.6Z`.
+/// Returns whether go-yaml parses a plain scalar as a time: `2001-1-2`, `2001-1-2 3:4:5.6`, `2001-1-2T3:4:5.6Z`.
 fn is_timestamp(text: &str) -> bool {
     let mut at = Fields(text);
     let (Some(year), Some(true)) = (at.number(4, 4), at.eat(b"-")) else { return false };
@@ -135,7 +135,7 @@ fn is_timestamp(text: &str) -> bool {
     at.time_of_day() && if zoned { at.zone() } else { at.0.is_empty() }
 }
 
-/// The rest of a timestamp's text.
+/// The unparsed remainder of a timestamp.
 struct Fields<'a>(&'a str);
 
 impl Fields<'_> {
@@ -192,7 +192,7 @@ fn days_in(year: u32, month: u32) -> u32 {
 }
 
 impl Scalar {
-    /// The value as JSON has it; `None` for NaN and the infinities, which it has not.
+    /// Converts to a JSON value; `None` for NaN and infinities, which JSON lacks.
     pub(super) fn into_value(self) -> Option<Value> {
         Some(match self {
             Scalar::Null => Value::Null,
@@ -200,7 +200,7 @@ impl Scalar {
             Scalar::Int(i) => Value::Int(i),
             Scalar::Uint(u) => Value::Float(u as f64),
             Scalar::Float(f) if !f.is_finite() => return None,
-            // A float without a fraction is written without one, and so read as an integer.
+            // A whole float is written without a fraction, so it reads back as an integer.
             Scalar::Float(f) if f.fract() == 0.0 && (-(2f64.powi(63))..2f64.powi(63)).contains(&f) => {
                 Value::Int(f as i64)
             }
@@ -209,7 +209,7 @@ impl Scalar {
         })
     }
 
-    /// go-yaml's short tag.
+    /// Returns go-yaml's short tag.
     pub(super) fn tag(&self) -> &'static str {
         match self {
             Scalar::Null => "!!null",

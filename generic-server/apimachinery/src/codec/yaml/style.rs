@@ -2,7 +2,7 @@
 
 use super::resolve::{Scalar, resolve};
 
-/// How a scalar is written.
+/// The output style of a scalar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Style {
     Plain,
@@ -11,8 +11,8 @@ pub(super) enum Style {
     Literal,
 }
 
-/// The style of a string: literal if it has several lines, plain if it reads back as a string, double-quoted if it would
-/// read back as something else; each only where its characters allow it. `key` is a key that stays on its line.
+/// Chooses a string's style, as far as its characters allow: literal if multiline, plain if it reads back as a string,
+/// and double-quoted otherwise. `key` marks a single-line key.
 pub(super) fn style_of(text: &str, key: bool) -> Style {
     let allows = Allows::of(text);
     if key && allows.several_lines {
@@ -33,7 +33,7 @@ pub(super) fn style_of(text: &str, key: bool) -> Style {
     }
 }
 
-/// Whether YAML 1.1 would read a number of base 60 (`1:30`), which go-yaml writes quoted for the sake of others.
+/// Returns whether YAML 1.1 would read a base-60 number (`1:30`), which go-yaml quotes for other parsers.
 fn is_base_60(text: &str) -> bool {
     let rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     if !rest.starts_with(|c: char| c.is_ascii_digit()) {
@@ -63,7 +63,7 @@ fn is_base_60(text: &str) -> bool {
     true
 }
 
-/// Whether a character is written as it is. A tab is not.
+/// Returns whether a character is written unescaped. A tab is not.
 pub(super) fn is_printable(c: char) -> bool {
     matches!(c, '\n' | ' '..='~' | '\u{a0}'..='\u{d7ff}' | '\u{e000}'..='\u{fefe}' | '\u{ff00}'..='\u{fffd}' | '\u{10000}'..)
 }
@@ -72,7 +72,7 @@ pub(super) fn is_break(c: char) -> bool {
     matches!(c, '\n' | '\r' | '\u{85}' | '\u{2028}' | '\u{2029}')
 }
 
-/// What a text's characters allow, in a block.
+/// The styles that a string's characters allow in block context.
 struct Allows {
     plain: bool,
     single_quoted: bool,
@@ -103,7 +103,7 @@ impl Allows {
                 '#' => after_blank,
                 _ => false,
             };
-            // Differs: YAML 1.2 has no line breaks but these two, so others are escaped, which all readers read alike.
+            // Differs: YAML 1.2 has only these two line breaks, so others are escaped for all parsers to agree on them.
             special |= !is_printable(c) || (is_break(c) && !matches!(c, '\n' | '\r'));
             if c == ' ' {
                 break_space |= previous_break;

@@ -1,4 +1,4 @@
-//! What documents become, and what values look like.
+//! Tests YAML decoding and encoding.
 
 use super::*;
 use crate::{Value, array, object};

@@ -27,13 +27,13 @@ impl Amount {
         let aligned = pow10(high.scale.saturating_sub(low.scale)).and_then(|p| high.mantissa.checked_mul(p));
         match aligned.and_then(|a| a.checked_add(low.mantissa)) {
             Some(mantissa) => Amount { mantissa, scale: low.scale },
-            // more than 38 digits apart: the smaller one does not show
+            // More than 38 digits apart, so the smaller value has no effect.
             None if self.magnitude() >= other.magnitude() => self,
             None => other,
         }
     }
 
-    /// The power of ten just above the number; only of numbers other than zero.
+    /// Returns the power of ten just above the number, which must be nonzero.
     fn magnitude(self) -> i64 {
         i64::from(self.scale) + i64::from(self.mantissa.unsigned_abs().ilog10()) + 1
     }
@@ -47,7 +47,7 @@ impl Amount {
             return self.mantissa.cmp(&other.mantissa);
         }
         let larger = self.magnitude().cmp(&other.magnitude()).then_with(|| {
-            // equal magnitudes: the scales differ by no more than a mantissa has digits
+            // With equal magnitudes, the scales differ by at most a mantissa's digit count.
             let aligned = |x: Amount, y: Amount| {
                 pow10(x.scale.saturating_sub(y.scale).max(0))
                     .and_then(|p| x.mantissa.unsigned_abs().checked_mul(p.unsigned_abs()))
@@ -58,7 +58,7 @@ impl Amount {
         if self.mantissa < 0 { larger.reverse() } else { larger }
     }
 
-    /// Rounded away from zero so that the scale is at least this, and whether nothing was lost.
+    /// Rounds away from zero to at least the given scale, and returns whether the result is exact.
     pub(super) fn rounded_up(self, scale: i32) -> (Amount, bool) {
         if self.scale >= scale {
             return (self, true);
@@ -75,7 +75,7 @@ impl Amount {
         }
     }
 
-    /// The mantissa for the greatest exponent of ten that is a multiple of three and needs no fraction.
+    /// Returns the integer mantissa for the largest possible decimal exponent that is a multiple of three.
     pub(super) fn thousands(self) -> (i128, i32) {
         let Amount { mut mantissa, mut scale } = self;
         while mantissa % 10 == 0 && mantissa != 0 {
@@ -85,11 +85,11 @@ impl Amount {
         let extra = scale.rem_euclid(3);
         match mantissa.checked_mul(10i128.pow(extra.unsigned_abs())) {
             Some(m) => (m, scale - extra),
-            None => (mantissa, scale), // 38 digits: no room for more; still the same number
+            None => (mantissa, scale), // at the 38-digit limit; the value is unchanged
         }
     }
 
-    /// With a power of 1024; `None` if it is no integer or less than 1024, which read better in decimal.
+    /// Formats with a power of 1024; `None` for fractions and values below 1024, which read better in decimal.
     pub(super) fn binary_text(self) -> Option<Str> {
         let (whole, exact) = self.rounded_up(0);
         let mut number = whole.mantissa.checked_mul(pow10(whole.scale)?)?;

@@ -1,7 +1,7 @@
 //! `Quantity`: a resource amount, written as a decimal number with a suffix (`100m`, `1.5Gi`, `2e3`).
 //!
-//! A number is a mantissa and a power of ten. Differs: upstream keeps any number of digits; this one keeps 38 and rounds
-//! what is beyond away from zero, so that no text costs more than its length to read.
+//! A number is a mantissa and a power of ten. Differs: upstream has arbitrary precision; this keeps 38 digits and
+//! rounds the rest away from zero, so that parsing is linear in the input length.
 
 mod amount;
 mod parse;
@@ -28,10 +28,10 @@ pub enum Format {
 /// A quantity parse error, with upstream's message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
-    /// Not of the form number, suffix.
+    /// Not a number followed by a suffix.
     #[error("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")]
     Format,
-    /// No number.
+    /// An invalid number.
     #[error("unable to parse numeric part of quantity")]
     Numeric,
     /// An unknown suffix.
@@ -48,21 +48,21 @@ pub struct Quantity {
     amount: Amount,
     format: Format,
     fast: bool,        // upstream holds it as an int64
-    text: Option<Str>, // as it was read, where upstream writes that again
+    text: Option<Str>, // the original string, where upstream preserves it
 }
 
 impl Quantity {
-    /// A whole number.
+    /// Creates a quantity from an integer.
     pub fn new(value: i64, format: Format) -> Self {
         Self { amount: Amount { mantissa: value.into(), scale: 0 }, format, fast: true, text: None }
     }
 
-    /// A number of thousandths.
+    /// Creates a quantity from thousandths.
     pub fn from_milli(value: i64, format: Format) -> Self {
         Self { amount: Amount { mantissa: value.into(), scale: MILLI }, format, fast: true, text: None }
     }
 
-    /// Reads a text.
+    /// Parses a string.
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
         if text.is_empty() {
             return Err(QuantityError::Format);
@@ -75,7 +75,7 @@ impl Quantity {
         }
     }
 
-    /// From JSON: text, spaces around it allowed, or a number; `null` is zero.
+    /// Parses a JSON number or string, ignoring surrounding whitespace; `null` is zero.
     pub fn from_value(value: &Value) -> Result<Self, QuantityError> {
         match value {
             Value::Null => Ok(Self::default()),
@@ -86,32 +86,32 @@ impl Quantity {
         }
     }
 
-    /// How it is written.
+    /// Returns the format.
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Whether it is zero.
+    /// Returns whether the quantity is zero.
     pub fn is_zero(&self) -> bool {
         self.amount.mantissa == 0
     }
 
-    /// -1, 0 or 1.
+    /// Returns the sign: -1, 0 or 1.
     pub fn sign(&self) -> i32 {
         self.amount.mantissa.signum() as i32
     }
 
-    /// The number, rounded away from zero to an integer, kept within i64.
+    /// Returns the value as an integer, rounded away from zero and clamped to i64.
     pub fn value(&self) -> i64 {
         self.scaled(0)
     }
 
-    /// The number of thousandths, rounded away from zero, kept within i64.
+    /// Returns the value in thousandths, rounded away from zero and clamped to i64.
     pub fn milli_value(&self) -> i64 {
         self.scaled(MILLI)
     }
 
-    /// The number of units of `10^scale`, rounded away from zero, kept within i64.
+    /// Returns the value in units of `10^scale`, rounded away from zero and clamped to i64.
     pub fn scaled(&self, scale: i32) -> i64 {
         if self.is_zero() {
             return 0;
@@ -123,8 +123,7 @@ impl Quantity {
         wide.and_then(|w| i64::try_from(w).ok()).unwrap_or(limit)
     }
 
-    /// The integer, if upstream can give it without a loss and without big numbers (its AsInt64): `1500m` and `8Ei` give
-    /// none.
+    /// Returns the integer if upstream's AsInt64 can, losslessly and without big numbers; not for `1500m` or `8Ei`.
     pub fn as_i64(&self) -> Option<i64> {
         if !self.fast || self.amount.scale < 0 {
             return None;
@@ -132,12 +131,12 @@ impl Quantity {
         i64::try_from(self.amount.mantissa.checked_mul(pow10(self.amount.scale)?)?).ok()
     }
 
-    /// The nearest float.
+    /// Returns the nearest float.
     pub fn as_f64(&self) -> f64 {
         self.amount.mantissa as f64 * 10f64.powi(self.amount.scale)
     }
 
-    /// Rounds away from zero to units of `10^scale`, and says whether nothing was lost.
+    /// Rounds away from zero to units of `10^scale`, and returns whether the result is exact.
     pub fn round_up(&mut self, scale: i32) -> bool {
         if self.amount.scale >= scale {
             if !self.fast {
@@ -151,12 +150,12 @@ impl Quantity {
         exact
     }
 
-    /// Adds; zero takes the other's format.
+    /// Adds a quantity, adopting its format if this one is zero.
     pub fn add(&mut self, other: &Quantity) {
         self.combine(other, other.amount);
     }
 
-    /// Subtracts; zero takes the other's format.
+    /// Subtracts a quantity, adopting its format if this one is zero.
     pub fn sub(&mut self, other: &Quantity) {
         self.combine(other, Amount { mantissa: other.amount.mantissa.saturating_neg(), scale: other.amount.scale });
     }
@@ -170,13 +169,13 @@ impl Quantity {
         self.fast = self.fast && other.fast && i64::try_from(self.amount.mantissa).is_ok();
     }
 
-    /// The negative.
+    /// Negates the quantity.
     pub fn neg(&mut self) {
         self.text = None;
         self.amount.mantissa = self.amount.mantissa.saturating_neg();
     }
 
-    /// Multiplies, and says whether the result fits an i64 at its scale.
+    /// Multiplies by a factor, and returns whether the result fits an i64 at its scale.
     pub fn mul(&mut self, factor: i64) -> bool {
         self.text = None;
         self.amount.mantissa = self.amount.mantissa.saturating_mul(factor.into());
@@ -185,8 +184,7 @@ impl Quantity {
         fits
     }
 
-    /// The text that the API shows: the one that was read where that is canonical enough for upstream, else the canonical
-    /// one.
+    /// Returns the API string: the original input if upstream would keep it, otherwise the canonical form.
     pub fn text(&self) -> Str {
         self.text.clone().unwrap_or_else(|| self.canonical())
     }
@@ -265,7 +263,7 @@ fn decimal_suffix(exponent: i32) -> Option<&'static str> {
         12 => "T",
         15 => "P",
         18 => "E",
-        _ => return None, // Differs: upstream would write no suffix, and so another number
+        _ => return None, // Differs: upstream would omit the suffix, changing the value
     })
 }
 

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 
 use super::{Format, Quantity, QuantityError, amount::Amount};
 
-const NANO: i32 = -9; // nothing finer is kept
-const FAST_DIGITS: usize = 18; // what upstream reads as an int64, and only there keeps the text as it was written
+const NANO: i32 = -9; // the finest precision kept
+const FAST_DIGITS: usize = 18; // upstream's int64 fast path, the only one that keeps the original string
 
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
@@ -38,13 +38,13 @@ impl Unit {
             "Ei" => binary(60),
             _ => {
                 let exponent: i64 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
-                Some((Unit::Ten(exponent as i32), Format::DecimalExponent)) // upstream cuts off the high bits, too
+                Some((Unit::Ten(exponent as i32), Format::DecimalExponent)) // upstream truncates too
             }
         }
     }
 }
 
-/// A text taken apart: sign, digits before the point without leading zeros, digits behind it, suffix.
+/// The parts of a quantity string: sign, integer digits without leading zeros, fraction digits and suffix.
 pub(super) struct Parts<'a> {
     negative: bool,
     whole: &'a str,
@@ -90,9 +90,9 @@ impl<'a> Parts<'a> {
         })
     }
 
-    /// The number in an int64, where upstream reads it so; there it also keeps the text if it is about canonical.
+    /// Parses into an int64 where upstream does, likewise keeping the input string if it is roughly canonical.
     pub(super) fn fast(&self, text: &str, unit: Unit, format: Format) -> Option<Quantity> {
-        let whole_len = self.whole.len().max(1); // upstream has a zero for no digits
+        let whole_len = self.whole.len().max(1); // upstream treats no digits as a zero
         let digits = whole_len + self.fraction.len();
         let (scale, factor) = match unit {
             Unit::Ten(exponent) if digits <= FAST_DIGITS => {
@@ -158,7 +158,7 @@ impl<'a> Parts<'a> {
         Ok(Quantity { amount, format, fast: false, text: None })
     }
 
-    /// The digits as a number of at most 38 digits; what is beyond is rounded up.
+    /// Parses the digits to at most 38 digits of precision, rounding the rest up.
     fn read_digits(&self) -> Amount {
         let mut out = Amount { mantissa: 0, scale: 0 };
         let (mut full, mut lost) = (false, false);

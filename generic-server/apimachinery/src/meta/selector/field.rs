@@ -10,7 +10,7 @@ use crate::Str;
 pub struct Term {
     /// The field's label, `metadata.name`.
     pub field: Str,
-    /// The value it must have, or must not.
+    /// The value to compare with.
     pub value: Str,
     /// `=` or `!=`
     pub equal: bool,
@@ -23,22 +23,22 @@ pub struct FieldSelector {
 }
 
 impl FieldSelector {
-    /// The selector that matches everything.
+    /// Returns the selector that matches everything.
     pub fn everything() -> Self {
         Self::default()
     }
 
-    /// From terms.
+    /// Creates a selector from terms.
     pub fn new(terms: Vec<Term>) -> Self {
         Self { terms }
     }
 
-    /// The selector of one value of one field.
+    /// Creates a selector that requires a field to equal a value.
     pub fn equals(field: impl Into<Str>, value: impl Into<Str>) -> Self {
         Self { terms: vec![Term { field: field.into(), value: value.into(), equal: true }] }
     }
 
-    /// Reads the text of a `fieldSelector` parameter: `a=b,c!=d`, with `\` before a `\`, `,` or `=` in a value.
+    /// Parses a `fieldSelector` parameter such as `a=b,c!=d`. In a value, `\` escapes `\`, `,` and `=`.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         let mut parts = split_terms(text);
         parts.sort_unstable();
@@ -55,27 +55,27 @@ impl FieldSelector {
         Ok(Self { terms })
     }
 
-    /// Whether everything matches.
+    /// Returns whether the selector matches everything.
     pub fn is_everything(&self) -> bool {
         self.terms.is_empty()
     }
 
-    /// The terms.
+    /// Returns the terms.
     pub fn terms(&self) -> &[Term] {
         &self.terms
     }
 
-    /// Whether an object matches, given a look-up of its fields; a field that it has not is empty.
+    /// Returns whether an object matches, given a field lookup; missing fields are empty.
     pub fn matches<S: AsRef<str>>(&self, field: impl Fn(&str) -> S) -> bool {
         self.terms.iter().all(|t| (field(&t.field).as_ref() == t.value) == t.equal)
     }
 
-    /// The value that `field` must have, if there is one.
+    /// Returns the value that `field` must have, if any.
     pub fn requires_exact_match(&self, field: &str) -> Option<&str> {
         self.terms.iter().find(|t| t.equal && t.field == field).map(|t| t.value.as_str())
     }
 
-    /// With every field and value passed through `convert`: upstream's field label conversion.
+    /// Maps every field and value through `convert`, like upstream's field label conversion.
     pub fn try_map<E>(self, mut convert: impl FnMut(Str, Str) -> Result<(Str, Str), E>) -> Result<Self, E> {
         let convert = |t: Term| convert(t.field, t.value).map(|(field, value)| Term { field, value, equal: t.equal });
         Ok(Self { terms: self.terms.into_iter().map(convert).collect::<Result<_, E>>()? })
@@ -100,7 +100,7 @@ fn split_terms(text: &str) -> Vec<&str> {
     parts
 }
 
-/// Field, whether `=`, value: split at the first operator.
+/// Splits a term at its first operator into the field, whether the operator is `=`, and the value.
 fn split_term(term: &str) -> Option<(&str, bool, &str)> {
     let bytes = term.as_bytes();
     let at = (0..bytes.len()).find(|i| bytes[*i] == b'=' || bytes[*i..].starts_with(b"!="))?;
@@ -127,7 +127,7 @@ fn unescape(value: &str) -> Result<Str, SelectorError> {
                 None => return Err(bad_escape("\\".to_owned())),
             },
             ',' | '=' => {
-                let number = c as u32; // upstream prints the character's number
+                let number = c as u32; // upstream prints the code point
                 return Err(SelectorError(format!("invalid field selector: unescaped character in value: {number}")));
             }
             c => out.push(c),

@@ -56,8 +56,8 @@ fn values(expression: &Value) -> &[Value] {
 /// A field's validation options for a label selector, beyond syntax.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelectorRules {
-    /// Values of expressions are not checked: upstream's AllowInvalidLabelValueInSelector, for fields that were not
-    /// validated in the past.
+    /// Whether to skip checking expression values, for fields that were not validated in the past (upstream's
+    /// AllowInvalidLabelValueInSelector).
     pub any_values: bool,
 }
 

@@ -20,13 +20,13 @@ const MAX_VALUE_ERRORS: usize = 64 * 1024;
 pub enum Operator {
     /// `key in (a,b)`
     In,
-    /// `key notin (a,b)`; holds without the label
+    /// `key notin (a,b)`; also matches if the label is absent
     NotIn,
     /// `key=a`
     Equals,
     /// `key==a`
     DoubleEquals,
-    /// `key!=a`; holds without the label
+    /// `key!=a`; also matches if the label is absent
     NotEquals,
     /// `key>5`
     GreaterThan,
@@ -43,12 +43,12 @@ pub enum Operator {
 pub struct Requirement {
     key: Str,
     operator: Operator,
-    values: Vec<Str>, // sorted when read from text
+    values: Vec<Str>, // sorted when parsed
     bound: i64,       // the value of GreaterThan and LessThan
 }
 
 impl Requirement {
-    /// A checked requirement. The errors name the fields `key` and `values[i]`.
+    /// Creates a validated requirement. Errors refer to the fields `key` and `values[i]`.
     pub fn new(key: impl Into<Str>, operator: Operator, values: Vec<Str>) -> Result<Self, Vec<FieldError>> {
         let key = key.into();
         let mut errors = Vec::new();
@@ -104,22 +104,22 @@ impl Requirement {
         if errors.is_empty() { Ok(Self { key, operator, values, bound }) } else { Err(errors) }
     }
 
-    /// The label's key.
+    /// Returns the label key.
     pub fn key(&self) -> &Str {
         &self.key
     }
 
-    /// How it compares.
+    /// Returns the operator.
     pub fn operator(&self) -> Operator {
         self.operator
     }
 
-    /// What it compares with.
+    /// Returns the values to compare with.
     pub fn values(&self) -> &[Str] {
         &self.values
     }
 
-    /// Whether the requirement holds for the label's value, `None` if there is no such label.
+    /// Returns whether a label value satisfies the requirement; `None` is an absent label.
     pub fn holds(&self, label: Option<&str>) -> bool {
         match self.operator {
             Operator::In | Operator::Equals | Operator::DoubleEquals => label.is_some_and(|v| self.has(v)),
@@ -148,34 +148,34 @@ pub(super) fn check_key(key: &str, path: impl fmt::Display) -> Option<FieldError
 /// A conjunction of label requirements. The default has none and matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector {
-    requirements: Vec<Requirement>, // by key
+    requirements: Vec<Requirement>, // sorted by key
     nothing: bool,
 }
 
 impl LabelSelector {
-    /// The selector that matches everything.
+    /// Returns the selector that matches everything.
     pub fn everything() -> Self {
         Self::default()
     }
 
-    /// The selector that matches nothing.
+    /// Returns the selector that matches nothing.
     pub fn nothing() -> Self {
         Self { requirements: Vec::new(), nothing: true }
     }
 
-    /// From requirements in any order.
+    /// Creates a selector from requirements in any order.
     pub fn new(mut requirements: Vec<Requirement>) -> Self {
         requirements.sort_by(|a, b| a.key.cmp(&b.key));
         Self { requirements, nothing: false }
     }
 
-    /// Reads the text of a `labelSelector` parameter.
+    /// Parses a `labelSelector` parameter.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         super::parse::parse(text).map(Self::new)
     }
 
-    /// From the labels that must all be there with these values (a `spec.selector` of Services and
-    /// ReplicationControllers). No labels select everything; upstream's controllers look for that case themselves.
+    /// Creates a selector that requires all these labels (the `spec.selector` of Services and ReplicationControllers).
+    /// An empty map selects everything; upstream's controllers handle that case themselves.
     pub fn from_labels(labels: &Map) -> Self {
         let requirement = |(key, value): &(Str, Value)| Requirement {
             key: key.clone(),
@@ -186,42 +186,42 @@ impl LabelSelector {
         Self { requirements: labels.iter().map(requirement).collect(), nothing: false }
     }
 
-    /// From a LabelSelector object: `null` selects nothing, `{}` everything.
+    /// Parses a LabelSelector object: `null` selects nothing, `{}` everything.
     pub fn from_value(value: &Value) -> Result<Self, SelectorError> {
         super::json::read(value)
     }
 
-    /// Whether everything matches.
+    /// Returns whether the selector matches everything.
     pub fn is_everything(&self) -> bool {
         self.requirements.is_empty() && !self.nothing
     }
 
-    /// Whether nothing can match.
+    /// Returns whether the selector matches nothing.
     pub fn is_nothing(&self) -> bool {
         self.nothing
     }
 
-    /// The requirements, by key.
+    /// Returns the requirements, sorted by key.
     pub fn requirements(&self) -> &[Requirement] {
         &self.requirements
     }
 
-    /// Whether an object with these labels matches (`None`: it has none).
+    /// Returns whether these labels match; `None` means no labels.
     pub fn matches(&self, labels: Option<&Map>) -> bool {
         self.matches_with(|key| labels?.get(key)?.as_str())
     }
 
-    /// Whether an object matches, given a look-up of its labels.
+    /// Returns whether an object matches, given a label lookup.
     pub fn matches_with<'a>(&self, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         !self.nothing && self.requirements.iter().all(|r| r.holds(label(&r.key)))
     }
 
-    /// Whether an object's `metadata.labels` match.
+    /// Returns whether an object's `metadata.labels` match.
     pub fn matches_object(&self, object: &Value) -> bool {
         self.matches(object.at(&["metadata", "labels"]).and_then(Value::as_object))
     }
 
-    /// The only value that the label `key` may have, if there is one.
+    /// Returns the single value that the label `key` must have, if any.
     pub fn requires_exact_match(&self, key: &str) -> Option<&str> {
         let requirement = self.requirements.iter().find(|r| r.key == key)?;
         match (requirement.operator, requirement.values.as_slice()) {
@@ -265,7 +265,8 @@ impl fmt::Display for Requirement {
 }
 
 impl fmt::Display for LabelSelector {
-    /// The normal form, which parses to the same selector. Nothing and everything both read as no text.
+    /// Writes the normal form, which parses to the same selector. The match-nothing and match-everything selectors are
+    /// both empty strings.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, requirement) in self.requirements.iter().enumerate() {
             if i > 0 {

@@ -1,6 +1,6 @@
 //! Parses `labelSelector`, a comma-separated list of requirements.
 //!
-//! `in` and `notin` are words of the grammar only where an operator is due, so that labels and values may be called so.
+//! `in` and `notin` are keywords only in operator position, so they remain valid as labels and values.
 
 use super::{
     SelectorError,
@@ -31,7 +31,7 @@ impl<'a> Token<'a> {
         }
     }
 
-    /// As read where a key or a value is due.
+    /// Reinterprets the token in key or value position.
     fn as_word(self) -> Token<'a> {
         match self {
             Token::Operator(Operator::In | Operator::NotIn, text) => Token::Word(text),
@@ -74,7 +74,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Requirement>, SelectorError> {
 }
 
 impl<'a> Parser<'a> {
-    /// The next token where a key or a value is due; consumes nothing.
+    /// Returns the next token in key or value position without consuming it.
     fn peek(&mut self) -> Token<'a> {
         let pos = self.pos;
         let token = self.next();
@@ -82,12 +82,12 @@ impl<'a> Parser<'a> {
         token
     }
 
-    /// The next token where a key or a value is due.
+    /// Reads the next token in key or value position.
     fn next(&mut self) -> Token<'a> {
         self.lex().as_word()
     }
 
-    /// The next token where an operator is due. A NUL ends the text, or the token before it, as upstream's lexer has it.
+    /// Reads the next token in operator position. As in upstream's lexer, a NUL ends the input or the preceding token.
     fn lex(&mut self) -> Token<'a> {
         let bytes = self.text.as_bytes();
         while self.pos < bytes.len() && is_space(bytes[self.pos]) {
@@ -172,7 +172,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `(a,b)`. Where a value is missing it is the empty one.
+    /// Parses `(a,b)`. A missing value is the empty string.
     fn set(&mut self) -> Result<Vec<Str>, SelectorError> {
         let token = self.next();
         if token != Token::Open {

@@ -38,7 +38,7 @@ impl Status {
         Self::new(409, reason::CONFLICT, message).with_details(Details::of(resource, name))
     }
 
-    /// 409, for an update that was made from an older version of the object.
+    /// 409, for an update based on a stale version of the object.
     pub fn stale(resource: &GroupResource, name: &str) -> Self {
         let why = "the object has been modified; please apply your changes to the latest version and try again";
         Self::conflict(resource, name, why)
@@ -49,7 +49,7 @@ impl Status {
         Self::new(409, reason::CONFLICT, message).with_details(Details { causes, ..Details::default() })
     }
 
-    /// 422 `Deployment.apps "a" is invalid: spec.x: Required value`; several errors stand in brackets.
+    /// 422 `Deployment.apps "a" is invalid: spec.x: Required value`; multiple errors are listed in brackets.
     pub fn invalid(kind: &GroupKind, name: &str, errors: Vec<FieldError>) -> Self {
         let errors = shown(&errors);
         let message = match aggregate(errors) {
@@ -65,7 +65,7 @@ impl Status {
         })
     }
 
-    /// 403 `pods "a" is forbidden: why`; without a name, or without a resource, the text is shorter.
+    /// 403 `pods "a" is forbidden: why`; the message is shorter without a name or resource.
     pub fn forbidden(resource: &GroupResource, name: &str, why: impl fmt::Display) -> Self {
         let message = match (resource.is_empty(), name.is_empty()) {
             (true, _) => format!("forbidden: {why}"),
@@ -96,7 +96,7 @@ impl Status {
         Self::new(429, reason::TOO_MANY_REQUESTS, message).with_details(Details::retry(retry_after_seconds))
     }
 
-    /// 429 `Too many requests: text`, without a time to wait.
+    /// 429 `Too many requests: text`, without a retry delay.
     pub fn too_many_requests_error(text: impl fmt::Display) -> Self {
         Self::new(429, reason::TOO_MANY_REQUESTS, format!("Too many requests: {text}"))
     }
@@ -131,7 +131,7 @@ impl Status {
         Self::new(410, reason::EXPIRED, message)
     }
 
-    /// 410 `too old resource version: 1 (7)`: the version asked for and the oldest that can be answered.
+    /// 410 `too old resource version: 1 (7)`, with the requested and the oldest available version.
     pub fn too_old_resource_version(asked: u64, oldest: u64) -> Self {
         Self::expired(format!("too old resource version: {asked} ({oldest})"))
     }
@@ -167,7 +167,7 @@ impl Status {
             .with_cause(Cause::new("", why))
     }
 
-    /// 500 with a bare message and no reason: upstream's answer to an error of no particular kind.
+    /// 500 with a bare message and no reason: upstream's response to an unclassified error.
     pub fn unknown_error(message: impl fmt::Display) -> Self {
         Self::new(500, "", message.to_string())
     }
@@ -197,18 +197,18 @@ impl Status {
         Self::new(503, reason::SERVICE_UNAVAILABLE, message)
     }
 
-    /// 404 for a path that nobody serves.
+    /// 404 for an unknown path.
     pub fn path_not_found() -> Self {
         Self::generic(404, "", &GroupResource::default(), "", "", 0)
     }
 
-    /// 405 for a verb that a path does not know.
+    /// 405 for a verb that a path does not support.
     pub fn method_not_allowed() -> Self {
         Self::generic(405, "", &GroupResource::default(), "", "", 0)
     }
 
-    /// What a bare HTTP code means, when nothing better is known (upstream's NewGenericServerResponse).
-    /// `server_message` is shown where upstream shows it: 403, 406, 415 and unknown codes from 500.
+    /// Builds a fallback status from a bare HTTP code (upstream's NewGenericServerResponse). As in upstream,
+    /// `server_message` appears for 403, 406, 415 and unknown codes of 500 and above.
     pub fn generic(
         code: u16,
         verb: &str,

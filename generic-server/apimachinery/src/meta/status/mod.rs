@@ -1,6 +1,6 @@
 //! `Status`: the error type of all handlers, serialized as metav1.Status.
 //!
-//! The constructors (in `errors`) carry upstream's texts; their names are those of its api/errors package.
+//! The constructors (in `errors`) use upstream's messages and are named after those in its api/errors package.
 
 mod errors;
 
@@ -36,15 +36,16 @@ pub mod reason {
 /// A failure reported to the client, or a success for operations such as delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The HTTP status code. 0, which is not sent, is a success: see [`Status::http_code`].
+    /// The HTTP status code. 0 means success and is not serialized; see [`Status::http_code`].
     pub code: u16,
-    /// One of [`reason`], or a text that another server chose; empty when unknown.
+    /// One of [`reason`], or a string from another server; empty if unknown.
     pub reason: Str,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// For programs. `Some` of an empty [`Details`] is an empty object on the wire, as upstream sends for some errors.
+    /// The machine-readable details. `Some` of an empty [`Details`] serializes as an empty object, as upstream sends
+    /// for some errors.
     pub details: Option<Box<Details>>,
-    /// `metadata.continue`: where a list that expired can go on without consistency; empty otherwise.
+    /// `metadata.continue`: the token that resumes an expired list without consistency; empty otherwise.
     pub continue_token: Str,
 }
 
@@ -59,9 +60,9 @@ pub struct Details {
     pub kind: Str,
     /// Its uid.
     pub uid: Str,
-    /// What led to the failure.
+    /// The causes of the failure.
     pub causes: Vec<Cause>,
-    /// When to try again; 0 says nothing.
+    /// The retry delay in seconds; 0 if unspecified.
     pub retry_after_seconds: i32,
 }
 
@@ -70,14 +71,14 @@ pub struct Details {
 pub struct Cause {
     /// The machine-readable type, `FieldValueInvalid` and the like.
     pub reason: Str,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
     /// The field at fault.
     pub field: String,
 }
 
 impl Cause {
-    /// A cause that names no field.
+    /// Creates a cause without a field.
     pub fn new(reason: impl Into<Str>, message: impl Into<String>) -> Self {
         Self { reason: reason.into(), message: message.into(), field: String::new() }
     }
@@ -100,7 +101,7 @@ impl Details {
 }
 
 impl Status {
-    /// A failure without details.
+    /// Creates a failure without details.
     pub fn new(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -111,7 +112,7 @@ impl Status {
         }
     }
 
-    /// A success without a code: what a deletion answers, with the object's details.
+    /// Creates a success without a code, as a deletion returns with the object's details.
     pub fn success(details: Option<Details>) -> Self {
         Self {
             code: 0,
@@ -122,55 +123,55 @@ impl Status {
         }
     }
 
-    /// The code of the HTTP response.
+    /// Returns the HTTP response code.
     pub fn http_code(&self) -> u16 {
         if self.code == 0 { 200 } else { self.code }
     }
 
-    /// With these details instead.
+    /// Replaces the details.
     pub fn with_details(mut self, details: Details) -> Self {
         self.details = Some(Box::new(details));
         self
     }
 
-    /// With one more cause.
+    /// Appends a cause.
     pub fn with_cause(mut self, cause: Cause) -> Self {
         self.details.get_or_insert_default().causes.push(cause);
         self
     }
 
-    /// With a time to wait before the next try.
+    /// Sets the retry delay.
     pub fn with_retry_after(mut self, seconds: i32) -> Self {
         self.details.get_or_insert_default().retry_after_seconds = seconds;
         self
     }
 
-    /// Whether the reason is `reason`.
+    /// Returns whether the reason is `reason`.
     pub fn is(&self, reason: &str) -> bool {
         self.reason == reason
     }
 
-    /// Whether an object was not found.
+    /// Returns whether an object was not found.
     pub fn is_not_found(&self) -> bool {
         self.is(reason::NOT_FOUND)
     }
 
-    /// Whether an object was there already.
+    /// Returns whether an object already existed.
     pub fn is_already_exists(&self) -> bool {
         self.is(reason::ALREADY_EXISTS)
     }
 
-    /// Whether another write came first.
+    /// Returns whether the write conflicted with another.
     pub fn is_conflict(&self) -> bool {
         self.is(reason::CONFLICT)
     }
 
-    /// The seconds to wait before the next try, if the error says so.
+    /// Returns the retry delay in seconds, if specified.
     pub fn retry_after(&self) -> Option<i32> {
         self.details.as_ref().map(|d| d.retry_after_seconds).filter(|s| *s > 0)
     }
 
-    /// The object on the wire.
+    /// Returns the wire representation.
     pub fn to_value(&self) -> Value {
         let mut value = object! {
             "kind" => "Status",
@@ -193,7 +194,7 @@ impl Status {
         value
     }
 
-    /// From the object on the wire; `None` if it is not a Status. A missing code is read as 500 for a failure.
+    /// Parses the wire representation; `None` if it is not a Status. A failure's code defaults to 500.
     pub fn from_value(value: &Value) -> Option<Self> {
         if value.str_at(&["kind"]) != Some("Status") {
             return None;

@@ -1,7 +1,6 @@
 //! Validates the metadata common to all kinds, and request options.
 //!
-//! Errors come in upstream's order with upstream's paths and texts. Maps are walked by key, where upstream's order is
-//! random.
+//! Errors match upstream's order, paths and messages. Maps are traversed in key order, where upstream's is random.
 
 mod conditions;
 mod options;
@@ -29,7 +28,7 @@ pub const FINALIZER_FOREGROUND: &str = "foregroundDeletion";
 /// The error message for an update that changes an immutable field.
 pub const IMMUTABLE: &str = "field is immutable";
 
-const MAX_ANNOTATIONS: usize = 256 * 1024; // bytes, keys and values together
+const MAX_ANNOTATIONS: usize = 256 * 1024; // total bytes of keys and values
 const MAX_SUBRESOURCE: usize = 256;
 
 /// Validates the metadata of a new object, after name generation.
@@ -80,7 +79,7 @@ fn validate_namespace(meta: Meta<'_>, namespaced: bool, path: &Path<'_>, errors:
     }
 }
 
-/// Labels, annotations, owners: what creations and updates check alike.
+/// Validates labels, annotations and owner references, for both creates and updates.
 fn validate_maps_and_owners(meta: Meta<'_>, path: &Path<'_>, errors: &mut Vec<FieldError>) {
     if let Some(labels) = meta.labels() {
         errors.extend(validate_labels(labels, &path.field("labels")));
@@ -148,7 +147,7 @@ pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldErro
     let mut size = 0;
     for (key, value) in annotations {
         size += key.len() + value.as_str().map_or(0, str::len);
-        // copied only if there is an upper case
+        // Copy the key only if it may contain uppercase letters.
         let messages = match key.bytes().any(|c| c.is_ascii_uppercase()) || !key.is_ascii() {
             true => names::qualified_name(&key.to_lowercase()),
             false => names::qualified_name(key),

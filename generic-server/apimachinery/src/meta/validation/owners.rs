@@ -54,7 +54,7 @@ fn validate_owner_reference(owner: OwnerReference<'_>, path: &Path<'_>, errors: 
     }
 }
 
-/// An owner with its members in the order of upstream's type.
+/// Serializes an owner reference in the member order of upstream's type.
 fn owner_json(owner: OwnerReference<'_>) -> String {
     let member = |key: &str, required: bool| match owner.0.get(key) {
         Some(value) if !value.is_null() => Some(format!("\"{key}\":{}", encode_text(value))),

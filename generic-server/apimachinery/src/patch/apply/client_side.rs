@@ -5,11 +5,11 @@ use crate::{Value, json, schema::Schema};
 
 const ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The most that all annotations of an object may hold.
+/// The maximum total size of an object's annotations, in bytes.
 const MAX_ANNOTATIONS: usize = 256 * 1024;
 
-/// The fields that client-side apply set and that still have its values: kubectl may take them over. None if there is no
-/// annotation, or one that does not fit.
+/// Returns the fields that still have the values client-side apply set, which kubectl may take over. None if the
+/// annotation is missing or unusable.
 pub(super) fn owned(live: &Value, schema: &Schema, version: &str) -> Option<FieldSet> {
     let text = live.str_at(&["metadata", "annotations", ANNOTATION]).filter(|t| !t.is_empty())?;
     let last = json::decode(text.as_bytes()).ok()?;
@@ -23,7 +23,7 @@ pub(super) fn owned(live: &Value, schema: &Schema, version: &str) -> Option<Fiel
     Some(set.difference(&found.modified).difference(&found.added).difference(&found.removed))
 }
 
-/// Keeps the annotation, if there is one, at what is applied now, so that client-side apply can take over again.
+/// Updates the annotation, if present, to the applied configuration, so that client-side apply can take over again.
 pub(super) fn synced(mut object: Value, config: &Value) -> Value {
     let path = ["metadata", "annotations", ANNOTATION];
     if object.str_at(&path).is_none_or(str::is_empty) {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// Three sets that have no field in common.
+/// Three disjoint field sets.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Comparison {
     /// In the old object only.
@@ -23,18 +23,18 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Nothing differs.
+    /// Returns whether there are no differences.
     pub(super) fn is_same(&self) -> bool {
         self.removed.is_empty() && self.modified.is_empty() && self.added.is_empty()
     }
 
-    /// Each of the three sets changed alike.
+    /// Applies a function to each of the three sets.
     pub(super) fn map(&self, change: impl Fn(&FieldSet) -> FieldSet) -> Comparison {
         Comparison { removed: change(&self.removed), modified: change(&self.modified), added: change(&self.added) }
     }
 }
 
-/// Compares two objects. The error is upstream's text for a list whose items cannot be told apart.
+/// Compares two objects. Fails with upstream's message if a list's items cannot be keyed.
 pub(super) fn compare(old: &Value, new: &Value, ty: Type<'_>) -> Result<Comparison, String> {
     let mut walk = Walk { error: None };
     let found = walk.value(Some(old), Some(new), ty);
@@ -48,7 +48,7 @@ pub(super) fn compare(old: &Value, new: &Value, ty: Type<'_>) -> Result<Comparis
     }
 }
 
-/// One of the three sets below a place: whether the place itself is in it, and the nodes below.
+/// One of the three sets at a path: whether it contains the path itself, and the child nodes.
 #[derive(Default)]
 struct Part {
     member: bool,
@@ -81,7 +81,7 @@ impl Found {
         self.added.push(key, inner.added);
     }
 
-    /// What two readings of one place found.
+    /// Merges the results of two interpretations of the same path.
     fn merge(&mut self, other: Found) {
         for (mine, theirs) in
             [(&mut self.removed, other.removed), (&mut self.modified, other.modified), (&mut self.added, other.added)]
@@ -98,7 +98,7 @@ impl Found {
     }
 }
 
-/// A path element whose text is made only when something differs below it.
+/// A path element that is serialized only if something under it differs.
 enum Key<'k> {
     Field(&'k str),
     Item(Str),
@@ -113,7 +113,7 @@ impl Key<'_> {
     }
 }
 
-/// Equal without a look inside.
+/// Returns whether two values share storage and are therefore equal.
 fn shared(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Object(a), Value::Object(b)) => a.shares(b),
@@ -122,7 +122,7 @@ fn shared(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// Equality of values: numbers by what they stand for.
+/// Returns whether two values are equal, comparing numbers numerically.
 pub(super) fn equal(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => a == b,
@@ -142,7 +142,7 @@ struct Walk {
 }
 
 impl Walk {
-    /// Compares at a place; at least one side has a value.
+    /// Compares the values at one path; at least one must be present.
     fn value(&mut self, old: Option<&Value>, new: Option<&Value>, ty: Type<'_>) -> Found {
         if let (Some(a), Some(b)) = (old, new)
             && shared(a, b)
@@ -155,7 +155,7 @@ impl Walk {
         let leaf = match (old, new) {
             (_, None) => self.atom(old, new, after, &mut found),
             (Some(_), Some(_)) if !before.same_kind(&after) => {
-                // The value changed its kind: it is read both ways.
+                // The value changed kind, so compare it as both kinds.
                 let mut other = Found::default();
                 self.atom(old, new, before, &mut other);
                 let leaf = self.atom(old, new, after, &mut found);
@@ -171,7 +171,7 @@ impl Walk {
         found
     }
 
-    /// Whether the place was a leaf.
+    /// Compares the values as the given atom. Returns whether it is a leaf.
     fn atom(&mut self, old: Option<&Value>, new: Option<&Value>, atom: Atom<'_>, found: &mut Found) -> bool {
         match atom {
             Atom::Scalar(scalar) => {
@@ -233,7 +233,7 @@ impl Walk {
             if old.iter().zip(new).all(|(a, b)| equal(a, b)) {
                 return;
             }
-            // The usual update leaves a list's items where they are.
+            // Most updates do not reorder list items.
             if new.len() <= FEW && old.iter().zip(new).all(|(a, b)| same_item(list, a, b)) && all_distinct(list, new) {
                 return self.paired(old, new, list, found);
             }
@@ -257,7 +257,7 @@ impl Walk {
         }
     }
 
-    /// Compares lists whose items stand in the same places.
+    /// Compares lists whose items are at matching indices.
     fn paired(&mut self, old: &[Value], new: &[Value], list: &ListAtom<'_>, found: &mut Found) {
         for (i, (a, b)) in old.iter().zip(new).enumerate() {
             let inner = self.value(Some(a), Some(b), list.items);
@@ -271,7 +271,7 @@ impl Walk {
         }
     }
 
-    /// Compares the items of one key. Several of them are one value.
+    /// Compares the items with one key. Duplicates are treated as a single value.
     fn group(&mut self, before: &[&Value], after: &[&Value], list: &ListAtom<'_>) -> Found {
         let mut found = Found::default();
         match (before, after) {
@@ -311,10 +311,10 @@ impl Walk {
     }
 }
 
-/// Lists up to this length are compared item with item before their keys are written out.
+/// The maximum length of lists that are compared pairwise before serializing their keys.
 const FEW: usize = 16;
 
-/// Whether two items have the same key, as far as can be told without defaults.
+/// Returns whether two items have the same key, without considering defaults.
 fn same_item(list: &ListAtom<'_>, a: &Value, b: &Value) -> bool {
     match list.list_type {
         ListType::Atomic => false,

@@ -15,11 +15,11 @@ pub(super) enum Element {
     Key(Vec<(Str, Scalar)>),
     /// The item of a set.
     Value(Scalar),
-    /// The item at a place.
+    /// The item at an index.
     Index(i64),
 }
 
-/// A scalar that identifies an item. Numbers sort before strings, those before booleans, null comes last.
+/// A scalar that identifies an item. The sort order is numbers, strings, booleans, null.
 #[derive(Clone, Debug)]
 pub(super) struct Scalar(Value);
 
@@ -71,7 +71,7 @@ impl PartialEq for Scalar {
 impl Eq for Scalar {}
 
 impl Element {
-    /// Reads a key of `fieldsV1`. `None` for kinds of elements that this version does not know: they are dropped.
+    /// Parses a `fieldsV1` key. Returns `None` for unknown element kinds, which are dropped.
     pub(super) fn parse(text: &str) -> Result<Option<Self>, FieldSetError> {
         let (kind, rest) = match text.as_bytes() {
             [kind, b':', ..] => (*kind, &text[2..]),
@@ -91,7 +91,7 @@ impl Element {
         })
     }
 
-    /// The key of `fieldsV1`, in the one form that equal elements share.
+    /// Returns the canonical `fieldsV1` key.
     pub(super) fn serialized(&self) -> Str {
         match self {
             Element::Field(name) => field_key(name),
@@ -117,7 +117,7 @@ pub(super) fn value_key(value: &Value) -> Str {
     text(out)
 }
 
-/// `k:{"name":"x"}`; the members come sorted by name.
+/// `k:{"name":"x"}`; the members must be sorted by name.
 pub(super) fn key_of<'v>(members: impl Iterator<Item = (&'v str, &'v Value)>) -> Str {
     let mut out = b"k:{".to_vec();
     for (i, (name, value)) in members.enumerate() {
@@ -163,7 +163,7 @@ impl fmt::Display for Scalar {
     }
 }
 
-/// A serialized element as clients read it.
+/// Formats a serialized element for clients.
 pub(super) fn display(key: &str) -> String {
     match Element::parse(key) {
         Ok(Some(element)) => element.to_string(),

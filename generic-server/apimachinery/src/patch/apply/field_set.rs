@@ -1,8 +1,7 @@
 //! Field sets in their `managedFields` form: an object keyed by path elements. `{}` is a field in the set; `{".":{},…}`
 //! is one that also has descendants in the set; without `.`, only the descendants are in the set.
 //!
-//! All operations keep that form and share what they do not change, so a manager that an update does not touch costs
-//! nothing.
+//! All operations preserve that form and share unchanged subtrees, so managers unaffected by an update cost nothing.
 
 use super::element::Element;
 use crate::{Map, Str, Value, json::JsonError};
@@ -12,22 +11,22 @@ const SELF: &str = ".";
 /// An error parsing `fieldsV1`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldSetError {
-    /// It is no object.
+    /// A value that is not an object.
     #[error("fieldsV1 is not an object")]
     NotAnObject,
-    /// A key has no kind.
+    /// A key without a kind prefix.
     #[error("key must be 2 characters long:")]
     TooShort,
-    /// A key's kind is not parted from what it names.
+    /// A key without a colon after its kind.
     #[error("missing colon: {0}")]
     NoColon(String),
-    /// The value in a key is no JSON.
+    /// A key containing invalid JSON.
     #[error("{0}")]
     Json(JsonError),
-    /// A key that names an item by some of its members has no object.
+    /// An associative list key that is not an object.
     #[error("expected an object: {0}")]
     NoObject(String),
-    /// A key that names an item by its place has no number.
+    /// An index key that is not a number.
     #[error("not an index: {0}")]
     NoIndex(String),
 }
@@ -37,12 +36,12 @@ pub enum FieldSetError {
 pub struct FieldSet(pub(super) Map);
 
 impl FieldSet {
-    /// The empty set.
+    /// Creates an empty set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// From paths of member names: `&[&["metadata"], &["spec", "replicas"]]`.
+    /// Creates a set from paths of member names: `&[&["metadata"], &["spec", "replicas"]]`.
     pub fn of_fields(paths: &[&[&str]]) -> Self {
         let mut set = FieldSet::new();
         for path in paths {
@@ -57,7 +56,7 @@ impl FieldSet {
         set
     }
 
-    /// Takes `fieldsV1` as it is: for what this server has written or checked itself.
+    /// Wraps `fieldsV1` unchecked, for data this server has written or validated.
     pub(super) fn trusted(fields: &Value) -> Self {
         FieldSet(fields.as_object().cloned().unwrap_or_default())
     }
@@ -70,7 +69,7 @@ impl FieldSet {
         match fields {
             Value::Null => Ok(FieldSet::new()),
             Value::Object(members) => {
-                // The object as a whole is no field.
+                // The root object is not a field.
                 let as_is = members.get(SELF).is_none() && is_canonical(members);
                 Ok(FieldSet(if as_is { members.clone() } else { canonical(members)? }))
             }
@@ -78,17 +77,17 @@ impl FieldSet {
         }
     }
 
-    /// `fieldsV1`.
+    /// Returns the set as `fieldsV1`.
     pub fn to_value(&self) -> Value {
         Value::Object(self.0.clone())
     }
 
-    /// Whether nothing is in the set.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether the field at the end of serialized elements is in the set.
+    /// Returns whether the set contains a path of serialized elements.
     pub fn has(&self, path: &[Str]) -> bool {
         let mut at = &self.0;
         for (i, key) in path.iter().enumerate() {
@@ -101,13 +100,13 @@ impl FieldSet {
         false
     }
 
-    /// Fields of either set.
+    /// Returns the fields in either set.
     pub fn union(&self, other: &FieldSet) -> FieldSet {
         self.changed(union(&self.0, &other.0))
     }
 
-    /// Fields of any of the sets. They are joined by halves: one after the other, many small sets would cost as much as
-    /// the large one that they become, each.
+    /// Returns the union of all sets. They are merged pairwise, since merging in sequence would cost the size of the
+    /// result for each small set.
     pub(super) fn union_of(mut sets: Vec<FieldSet>) -> FieldSet {
         while sets.len() > 1 {
             let mut pairs = sets.into_iter();
@@ -123,17 +122,17 @@ impl FieldSet {
         sets.pop().unwrap_or_default()
     }
 
-    /// Fields of both sets.
+    /// Returns the fields in both sets.
     pub fn intersection(&self, other: &FieldSet) -> FieldSet {
         self.changed(intersection(&self.0, &other.0))
     }
 
-    /// Fields of this set that are not in the other; fields below those of the other stay.
+    /// Returns the fields not in the other set, keeping descendants of its fields.
     pub fn difference(&self, other: &FieldSet) -> FieldSet {
         self.changed(difference(&self.0, &other.0))
     }
 
-    /// Fields of this set that are neither in the other nor below one of its fields.
+    /// Returns the fields that are neither in the other set nor descendants of its fields.
     pub fn recursive_difference(&self, other: &FieldSet) -> FieldSet {
         self.changed(recursive_difference(&self.0, &other.0))
     }
@@ -142,33 +141,33 @@ impl FieldSet {
         to.map_or_else(|| self.clone(), FieldSet)
     }
 
-    /// The paths of all fields, as serialized elements, in upstream's order: at each level first the fields, then what
-    /// is below them.
+    /// Returns all field paths as serialized elements, in upstream's order: at each level the fields first, then their
+    /// descendants.
     pub(super) fn paths(&self) -> Vec<Vec<Str>> {
         let mut out = Vec::new();
         collect_paths(&self.0, &mut Vec::new(), &mut out);
         out
     }
 
-    /// Keeps the fields that stand on, at or below one of these paths of member names and `*` (any element).
+    /// Keeps the fields along, at or below one of these paths of member names and `*` (any element).
     pub(super) fn include(&self, patterns: &[Vec<Str>]) -> FieldSet {
         let patterns: Vec<&[Str]> = patterns.iter().map(Vec::as_slice).collect();
         FieldSet(include(&self.0, &patterns))
     }
 }
 
-/// `{}`, shared by all: most nodes are leaves.
+/// Returns a shared `{}`, since most nodes are leaves.
 pub(super) fn leaf() -> Value {
     static LEAF: std::sync::LazyLock<Map> = std::sync::LazyLock::new(Map::new);
     Value::Object(LEAF.clone())
 }
 
-/// Whether a node's field itself is in the set.
+/// Returns whether a node's own field is in the set.
 pub(super) fn is_member(node: &Map) -> bool {
     node.is_empty() || node.contains_key(SELF)
 }
 
-/// Whether there are fields below a node.
+/// Returns whether a node has children.
 pub(super) fn has_children(node: &Map) -> bool {
     match node.len() {
         0 => false,
@@ -177,12 +176,12 @@ pub(super) fn has_children(node: &Map) -> bool {
     }
 }
 
-/// The nodes below a node.
+/// Returns a node's children.
 pub(super) fn children(node: &Map) -> impl Iterator<Item = (&Str, &Map)> {
     node.iter().filter_map(|(k, v)| if k == SELF { None } else { Some((k, v.as_object()?)) })
 }
 
-/// A node from its parts; none if it would hold nothing. `below` may be in any order.
+/// Builds a node, unless it would be empty. `below` may be in any order.
 pub(super) fn node(member: bool, mut below: Vec<(Str, Value)>) -> Option<Value> {
     match (member, below.is_empty()) {
         (false, true) => None,
@@ -199,7 +198,7 @@ fn with_member(below: Map, member: bool) -> Option<Value> {
     node(member, below.into_entries())
 }
 
-/// Node `a` with what is now below it (`None`: what was) and whether it is itself in the set.
+/// Rebuilds node `a` with the given membership and children (`None` keeps the existing ones).
 fn rebuilt(a: &Map, below: Option<Map>, member: bool) -> Option<Value> {
     match below {
         None if member == is_member(a) => Some(Value::Object(a.clone())),
@@ -212,13 +211,13 @@ fn rebuilt(a: &Map, below: Option<Map>, member: bool) -> Option<Value> {
     }
 }
 
-/// A combination of the two sides' nodes at one key; none drops it.
+/// A function that combines both sides' nodes at one key; returning none drops it.
 type Combine<'f> = &'f dyn Fn(Option<&Map>, Option<&Map>) -> Option<Value>;
 
-/// How many times as many nodes as the other set one may have before it is searched and not walked.
+/// The size ratio above which the larger set is searched instead of traversed.
 const FAR_LARGER: usize = 16;
 
-/// [`zip`] of what there is in `a`: a small set costs no more than itself, however large the other one is.
+/// Runs [`zip`] for the keys of `a`, so that a small set stays cheap however large the other is.
 fn zip_into(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
     if b.len() / FAR_LARGER <= a.len() {
         return zip(a, b, combine);
@@ -227,12 +226,12 @@ fn zip_into(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
     zip(a, &Map::from_sorted(found.collect()), combine)
 }
 
-/// Walks two sets together, past the marks of the nodes themselves. `None` if all stays as it is in `a`.
+/// Traverses two sets in lockstep, skipping membership markers. Returns `None` if `a` is unchanged.
 fn zip(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
     let mut out: Vec<(Str, Value)> = Vec::new();
     let mut changed = false;
     let (mut left, mut right) = (a.iter().peekable(), b.iter().peekable());
-    let mut seen = 0; // nodes of `a` that stay, and are copied once something changes
+    let mut seen = 0; // unchanged nodes of `a`, copied on the first change
     while let Some((key, va, vb)) = next_pair(&mut left, &mut right) {
         if key == SELF {
             seen += usize::from(va.is_some());
@@ -259,7 +258,7 @@ fn zip(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
 
 type Entries<'m> = std::iter::Peekable<std::slice::Iter<'m, (Str, Value)>>;
 
-/// The next key of two sorted lists, and its value in each.
+/// Returns the next key of two sorted lists, and its value in each.
 pub(super) fn next_pair<'m>(
     a: &mut Entries<'m>,
     b: &mut Entries<'m>,
@@ -363,7 +362,7 @@ fn collect_paths(set: &Map, prefix: &mut Vec<Str>, out: &mut Vec<Vec<Str>>) {
     }
 }
 
-/// Whether all elements are in the form that [`Element::serialized`] gives, and no node holds nothing.
+/// Returns whether all elements are in [`Element::serialized`] form and no node is redundant.
 fn is_canonical(set: &Map) -> bool {
     set.iter().all(|(key, value)| {
         let Value::Object(node) = value else { return false };
@@ -376,7 +375,7 @@ fn is_canonical(set: &Map) -> bool {
     })
 }
 
-/// Rewrites a set in its one form.
+/// Rewrites a set in canonical form.
 fn canonical(set: &Map) -> Result<Map, FieldSetError> {
     let mut nodes: Vec<(Str, Value)> = Vec::with_capacity(set.len());
     for (key, value) in set {
@@ -391,7 +390,7 @@ fn canonical(set: &Map) -> Result<Map, FieldSetError> {
             nodes.push((element.serialized(), value));
         }
     }
-    // Elements that were written differently may be the same.
+    // Different spellings may denote the same element.
     nodes.sort_by(|a, b| a.0.cmp(&b.0));
     let mut out: Vec<(Str, Value)> = Vec::with_capacity(nodes.len());
     let mut nodes = nodes.into_iter().peekable();

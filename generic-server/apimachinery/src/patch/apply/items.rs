@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{Str, Value, schema::ListType};
 
-/// The serialized path element of an item. Errors are upstream's texts.
+/// Returns an item's serialized path element, or upstream's error message.
 pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Result<Str, String> {
     match list.list_type {
         ListType::Atomic => Ok(format!("i:{index}").into()),
@@ -22,7 +22,7 @@ pub(super) fn item_key(list: &ListAtom<'_>, index: usize, item: &Value) -> Resul
                     return Err("associative list with keys may not have non-map elements".into());
                 };
                 let mut key: Vec<(&str, Value)> = Vec::with_capacity(names.len());
-                // Members that are missing and have no default are not part of the key, unless nothing is left of it.
+                // Missing members without a default are omitted from the key, unless that leaves it empty.
                 for name in names {
                     let value = members.get(name).cloned().or_else(|| key_default(&map, name));
                     key.extend(value.map(|value| (name.as_str(), value)));

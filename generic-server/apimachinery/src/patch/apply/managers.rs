@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use super::field_set::{FieldSet, FieldSetError};
 use crate::{Map, Str, Value};
 
-/// The name of the entry that stands for the oldest updates once there are too many.
+/// The name of the entry that absorbs the oldest updates once there are too many.
 const OLD_UPDATES: &str = "ancient-changes";
 
-/// So many entries of updates are kept apart.
+/// The maximum number of separate update entries.
 const MAX_UPDATE_MANAGERS: usize = 10;
 
 /// How a manager came to own fields.
@@ -30,24 +30,24 @@ impl Operation {
 /// An error decoding `managedFields`. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManagedFieldsError {
-    /// An entry's operation is neither that of appliers nor that of others.
+    /// An operation that is neither Apply nor Update.
     #[error("operation must be `Apply` or `Update`")]
     Operation,
-    /// An entry does not say of which version its fields are.
+    /// An entry without an API version.
     #[error("apiVersion must not be empty")]
     NoVersion,
-    /// The entry at this place does not say in which form its fields are.
+    /// The index of an entry without a fields type.
     #[error("missing fieldsType in managed fields entry {0}")]
     NoFieldsType(usize),
-    /// The entry at this place has its fields in a form that nobody knows.
+    /// An entry with an unknown fields type.
     #[error("invalid fieldsType {found:?} in managed fields entry {index}")]
     UnknownFieldsType {
-        /// Its place.
+        /// The entry's index.
         index: usize,
-        /// What it says.
+        /// The declared type.
         found: Str,
     },
-    /// The fields of an entry.
+    /// An invalid field set.
     #[error("error decoding versioned set: error decoding set: {0}")]
     Fields(#[from] FieldSetError),
 }
@@ -64,7 +64,7 @@ pub(super) struct Entry {
     pub(super) set: FieldSet,
 }
 
-/// What tells managers apart. Appliers are known without their version.
+/// The identity of a manager. For appliers it excludes the version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Identity {
     manager: Str,
@@ -74,7 +74,7 @@ pub(super) struct Identity {
 }
 
 impl Entry {
-    /// Whose entry it is.
+    /// Returns the identity of the entry's manager.
     pub(super) fn identity(&self) -> Identity {
         Identity {
             manager: self.manager.clone(),
@@ -84,7 +84,7 @@ impl Entry {
         }
     }
 
-    /// Whether two entries are of one manager.
+    /// Returns whether two entries belong to the same manager.
     pub(super) fn same_manager(&self, other: &Entry) -> bool {
         self.manager == other.manager
             && self.operation == other.operation
@@ -92,7 +92,7 @@ impl Entry {
             && (self.operation == Operation::Apply || self.version == other.version)
     }
 
-    /// What upstream knows the manager by; its order is that of conflicts.
+    /// Returns upstream's manager identifier, by which conflicts are sorted.
     pub(super) fn identifier(&self) -> String {
         let mut members = vec![("manager", &*self.manager), ("operation", self.operation.text())];
         if self.operation == Operation::Update {
@@ -112,7 +112,7 @@ impl Entry {
         String::from_utf8(out).expect("JSON is UTF-8")
     }
 
-    /// The manager as conflicts name it: `"x" with subresource "status" using apps/v1`.
+    /// Formats the manager for conflict messages: `"x" with subresource "status" using apps/v1`.
     pub(super) fn shown(&self) -> String {
         let quote = crate::meta::go_text::quote;
         let mut text = quote(&self.manager);
@@ -181,12 +181,12 @@ fn seconds(time: &str) -> Option<i64> {
 pub(super) struct Managers(pub(super) Vec<Entry>);
 
 impl Managers {
-    /// Reads `managedFields` that a client sent. Of entries of one manager the last wins.
+    /// Decodes client-supplied `managedFields`. The last entry for a manager wins.
     pub(super) fn decode(fields: Option<&Value>) -> Result<Self, ManagedFieldsError> {
         Self::read(fields, false)
     }
 
-    /// Reads the `managedFields` of a stored object: their sets have been through [`Managers::decode`].
+    /// Decodes a stored object's `managedFields`, whose sets have already passed [`Managers::decode`].
     pub(super) fn stored(fields: Option<&Value>) -> Result<Self, ManagedFieldsError> {
         Self::read(fields, true)
     }
@@ -206,7 +206,7 @@ impl Managers {
         Ok(Managers(managers))
     }
 
-    /// `managedFields`: appliers first, then by time and name. `None` if there are none.
+    /// Encodes `managedFields`, appliers first, then by time and name; `None` if empty.
     pub(super) fn encode(mut self) -> Option<Value> {
         if self.0.is_empty() {
             return None;
@@ -221,7 +221,7 @@ impl Managers {
         Some(self.0.iter().map(Entry::to_value).collect())
     }
 
-    /// Merges the oldest updates of each version until few enough are left.
+    /// Merges the oldest updates of each version to get within the limit.
     pub(super) fn cap(&mut self) {
         let mut updates: Vec<Entry> = Vec::new();
         if self.0.iter().filter(|e| e.operation == Operation::Update).count() <= MAX_UPDATE_MANAGERS {
@@ -233,7 +233,7 @@ impl Managers {
         }
         updates.sort_by_cached_key(|e| (e.seconds(), e.identifier()));
         let mut left = updates.len();
-        // What is kept, each with the sets that go into it; and by its version the first that is.
+        // Track the kept entries with the sets merged into them, and the first kept entry of each version.
         let mut kept: Vec<(Entry, Vec<FieldSet>)> = Vec::with_capacity(left);
         let mut buckets: HashMap<Str, usize> = HashMap::new();
         for entry in updates {
@@ -263,14 +263,14 @@ impl Managers {
     }
 }
 
-/// The object without its `managedFields`.
+/// Returns the object without its `managedFields`.
 pub(super) fn without_managers(object: &Value) -> Value {
     let mut bare = object.clone();
     take_managers(&mut bare);
     bare
 }
 
-/// Takes them out of an object.
+/// Removes and returns an object's managed fields.
 pub(super) fn take_managers(object: &mut Value) -> Option<Value> {
     object.remove_at(&["metadata", "managedFields"])
 }

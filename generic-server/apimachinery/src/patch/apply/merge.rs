@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// Merges `config` into `live`. The error is upstream's text.
+/// Merges `config` into `live`. Errors use upstream's messages.
 pub(super) fn merge(live: &Value, config: &Value, ty: Type<'_>) -> Result<Value, String> {
     Ok(merge_value(Some(live), Some(config), ty)?.unwrap_or_default())
 }
@@ -77,7 +77,7 @@ fn merge_members(live: &Map, config: &Map, map: &MapAtom<'_>) -> Result<Value, S
 
 struct Indexed<'v> {
     keys: Vec<Str>,
-    /// The item of each key; `None` if it is there more than once.
+    /// The item for each key; `None` if the key is duplicated.
     by_key: HashMap<Str, Option<&'v Value>>,
 }
 
@@ -99,15 +99,15 @@ fn index<'v>(items: &'v [Value], list: &ListAtom<'_>, duplicates: bool) -> Resul
     Ok(indexed)
 }
 
-/// Merges lists whose items are told apart. The configuration's items come in its order; the live object's others stay
-/// before the item that they stood before, as far as the two orders agree.
+/// Merges associative lists. The configuration's items keep its order; other live items stay before the item they
+/// preceded, as far as the two orders agree.
 fn merge_items(live: &[Value], config: &[Value], list: &ListAtom<'_>) -> Result<Vec<Value>, String> {
     let wanted = index(config, list, false)?;
     let before = index(live, list, true)?;
     let mut shared = wanted.keys.iter().filter(|k| before.by_key.contains_key(*k)).peekable();
     let mut merged: HashSet<&Str> = HashSet::new();
     let mut out = Vec::with_capacity(live.len().max(config.len()));
-    // An item that the live list holds more than once is not merged: the configuration's takes its place.
+    // An item duplicated in the live list is replaced by the configuration's rather than merged.
     let combine = |key: &Str| {
         let theirs = wanted.by_key[key];
         match before.by_key.get(key) {
@@ -127,7 +127,7 @@ fn merge_items(live: &[Value], config: &[Value], list: &ListAtom<'_>) -> Result<
                 continue;
             }
             if wanted.by_key.contains_key(key) && shared.peek().is_some_and(|next| *next != key) {
-                l += 1; // shared, but not the one whose turn it is
+                l += 1; // shared, but not next in order
                 continue;
             }
         }

@@ -1,8 +1,8 @@
 //! Server-side apply and field ownership tracking (KEP-555).
 //!
-//! [`apply`] merges an applied configuration; [`track_update`] follows every other write. Both keep
-//! `metadata.managedFields`. The types decide what a field is: atomic parts are owned as one, lists of objects item by
-//! item, maps key by key. Appliers may not change what others own, unless they force it.
+//! [`apply`] merges an applied configuration; [`track_update`] tracks every other write. Both maintain
+//! `metadata.managedFields`. The types determine ownership: atomic values are owned whole, lists of objects per item,
+//! and maps per key. Appliers cannot change fields owned by others without forcing.
 
 mod client_side;
 mod compare;
@@ -37,12 +37,13 @@ pub const MAX_MANAGER: usize = 128;
 
 /// Schemas and conversions for the other versions of a kind.
 pub trait Versions {
-    /// The schema of a version (`apps/v1`); none if it is not served any more: its entries are dropped.
+    /// Returns the schema of a version (`apps/v1`), or none if it is no longer served, in which case its entries are
+    /// dropped.
     fn schema(&self, version: &str) -> Option<&Schema>;
-    /// The object, which is in the version `from`, in the version `to`; there is a schema for both.
+    /// Converts an object from version `from` to version `to`, both of which have a schema.
     ///
     /// # Errors
-    /// It cannot be converted.
+    /// The object cannot be converted.
     fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError>;
 }
 
@@ -70,9 +71,9 @@ pub enum ResetFields {
     /// Every field can be set.
     #[default]
     None,
-    /// These and all below them are left alone.
+    /// These fields and their descendants cannot be set.
     Exclude(FieldSet),
-    /// Only what stands at or below one of these paths can be set: member names, and `*` for any element.
+    /// Only fields at or below these paths can be set. Paths consist of member names, and `*` for any element.
     Include(Vec<Vec<Str>>),
 }
 
@@ -102,7 +103,7 @@ pub struct Write<'a> {
     pub kind: &'a GroupVersionKind,
     /// The time, RFC 3339 in whole seconds.
     pub now: &'a str,
-    /// What the endpoint does not let clients set.
+    /// The fields that clients cannot set through this endpoint.
     pub reset: &'a ResetFields,
     /// The kind's other versions.
     pub versions: &'a dyn Versions,
@@ -117,18 +118,18 @@ pub enum ApplyError {
     /// 409 `Conflict`: other managers own these fields.
     #[error("{message}")]
     Conflict {
-        /// The Status' message.
+        /// The Status message.
         message: String,
-        /// The causes, of the reason `FieldManagerConflict`: message and field.
+        /// The `FieldManagerConflict` causes, as message and field.
         causes: Vec<(String, String)>,
     },
-    /// 500 without a reason, as upstream answers for configurations that do not fit the type.
+    /// 500 without a reason: upstream's response to a configuration that does not match the type.
     #[error("{0}")]
     Internal(String),
 }
 
 impl ApplyError {
-    /// The HTTP status code.
+    /// Returns the HTTP status code.
     pub fn code(&self) -> u16 {
         match self {
             ApplyError::BadRequest(_) => 400,
@@ -181,7 +182,7 @@ pub fn apply(
         ApplyError::Internal(format!("failed to create typed patch object ({}): {e}", label(config, &found)))
     })?;
     if is_custom(schema) {
-        // It may be older than its schema.
+        // The live object may predate its schema.
         validate::validate(&bare, Type::root(schema), true).map_err(|e| {
             ApplyError::Internal(format!("failed to create typed live object ({}): {e}", label(&bare, write.kind)))
         })?;
@@ -200,7 +201,7 @@ pub fn apply(
     Ok(object)
 }
 
-/// One request to apply.
+/// One apply request.
 struct Apply<'a> {
     bare: &'a Value,
     zero: &'a Value,
@@ -211,7 +212,7 @@ struct Apply<'a> {
 }
 
 impl Apply<'_> {
-    /// Applies; for kubectl also takes over what client-side apply left behind.
+    /// Runs the apply. For kubectl, also takes over the fields set by client-side apply.
     fn run_as_kubectl(&self, force: bool) -> Result<(Value, Managers), ApplyError> {
         let kubectl = self.write.manager == "kubectl";
         let (object, managers) = match self.run(force) {
@@ -242,7 +243,7 @@ impl Apply<'_> {
             Updater { schema: self.schema, version: &version, versions: self.write.versions, reset: self.write.reset };
         let mut managers = self.managers.clone();
         if managers.0.is_empty() {
-            // Nobody kept track so far: what is there belongs to whoever came before.
+            // Ownership was not tracked so far, so attribute existing fields to a prior manager.
             let entry = Entry { manager: "before-first-apply".into(), ..self.entry(&version, Operation::Update) };
             record_update(&updater, self.zero, self.bare, &mut managers, entry, self.write.now)?;
         }
@@ -272,8 +273,8 @@ impl Apply<'_> {
 /// Updates the managers of `new` after a non-apply write: the writer takes ownership of the changed fields. `old` is
 /// the previous object in the same version, or `None` on create.
 ///
-/// `managedFields` that come with `new` count (a client may give up fields, or reset all with `[{}]` or `[]`), except
-/// through a subresource. Objects without managers stay without until they are applied to.
+/// `managedFields` in `new` are honored, except through a subresource: a client may give up fields, or reset all with
+/// `[{}]` or `[]`. Objects without managers remain untracked until their first apply.
 pub fn track_update(old: Option<&Value>, new: &mut Value, schema: &Schema, write: &Write<'_>) {
     let wanted = take_managers(new);
     let live = old.and_then(|o| o.at(&["metadata", "managedFields"]));
@@ -331,7 +332,7 @@ fn track(
         || (validate::validate(new, updater.ty(), true).is_ok()
             && validate::validate(&bare, updater.ty(), true).is_ok());
     if !fits {
-        // What does not fit its type cannot be followed: the managers stay as they were.
+        // An object that does not match its type cannot be tracked, so keep the managers unchanged.
         return keep(new);
     }
     match record_update(&updater, &bare, new, &mut managers, entry, write.now) {
@@ -339,12 +340,12 @@ fn track(
             managers.cap();
             set_managers(new, managers);
         }
-        // What does not fit another version that somebody manages it through: no managers are better than wrong ones.
+        // The object does not fit another manager's version. Dropping the managers is better than keeping wrong ones.
         Err(_) => drop(take_managers(new)),
     }
 }
 
-/// Adds to an updater's entry what it changed. Its time changes only then.
+/// Adds the changed fields to an updater's entry. Its timestamp changes only if there are any.
 fn record_update(
     updater: &Updater<'_>,
     old: &Value,
@@ -372,7 +373,7 @@ fn is_custom(schema: &Schema) -> bool {
     schema.as_object().is_none_or(|o| o.definition.is_none())
 }
 
-/// Whether a write asks to forget all managers. Custom resources lose an empty list when they are read.
+/// Returns whether a write requests a reset of all managers. Custom resources drop an empty list during decoding.
 fn is_reset(managed_fields: Option<&Value>, custom: bool) -> bool {
     let blank = |entry: &Value| entry.as_object().is_some_and(|m| m.values().all(Value::is_null));
     match managed_fields {
@@ -385,7 +386,7 @@ fn is_reset(managed_fields: Option<&Value>, custom: bool) -> bool {
     }
 }
 
-/// The fields that the server sets and nobody owns.
+/// Returns the server-set fields, which have no owner.
 fn stripped() -> &'static FieldSet {
     static SET: std::sync::LazyLock<FieldSet> = std::sync::LazyLock::new(|| {
         FieldSet::of_fields(&[
@@ -429,7 +430,7 @@ pub fn is_valid(managed_fields: Option<&Value>) -> bool {
     Managers::decode(managed_fields).is_ok()
 }
 
-/// An object in texts about it: `namespace/name; group/version, Kind=kind`.
+/// Formats an object for messages: `namespace/name; group/version, Kind=kind`.
 fn label(object: &Value, kind: &GroupVersionKind) -> String {
     let text = |key| object.str_at(&["metadata", key]).unwrap_or_default();
     format!("{}/{}; {kind}", text("namespace"), text("name"))

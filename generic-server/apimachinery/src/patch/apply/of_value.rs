@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// The fields of a configuration or an object: its leaves, the items of its lists, the keys of its maps, and named
-/// members that are null or `{}`.
+/// Returns the field set of a configuration or object: its leaves, list items, map keys, and declared members that are
+/// null or `{}`.
 pub(super) fn field_set(value: &Value, ty: Type<'_>) -> FieldSet {
     match fields(value, ty).1 {
         below if below.is_empty() => FieldSet::new(),
@@ -19,7 +19,7 @@ pub(super) fn field_set(value: &Value, ty: Type<'_>) -> FieldSet {
     }
 }
 
-/// Whether the value itself is a field (a leaf), and the nodes below it.
+/// Returns whether the value is itself a leaf field, and its child nodes.
 fn fields(value: &Value, ty: Type<'_>) -> (bool, Vec<(Str, Value)>) {
     match ty.atom(Some(value)) {
         Atom::Scalar(_) => (true, Vec::new()),
@@ -54,7 +54,7 @@ fn of_items(items: &[Value], list: &ListAtom<'_>) -> Vec<(Str, Value)> {
     for (item, key) in items.iter().zip(&keys) {
         let Some(key) = key else { continue };
         if times[key] > 1 {
-            // An item that is there twice is owned as one, without what is in it.
+            // A duplicated item is owned as a whole, without its children.
             out.push((key.clone(), leaf()));
             continue;
         }

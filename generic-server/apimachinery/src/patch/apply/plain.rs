@@ -14,16 +14,16 @@ use crate::{
 /// The reason a configuration could not be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlainError {
-    /// It does not fit the type.
+    /// A configuration that does not match the type.
     #[error("failed to convert patch object to typed object: {0}")]
     Config(String),
-    /// It has parts that could only be replaced as a whole: their paths.
+    /// The paths of atomic values, which could only be replaced whole.
     #[error("invalid ApplyConfiguration: may not mutate atomic arrays, maps or structs: {}", .0.join(", "))]
     Atomic(Vec<String>),
-    /// What it is applied to does not fit the type.
+    /// A live object that does not match the type.
     #[error("failed to convert original object to typed object: {0}")]
     Live(String),
-    /// They do not go together.
+    /// A merge failure.
     #[error("failed to merge patch: {0}")]
     Merge(String),
 }
@@ -31,8 +31,8 @@ pub enum PlainError {
 /// Merges a configuration into an object, keeping unmentioned fields. Nothing is defaulted, pruned or tracked.
 ///
 /// # Errors
-/// In upstream's words. Lists, maps and structs that are replaced as a whole are refused: what the configuration does not
-/// mention of them would be lost.
+/// Messages match upstream. Atomic lists, maps and structs are rejected, because any parts that the
+/// configuration omits would be lost.
 pub fn apply_plain(live: &Value, config: &Value, schema: &Schema) -> Result<Value, PlainError> {
     let root = Type::root(schema);
     validate(config, root, false).map_err(PlainError::Config)?;
@@ -45,7 +45,7 @@ pub fn apply_plain(live: &Value, config: &Value, schema: &Schema) -> Result<Valu
     merge(live, config, root).map_err(PlainError::Merge)
 }
 
-/// The paths of atomic lists and maps in a configuration that fits its type.
+/// Collects the paths of atomic lists and maps in a well-typed configuration.
 fn find_atomic(value: &Value, ty: Type<'_>, path: &mut String, found: &mut Vec<String>) {
     let len = path.len();
     match (ty.atom(Some(value)), value) {

@@ -16,7 +16,7 @@ pub(super) fn reconcile(set: &FieldSet, ty: Type<'_>) -> FieldSet {
     }
 }
 
-/// The nodes below a node, changed; `None` if they stay.
+/// Returns a node's reconciled children; `None` if unchanged.
 fn reconcile_children(set: &Map, ty: Type<'_>) -> Option<Vec<(Str, Value)>> {
     let mut changed: Vec<(Str, Value)> = Vec::new();
     for (key, below) in children(set) {
@@ -49,7 +49,7 @@ fn reconcile_node(set: &Map, ty: Type<'_>) -> Option<Value> {
     }
 }
 
-/// The type of what a path element leads to.
+/// Returns the type of the child at a path element.
 fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
     match key.strip_prefix("f:") {
         Some(name) => match ty.atom(None) {
@@ -63,7 +63,8 @@ fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
     }
 }
 
-/// The set, and every named member that has fields of the set below it. Such members go when all below them goes.
+/// Extends the set with every declared member that has descendants in it, so that such a member is removed with its
+/// last descendant.
 pub(super) fn with_named_members(set: &FieldSet, ty: Type<'_>) -> FieldSet {
     FieldSet(Map::from_entries(named(&set.0, ty)))
 }
@@ -86,12 +87,12 @@ fn named(set: &Map, ty: Type<'_>) -> Vec<(Str, Value)> {
     out
 }
 
-/// The serialized path of member names.
+/// Serializes a path of member names.
 pub(super) fn field_path(names: &[&str]) -> Vec<Str> {
     names.iter().map(|n| field_key(n)).collect()
 }
 
-/// The elements of a path, as clients read them: `.spec.containers[name="a"].image`.
+/// Formats a path for clients: `.spec.containers[name="a"].image`.
 pub(super) fn shown(path: &[Str]) -> String {
     path.iter()
         .map(|key| match Element::parse(key) {

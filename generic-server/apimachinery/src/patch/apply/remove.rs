@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{Map, Value, schema::ListType};
 
-/// The object without the fields of a set. Objects and lists that lose what is in them stay, empty.
+/// Returns the object without the set's fields. Objects and lists that become empty are kept.
 pub(super) fn remove(value: &Value, fields: &FieldSet, ty: Type<'_>) -> Value {
     if fields.is_empty() { value.clone() } else { remove_value(value, &fields.0, ty) }
 }
@@ -19,7 +19,7 @@ fn remove_value(value: &Value, fields: &Map, ty: Type<'_>) -> Value {
             remove_items(items, fields, &list)
         }
         (Atom::Map(map), Value::Object(members)) if !map.atomic => remove_members(members, fields, &map),
-        // Fields below one value: it goes as one.
+        // Removing fields inside an atomic value clears all of it.
         (Atom::List(_), Value::Array(_)) => Value::Array(Default::default()),
         (Atom::Map(_), Value::Object(_)) => Value::object(),
         _ => value.clone(),

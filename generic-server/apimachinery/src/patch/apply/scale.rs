@@ -14,7 +14,7 @@ const SCALE_VERSION: &str = "autoscaling/v1";
 
 /// The path of the replicas field in each version of a kind.
 pub struct Scale<'a> {
-    /// Version and path of member names: `("apps/v1", &["spec", "replicas"])`. A version without a scale has no path.
+    /// The replicas path of each version: `("apps/v1", &["spec", "replicas"])`. A version without a scale has no path.
     pub paths: &'a [(&'a str, Option<&'a [&'a str]>)],
 }
 
@@ -24,10 +24,10 @@ impl Scale<'_> {
         Some(path.map(field_path))
     }
 
-    /// The scale's `managedFields`, from those of the object.
+    /// Derives the scale's `managedFields` from the parent object's.
     ///
     /// # Errors
-    /// Those cannot be read.
+    /// The parent's managed fields cannot be decoded.
     pub fn of_parent(&self, parent: Option<&Value>) -> Result<Option<Value>, ManagedFieldsError> {
         let entries = Managers::decode(parent)?.0.into_iter().filter_map(|entry| {
             let path = self.path(&entry.version)??;
@@ -36,10 +36,10 @@ impl Scale<'_> {
         Ok(Managers(entries.collect()).encode())
     }
 
-    /// The object's `managedFields`, after the scale was written in the object's `version`.
+    /// Returns the parent's `managedFields` after a scale write in the parent's `version`.
     ///
     /// # Errors
-    /// Those of one of the two cannot be read.
+    /// The managed fields of the parent or the scale cannot be decoded.
     pub fn to_parent(
         &self,
         parent: Option<&Value>,
@@ -57,7 +57,7 @@ impl Scale<'_> {
             let Some(path) = self.path(&entry.version) else { continue };
             let owned = path.filter(|p| entry.set.has(p));
             if let Some(path) = owned {
-                // Who updates is known with the version, which is another one here: such an entry is always made anew.
+                // An updater's identity includes the version, which differs here, so its entry is always recreated.
                 match places.get(&entry.identity()).and_then(|i| scaled[*i].take()) {
                     Some(_) => {}
                     None => entry.set = entry.set.difference(&of_path(&path)),
@@ -70,7 +70,7 @@ impl Scale<'_> {
         let here = self.path(version).flatten().unwrap_or_default();
         for entry in scaled.into_iter().flatten() {
             if entry.set.has(&field_path(&["spec", "replicas"])) {
-                // An entry that is new here has no time, as upstream has it.
+                // A new entry has no timestamp, as in upstream.
                 let time = times.get(&entry.identity()).cloned().flatten();
                 out.0.push(Entry { set: of_path(&here), version: version.into(), time, ..entry });
             }

@@ -1,4 +1,4 @@
-//! What happens to an object and its managers as configurations are applied and updates are made.
+//! Tests how applies and updates change an object and its managers.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
 const THEN: &str = "2026-01-01T00:00:00Z";
 const NOW: &str = "2026-01-02T00:00:00Z";
 
-/// One object through its life.
+/// One object across a sequence of writes.
 struct Story {
     schema: Schema,
     kind: GroupVersionKind,
@@ -31,7 +31,7 @@ impl Story {
         Self::of("", "v1", "ConfigMap")
     }
 
-    /// A custom resource with a granular map, an atomic one, a set, a list by key and a part of unknown shape.
+    /// Creates a custom resource with a granular map, an atomic map, a set, a keyed list and a schemaless part.
     fn custom() -> Self {
         let text = || Schema::of(Shape::String(StringFormat::Plain));
         let field =
@@ -90,7 +90,7 @@ impl Story {
         self
     }
 
-    /// Replaces the object's content, keeping its managers as a client does that does not know them.
+    /// Replaces the object's content and keeps its managers, like a client that is unaware of them.
     fn update(&mut self, manager: &str, rest: &str) -> &mut Self {
         let mut new = self.config(rest);
         track_update(self.object.as_ref(), &mut new, &self.schema, &self.write(manager, "", THEN));
@@ -98,7 +98,7 @@ impl Story {
         self
     }
 
-    /// `Apply anna: {…}` for every manager.
+    /// Asserts every manager's fields, in the form `Apply anna: {…}`.
     #[track_caller]
     fn owned(&mut self, want: &[(&str, &str)]) -> &mut Self {
         let entries = self.object.as_ref().and_then(|o| o.at(&["metadata", "managedFields"]));
@@ -221,7 +221,7 @@ fn times_change_with_what_is_owned_only() {
     let mut same = story.object.clone().expect("made");
     track_update(story.object.as_ref(), &mut same, &story.schema, &story.write("maker", "", NOW));
     assert_eq!(Some(&same), story.object.as_ref());
-    // An applier that changes nothing has no time yet.
+    // An applier that changes nothing has no timestamp yet.
     story
         .update("maker", r#"{"metadata":{"name":"c"}}"#)
         .update("maker", r#"{"metadata":{"name":"c"},"data":{"x":"1"}}"#);
@@ -403,7 +403,7 @@ fn a_scale_shows_and_takes_the_replicas() {
         r#"[{{"manager":"anna","operation":"Apply","apiVersion":"apps/v1","time":"{NOW}","fieldsType":"FieldsV1","fieldsV1":{{"f:spec":{{"f:paused":{{}}}}}}}},{{"manager":"hpa","operation":"Update","apiVersion":"apps/v1","subresource":"scale","fieldsType":"FieldsV1","fieldsV1":{{"f:spec":{{"f:replicas":{{}}}}}}}}]"#
     );
     assert_eq!(text(&back), text(&json(&want)));
-    // Who has set other parts of the scale, and the replicas no more, owns nothing of the object.
+    // A manager that owns other scale fields, but no longer the replicas, owns nothing in the parent.
     let other = json(
         r#"[{"manager":"hpa","operation":"Update","apiVersion":"autoscaling/v1","subresource":"scale","fieldsType":"FieldsV1","fieldsV1":{"f:status":{"f:replicas":{}}}}]"#,
     );

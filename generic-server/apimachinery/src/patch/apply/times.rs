@@ -6,11 +6,11 @@ use crate::Value;
 /// The result of comparing an object with its old state, and whether the fast or slow path decided it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Compared {
-    /// They differ, as their `managedFields` tell; or not in times, which is all that matters here.
+    /// The `managedFields` show a real change, or have no timestamp change to undo.
     UnequalFast,
-    /// They differ in something else.
+    /// The objects differ outside their managed fields.
     UnequalSlow,
-    /// They differ in times of `managedFields` alone.
+    /// Only the `managedFields` timestamps differ.
     EqualSlow,
 }
 
@@ -33,7 +33,7 @@ pub fn keep_times(old: &Value, new: &mut Value) -> Compared {
     Compared::EqualSlow
 }
 
-/// Whether two entries of `managedFields` differ in their times at most.
+/// Returns whether two `managedFields` entries are equal apart from their timestamps.
 fn is_same_but_time(a: &Value, b: &Value) -> bool {
     let others = |entry: &Value| entry.as_object().map_or(0, |o| o.len() - usize::from(o.get("time").is_some()));
     let mut members = a.as_object().into_iter().flat_map(|members| members.iter());

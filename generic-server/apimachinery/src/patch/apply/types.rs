@@ -5,27 +5,27 @@ use crate::{
     schema::{Field, FieldsInOrder, ListType, Object, Schema, Shape, StringFormat, builtin},
 };
 
-/// The type of a place.
+/// The type at a path.
 #[derive(Clone, Copy)]
 pub(super) struct Type<'s> {
     kind: Kind<'s>,
-    /// Unknown members below are kept, and typed by their values.
+    /// Whether unknown members below are preserved, with types deduced from their values.
     preserve: bool,
 }
 
 #[derive(Clone, Copy)]
 enum Kind<'s> {
     Schema(&'s Schema),
-    /// A whole object of a custom resource: the schema, and the members that all objects have.
+    /// A whole custom resource: its schema plus the members common to all objects.
     Whole(&'s Schema),
     Text,
-    /// Anything, as one value.
+    /// Any value, treated as atomic.
     Untyped,
-    /// Typed by the values: maps are granular, lists one value.
+    /// A type deduced from the value: maps are granular, lists atomic.
     Deduced,
 }
 
-/// What a value is to be handled as.
+/// The kind a value is handled as.
 #[derive(Clone, Copy)]
 pub(super) enum Atom<'s> {
     Scalar(Scalar),
@@ -33,7 +33,7 @@ pub(super) enum Atom<'s> {
     Map(MapAtom<'s>),
 }
 
-/// The scalars that are told apart.
+/// The scalar types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scalar {
     String,
@@ -45,7 +45,7 @@ pub(super) enum Scalar {
 #[derive(Clone, Copy)]
 pub(super) struct ListAtom<'s> {
     pub(super) items: Type<'s>,
-    /// How the items are told apart; atomic lists are one value.
+    /// How items are identified; an atomic list is a single value.
     pub(super) list_type: &'s ListType,
 }
 
@@ -54,14 +54,14 @@ pub(super) struct MapAtom<'s> {
     object: Option<&'s Object>,
     whole: bool,
     preserve: bool,
-    /// The type of members that are not named; none if there may be none.
+    /// The type of undeclared members; none if they are not allowed.
     others: Option<Type<'s>>,
-    /// The map is one value.
+    /// Whether the map is a single value.
     pub(super) atomic: bool,
 }
 
 impl<'s> Type<'s> {
-    /// The type of an object: a built-in's definition, or the schema of a custom resource.
+    /// Returns an object's type, from a built-in definition or a custom resource schema.
     pub(super) fn root(schema: &'s Schema) -> Self {
         let builtin = schema.as_object().is_some_and(|o| o.definition.is_some());
         let kind = if builtin { Kind::Schema(schema) } else { Kind::Whole(schema) };
@@ -77,7 +77,7 @@ impl<'s> Type<'s> {
         Type { kind, preserve: false }
     }
 
-    /// Whether [`Type::atom`] goes by the value.
+    /// Returns whether [`Type::atom`] depends on the value.
     pub(super) fn is_open(self) -> bool {
         match self.kind {
             Kind::Text => false,
@@ -88,7 +88,8 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// How to handle `value` here. Types that allow several kinds go by the value; null and no value count as a map then.
+    /// Returns how to handle `value`. If the type allows several kinds the value decides, with null or absent counting
+    /// as a map.
     pub(super) fn atom(self, value: Option<&Value>) -> Atom<'s> {
         let (schema, whole) = match self.kind {
             Kind::Text => return Atom::Scalar(Scalar::String),
@@ -133,7 +134,7 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// The type of a map's values. A map of anything is typed by its values.
+    /// Returns the type of a map's values, which is deduced if they are untyped.
     fn element(self, values: &'s Schema) -> Type<'s> {
         match values.shape {
             Shape::Any => Type::plain(Kind::Deduced),
@@ -142,8 +143,8 @@ impl<'s> Type<'s> {
     }
 }
 
-/// Whether a definition without members is published as an object whose members are told apart: `FieldsV1`. Go holds a
-/// `RawExtension` as one value.
+/// Returns whether a definition without members is published as a granular object, as `FieldsV1` is. A `RawExtension`
+/// is atomic in Go.
 fn is_open_object(schema: &Schema) -> bool {
     matches!(schema.shape, Shape::Ref(id) if !matches!(builtin::type_name(id), "JSON" | "RawExtension"))
 }
@@ -161,14 +162,14 @@ fn by_value<'s>(value: Option<&Value>, kind: Kind<'s>, atomic: bool) -> Atom<'s>
 }
 
 impl<'s> Atom<'s> {
-    /// Whether two atoms of one type are the same.
+    /// Returns whether two atoms of one type are of the same kind.
     pub(super) fn same_kind(&self, other: &Atom<'_>) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
 }
 
 impl<'s> MapAtom<'s> {
-    /// The type of a member, and whether the type names it. `None` if there is no such member.
+    /// Returns a member's type and whether it is declared; `None` if there is no such member.
     pub(super) fn member(&self, name: &str) -> Option<(Type<'s>, bool)> {
         self.member_of(name, |object| object.field(name))
     }
@@ -188,31 +189,31 @@ impl<'s> MapAtom<'s> {
         self.others.map(|t| (t, false))
     }
 
-    /// For the types of members in the order of their names.
+    /// Returns a cursor for looking up member types in name order.
     pub(super) fn in_order(&self) -> InOrder<'s> {
         InOrder { map: *self, fields: self.object.map(FieldsInOrder::of) }
     }
 
-    /// Whether the members are typed by their values alone.
+    /// Returns whether all member types are deduced from their values.
     pub(super) fn is_deduced(&self) -> bool {
         let deduced = matches!(self.others, Some(Type { kind: Kind::Deduced, .. }));
         deduced && !self.whole && self.object.is_none_or(|o| o.fields.is_empty())
     }
 
-    /// The facts of a named member.
+    /// Returns the definition of a declared member.
     pub(super) fn field(&self, name: &str) -> Option<&'s Field> {
         self.object.and_then(|o| o.field(name))
     }
 }
 
-/// The types of a map's members, asked for in the order of their names.
+/// A cursor for looking up a map's member types in name order.
 pub(super) struct InOrder<'s> {
     map: MapAtom<'s>,
     fields: Option<FieldsInOrder<'s>>,
 }
 
 impl<'s> InOrder<'s> {
-    /// [`MapAtom::member`] of a name that is greater than the one before.
+    /// Like [`MapAtom::member`], but names must be passed in ascending order.
     pub(super) fn member(&mut self, name: &str) -> Option<(Type<'s>, bool)> {
         let fields = &mut self.fields;
         self.map.member_of(name, |_| fields.as_mut().and_then(|fields| fields.find(name)))
@@ -224,7 +225,7 @@ fn object_meta<'s>() -> Option<Type<'s>> {
     Some(Type::plain(Kind::Schema(builtin::schema(id))))
 }
 
-/// The value that a missing key member stands for: its default, or for built-ins the zero value that Go writes.
+/// Returns the value of a missing key member: its default or, for built-ins, the zero value that Go writes.
 pub(super) fn key_default(item: &MapAtom<'_>, key: &Str) -> Option<Value> {
     let field = item.field(key)?;
     if let Some(default) = &field.schema.default {
@@ -246,7 +247,7 @@ fn zero_scalar(schema: &Schema) -> Option<Value> {
     })
 }
 
-/// What Go writes for a new, empty object of a built-in type. Custom resources start from nothing.
+/// Returns Go's serialization of a built-in type's zero value. Custom resources start empty.
 pub(super) fn zero(schema: &Schema) -> Value {
     let Some(object) = schema.as_object().filter(|o| o.definition.is_some()) else { return Value::object() };
     let members = object.fields.iter().filter(|f| f.keep).map(|f| {

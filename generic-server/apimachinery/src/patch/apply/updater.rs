@@ -24,7 +24,7 @@ pub(super) struct Conflict {
     pub(super) path: Vec<Str>,
 }
 
-/// Why managers could not be updated.
+/// An error updating the managers.
 #[derive(Debug)]
 pub(super) enum Failure {
     Conflicts(Vec<Conflict>),
@@ -44,7 +44,7 @@ struct Versioned {
     version: Str,
 }
 
-/// What a write does to others' fields in one version.
+/// The effect of a write on other managers' fields in one version.
 struct Changes {
     /// The fields that it sets.
     set: FieldSet,
@@ -67,14 +67,14 @@ pub(super) struct Updater<'a> {
 }
 
 impl<'a> Updater<'a> {
-    /// The type in the request's version.
+    /// Returns the type in the request's version.
     pub(super) fn ty(&self) -> Type<'a> {
         Type::root(self.schema)
     }
 
-    /// The type in a version; none if there is no such version any more.
+    /// Returns the type in a version; none if the version no longer exists.
     fn at(&self, version: &str) -> Option<Type<'a>> {
-        // Versions of another group (Events have two) are unknown here, as upstream has it.
+        // As in upstream, versions of another group are unknown here (Events have two groups).
         match version {
             _ if version == self.version => Some(self.ty()),
             _ if group(version) == group(self.version) => self.versions.schema(version).map(Type::root),
@@ -82,7 +82,7 @@ impl<'a> Updater<'a> {
         }
     }
 
-    /// An object in another version; none if there is no such version any more.
+    /// Converts an object to another version; none if the version no longer exists.
     fn convert(&self, object: &Versioned, version: &str) -> Result<Option<Versioned>, String> {
         if object.version == version {
             return Ok(Some(object.clone()));
@@ -92,11 +92,11 @@ impl<'a> Updater<'a> {
         Ok(Some(Versioned { value, version: version.into() }))
     }
 
-    /// What an object becomes in another version. What that version does not declare is an error.
+    /// Converts an object to another version, failing on fields that version does not declare.
     fn converted(&self, object: &Value, from: &str, to: &str, ty: Type<'_>) -> Result<Value, String> {
         let value = self.versions.convert(object, from, to).map_err(|why| why.to_string())?;
         if super::is_custom(self.schema) {
-            validate(&value, ty, true)?; // built-in conversions cannot make anything else
+            validate(&value, ty, true)?; // built-in conversions always yield valid objects
         }
         Ok(value)
     }
@@ -105,7 +105,7 @@ impl<'a> Updater<'a> {
         Versioned { value: value.clone(), version: self.version.into() }
     }
 
-    /// Brings all sets in line with today's types. Entries of versions that are gone go with them.
+    /// Reconciles all sets with the current types, dropping entries of removed versions.
     pub(super) fn reconcile(&self, managers: &mut Managers) {
         managers.0.retain_mut(|entry| match self.at(&entry.version) {
             Some(ty) => {
@@ -116,7 +116,7 @@ impl<'a> Updater<'a> {
         });
     }
 
-    /// Takes what changed from all managers but `workflow`. Without `force` that is a conflict.
+    /// Removes changed fields from all managers except `workflow`. Without `force`, that is a conflict.
     fn update(
         &self,
         old: &Value,
@@ -184,20 +184,20 @@ impl<'a> Updater<'a> {
         Ok(Some(found.map(|s| self.reset.filter(s))))
     }
 
-    /// Whether nothing differs between two objects, as far as fields are concerned.
+    /// Returns whether two objects have equal fields.
     pub(super) fn is_same(&self, old: &Value, new: &Value) -> bool {
         super::compare::equal(old, new)
     }
 
-    /// The managers after `new` has replaced `old`, and what the one who did it now owns by it.
+    /// Updates the managers after `new` replaces `old`, and returns the fields the writer gains.
     pub(super) fn replaced(&self, old: &Value, new: &Value, managers: &mut Managers) -> Result<FieldSet, Failure> {
         self.reconcile(managers);
         let found = self.update(old, new, managers, None, true)?;
         Ok(self.reset.filter(&found.modified.union(&found.added)))
     }
 
-    /// Merges a configuration into the live object, takes out what its applier no longer applies and nobody else does,
-    /// and updates the managers. Gives no object if it did not change.
+    /// Merges a configuration into the live object, prunes fields that no manager applies anymore, and updates the
+    /// managers. Returns no object if it is unchanged.
     pub(super) fn apply(
         &self,
         live: &Value,
@@ -237,7 +237,7 @@ impl<'a> Updater<'a> {
         }
     }
 
-    /// Puts back what others, or the new configuration, own.
+    /// Restores fields owned by other managers or the new configuration.
     fn add_back_owned(&self, merged: &Versioned, pruned: Versioned, managers: &Managers) -> Result<Versioned, String> {
         let mut owned: Vec<(Str, Vec<FieldSet>)> = Vec::new();
         let mut places: HashMap<&Str, usize> = HashMap::new();
@@ -248,7 +248,7 @@ impl<'a> Updater<'a> {
             }
             owned[place].1.push(entry.set.clone());
         }
-        // First in the version that was pruned: a conversion may need what was taken out.
+        // Start with the pruned version, since conversion may need the removed fields.
         owned.sort_by_key(|(v, _)| *v != pruned.version);
         let (mut merged, mut pruned) = (merged.clone(), pruned);
         for (version, sets) in owned {
@@ -266,7 +266,7 @@ impl<'a> Updater<'a> {
         Ok(pruned)
     }
 
-    /// Puts back all that the applier did not own before.
+    /// Restores all fields that the applier did not previously own.
     fn add_back_dangling(
         &self,
         merged: &Versioned,

@@ -10,14 +10,14 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// Messages with their paths; the path is written from the inside out.
+/// Messages with their paths, which are built from the leaf up.
 pub(super) struct Problems(Vec<(String, String)>);
 
-/// After this many problems the walk stops: one is enough to refuse.
+/// The number of errors after which validation stops; one is enough to reject.
 const ENOUGH: usize = 100;
 
-/// Checks a value, and gives upstream's text for what does not fit. Lists of an applied configuration may not hold an
-/// item twice; those of a stored object may.
+/// Validates a value against its type, with upstream's messages. Duplicate list items are allowed in stored objects but
+/// not in applied configurations.
 pub(super) fn validate(value: &Value, ty: Type<'_>, allow_duplicates: bool) -> Result<(), String> {
     let mut problems = Problems(Vec::new());
     Walk { allow_duplicates }.value(value, ty, &mut problems);
@@ -29,7 +29,7 @@ impl Problems {
         self.0.push((String::new(), message));
     }
 
-    /// Puts `key` before the paths of the problems from `start` on.
+    /// Prepends `key` to the paths of the errors from `start` on.
     fn prefix(&mut self, start: usize, key: &str) {
         if start < self.0.len() {
             let shown = display(key);
@@ -127,7 +127,7 @@ impl Walk {
     }
 }
 
-/// What is wrong with a scalar. Null fits everywhere.
+/// Validates a scalar. Null is always valid.
 pub(super) fn scalar_problem(scalar: Scalar, value: &Value) -> Option<String> {
     match (scalar, value) {
         (_, Value::Null)
@@ -143,7 +143,7 @@ pub(super) fn scalar_problem(scalar: Scalar, value: &Value) -> Option<String> {
     }
 }
 
-/// Go's `%v` of the pointer that holds a value.
+/// Formats a pointer to a value like Go's `%v`.
 fn pointer(value: &Value) -> String {
     format!("&{{{}}}", crate::patch::go_format(value))
 }
@@ -160,7 +160,7 @@ fn go_type(value: &Value) -> &'static str {
     }
 }
 
-/// Go's `%#v`.
+/// Formats a value like Go's `%#v`.
 fn go_syntax(value: &Value) -> String {
     match value {
         Value::String(s) => crate::meta::go_text::quote(s),

@@ -8,7 +8,7 @@ use crate::{
     schema::{IntFormat, Schema, Shape, StringFormat},
 };
 
-/// Converts what differs from `before`; what is shared with it is in form already. The error is upstream's text.
+/// Converts the parts that differ from `before`; shared parts already conform. Errors use upstream's messages.
 ///
 /// Strings that are parsed (times, quantities) are left to decoding.
 pub(in crate::patch) fn to_type(value: &mut Value, before: Option<&Value>, schema: &Schema) -> Result<(), String> {
@@ -50,7 +50,7 @@ pub(in crate::patch) fn to_type(value: &mut Value, before: Option<&Value>, schem
     }
 }
 
-/// What null stands for as a map's value: there is no absent there.
+/// Returns the value that null becomes in a map, whose values cannot be absent.
 fn zero(schema: &Schema) -> Value {
     match schema.resolve().shape {
         Shape::String(_) => Value::from(""),
@@ -70,7 +70,7 @@ fn to_scalar(value: &mut Value, shape: &Shape) -> Result<(), String> {
         (Shape::String(StringFormat::Byte), Value::Array(_)) => return Ok(()),
         (Shape::String(StringFormat::Byte), other) => return Err(format!("cannot restore slice from {}", kind(other))),
         (Shape::String(StringFormat::Plain), Value::String(_)) => return Ok(()),
-        // Go could, as the text of that one code point, but JSON has no such conversions.
+        // Go could convert this to a one-code-point string, but JSON has no such conversion.
         (Shape::String(StringFormat::Plain), Value::Int(_)) => return Err("cannot convert int64 to string".into()),
         (Shape::String(StringFormat::Plain), _) => return Err("unrecognized type: string".into()),
         (Shape::Integer(format), Value::Int(i)) => Value::Int(wrap(*i, *format)),
@@ -89,7 +89,7 @@ fn to_scalar(value: &mut Value, shape: &Shape) -> Result<(), String> {
     Ok(())
 }
 
-/// Go's conversion keeps the low bits.
+/// Truncates to the low bits, as Go's conversion does.
 fn wrap(i: i64, format: IntFormat) -> i64 {
     match format {
         IntFormat::Int64 => i,

@@ -13,7 +13,7 @@ use crate::{
     schema::Schema,
 };
 
-/// Merges a patch's list into one of the object: objects by their merge key, scalars as a set.
+/// Merges a patch's list into the object's: objects by merge key, scalars as a set.
 pub(super) fn merge(
     before: &[Value],
     patch: &[Value],
@@ -40,7 +40,7 @@ pub(super) fn merge(
     arrange(merged, &wanted, &was, None)
 }
 
-/// Removes scalars from a list. Lists of objects merge even so, as upstream has it.
+/// Removes scalars from a list. Lists of objects are merged instead, as in upstream.
 pub(super) fn delete(
     before: &[Value],
     doomed: &[Value],
@@ -63,7 +63,7 @@ pub(super) fn delete(
     Ok(left)
 }
 
-/// What a patch's list asks for once its directives are read.
+/// A patch's list with its directives parsed.
 struct Wishes<'p> {
     plain: Vec<&'p Value>,
     doomed: Places<'p>,
@@ -99,7 +99,7 @@ fn merge_objects(before: &[Value], patch: &[Value], items: &Schema, key: &str) -
     let mut kept = Vec::with_capacity(before.len() + wishes.plain.len());
     let mut places = Places::none();
     for item in before {
-        // An item without the key matches nothing here; the ordering below refuses it.
+        // An item without the key matches nothing here; the ordering below rejects it.
         match item.get(key).map(Key::of).transpose()? {
             Some(item_key) if wishes.doomed.has(&item_key) => {}
             item_key => {
@@ -148,7 +148,7 @@ pub(super) struct OrderedList<'a> {
 }
 
 impl OrderedList<'_> {
-    /// The list merged and in order; none if there is no list at all.
+    /// Returns the merged, ordered list; none if neither side has one.
     pub(super) fn merge(&self) -> Result<Option<Vec<Value>>, PatchError> {
         let key = merge_key(self.strategy);
         self.check_order(key)?;
@@ -172,7 +172,7 @@ impl OrderedList<'_> {
         arrange(merged, &wanted, &Places::of(before, key)?, key).map(Some)
     }
 
-    /// The patch's items must be among those of the directive, in its order.
+    /// Checks that the patch's items appear in the directive, in the same order.
     fn check_order(&self, key: Option<&str>) -> Result<(), PatchError> {
         let patch = self.patch.unwrap_or_default();
         if self.order.is_empty() || patch.is_empty() {
@@ -205,7 +205,7 @@ impl OrderedList<'_> {
     }
 }
 
-/// The places in a directive's list of objects: items without the key are passed over.
+/// Indexes a directive's list of objects, skipping items without the key.
 fn order_places<'v>(order: &'v [Value], key: &str) -> Result<Places<'v>, PatchError> {
     let mut places = Places::none();
     for (i, item) in order.iter().enumerate() {
@@ -217,7 +217,7 @@ fn order_places<'v>(order: &'v [Value], key: &str) -> Result<Places<'v>, PatchEr
     Ok(places)
 }
 
-/// Whether two lists hold objects. All items must be of one type, and not lists.
+/// Returns whether two lists hold objects. All items must have the same non-list type.
 fn of_objects(a: &[Value], b: &[Value]) -> Result<bool, PatchError> {
     let mut all = a.iter().chain(b);
     let first = all.next().ok_or_else(|| PatchError::Internal("no elements in any of the given slices".into()))?;

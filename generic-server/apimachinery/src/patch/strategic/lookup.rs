@@ -7,7 +7,7 @@ use crate::{
 
 pub(super) type Strategy<'s> = Option<&'s PatchStrategy>;
 
-/// The schema and strategy of the member `key` of an object.
+/// Returns the schema and strategy of the object member `key`.
 pub(super) fn field<'s>(schema: &'s Schema, key: &str) -> Result<(&'s Schema, Strategy<'s>), PatchError> {
     let schema = schema.resolve();
     match &schema.shape {
@@ -26,7 +26,7 @@ pub(super) fn field<'s>(schema: &'s Schema, key: &str) -> Result<(&'s Schema, St
     }
 }
 
-/// The schema of the items, and the strategy, of the member `key`, a list.
+/// Returns the item schema and strategy of the list member `key`.
 pub(super) fn list_field<'s>(schema: &'s Schema, key: &str) -> Result<(&'s Schema, Strategy<'s>), PatchError> {
     let (member, strategy) = field(schema, key)?;
     match &member.resolve().shape {
@@ -46,7 +46,7 @@ pub(super) fn merge_key(strategy: Strategy<'_>) -> Option<&str> {
     strategy?.merge_key.as_deref()
 }
 
-/// Go's name for what a type is.
+/// Returns the Go kind name of a type.
 pub(super) fn kind(schema: &Schema) -> &'static str {
     match &schema.shape {
         Shape::Object(_) | Shape::Any | Shape::IntOrString | Shape::Quantity | Shape::SchemaOr(_) | Shape::Ref(_) => {

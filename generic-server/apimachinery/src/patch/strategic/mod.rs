@@ -1,8 +1,8 @@
 //! Strategic Merge Patch (`application/strategic-merge-patch+json`) for built-in types.
 //!
-//! Objects merge member by member; lists are replaced unless the type says that they merge (`patchStrategy: merge`), by
-//! a key of their items or, if the items are scalars, as sets. Directives in the patch change that: `$patch` (replace,
-//! delete), `$retainKeys`, `$deleteFromPrimitiveList/<list>`, `$setElementOrder/<list>`.
+//! Objects merge member by member. Lists are replaced unless their type declares `patchStrategy: merge`, in which case
+//! they merge by key, or as sets if the items are scalars. Patch directives override this: `$patch` (replace, delete),
+//! `$retainKeys`, `$deleteFromPrimitiveList/<list>`, `$setElementOrder/<list>`.
 
 mod convert;
 mod list;
@@ -25,8 +25,8 @@ const SET_ELEMENT_ORDER: &str = "$setElementOrder";
 /// Merges `patch` into `original`, an object of type `schema`, and coerces the patched values to their field types as
 /// upstream does (`2.0` becomes an integer).
 ///
-/// Malformed directives are 400, 422 or 500 as upstream has them; a value that its member's type cannot hold is
-/// [`PatchError::Invalid`]. Unknown members are kept: the caller prunes and reports them.
+/// Malformed directives yield 400, 422 or 500, as in upstream; a value of the wrong type yields
+/// [`PatchError::Invalid`]. Unknown members are kept for the caller to prune and report.
 pub fn apply(original: &Value, patch: &Value, schema: &Schema) -> Result<Value, PatchError> {
     let members = match patch {
         Value::Object(members) => members,
@@ -40,7 +40,7 @@ pub fn apply(original: &Value, patch: &Value, schema: &Schema) -> Result<Value, 
     };
     let current = original.as_object().cloned().unwrap_or_default();
     let mut merged = merge_object(current, members, schema)?;
-    // The result is decoded into the type at hand, whatever the patch says that it is.
+    // The result is decoded as the original type, whatever type the patch declares.
     for key in ["apiVersion", "kind"] {
         if let Some(own) = original.get(key) {
             merged.insert(key, own.clone());
@@ -81,7 +81,8 @@ fn merge_object(mut original: Map, patch: &Map, schema: &Schema) -> Result<Map, 
     Ok(change.made())
 }
 
-/// Members that a patch changes. What comes and goes does so at once in the end: one by one, each would move all others.
+/// The members being patched. Additions and removals are batched at the end, since each would otherwise shift all other
+/// members.
 struct Change<'p> {
     members: Map,
     added: Vec<(Str, Value)>,
@@ -134,7 +135,7 @@ fn merge_member<'p>(change: &mut Change<'p>, key: &'p str, value: &Value, schema
                 Some(value.clone())
             }
         }
-        // What was there is of another type, or nothing: the patch's value, without directives and nulls.
+        // If the original is absent or of another type, use the patch's value without directives and nulls.
         (Some(before), value) if same_scalar_type(before, value) => Some(value.clone()),
         _ => without_directives(value, true),
     };
@@ -145,7 +146,7 @@ fn merge_member<'p>(change: &mut Change<'p>, key: &'p str, value: &Value, schema
     Ok(())
 }
 
-/// Takes a member out without a copy of what it holds; its place stays.
+/// Takes a member's value without copying it, leaving the key in place.
 fn take(members: &mut Map, key: &str) -> Option<Value> {
     members.get_mut(key).map(Value::take)
 }
@@ -154,7 +155,7 @@ fn same_scalar_type(a: &Value, b: &Value) -> bool {
     std::mem::discriminant(a) == std::mem::discriminant(b) && !matches!(a, Value::Array(_) | Value::Object(_))
 }
 
-/// `$retainKeys`: only the named members of the original stay, and the patch must not set others.
+/// Applies `$retainKeys`: keeps only the listed members of the original, and rejects a patch that sets others.
 fn retain_keys(original: &mut Map, patch: &Map) -> Result<(), PatchError> {
     let Some(directive) = patch.get(RETAIN_KEYS) else { return Ok(()) };
     let malformed = || PatchError::BadRequest("invalid patch format of retainKeys".into());
@@ -172,8 +173,8 @@ fn retain_keys(original: &mut Map, patch: &Map) -> Result<(), PatchError> {
     Ok(())
 }
 
-/// Handles every `$setElementOrder/<list>` with the patch's list of that name; gives the names of the lists that need
-/// no more merging.
+/// Applies each `$setElementOrder/<list>` together with the patch's list of that name. Returns the names of the lists
+/// that are fully merged.
 fn merge_ordered_lists<'p>(original: &mut Map, patch: &'p Map, schema: &Schema) -> Result<Vec<&'p str>, PatchError> {
     let mut done = Vec::new();
     for (key, directive) in patch {
@@ -195,7 +196,8 @@ fn merge_ordered_lists<'p>(original: &mut Map, patch: &'p Map, schema: &Schema) 
     Ok(done)
 }
 
-/// `$deleteFromPrimitiveList/<list>`: removes scalars from a list. A list that is not there, or is none, stays.
+/// Applies `$deleteFromPrimitiveList/<list>`, removing scalars from a list. A missing or non-list member is left
+/// unchanged.
 fn delete_from_list<'p>(
     change: &mut Change<'p>,
     key: &'p str,
@@ -222,7 +224,7 @@ fn delete_from_list<'p>(
     Ok(())
 }
 
-/// What follows `prefix/` in a directive's key.
+/// Returns the part of a directive's key after `prefix/`.
 fn list_name<'k>(key: &'k str, prefix: &str) -> Option<&'k str> {
     key.strip_prefix(prefix)?.strip_prefix('/')
 }
@@ -231,8 +233,8 @@ fn as_list(value: &Value) -> Result<&[Value], PatchError> {
     value.as_array().ok_or_else(|| bad_argument("[]interface {}", value))
 }
 
-/// A value without the objects in it that carry `$patch`, and without null members if `nulls` go too. None if it is
-/// such an object itself.
+/// Strips nested objects that carry `$patch`, and null members if `nulls` is set. Returns None if the value itself is
+/// such an object.
 fn without_directives(value: &Value, nulls: bool) -> Option<Value> {
     if is_plain(value, nulls) {
         return Some(value.clone());
@@ -267,7 +269,7 @@ fn bad_argument(expected: &str, found: &Value) -> PatchError {
     PatchError::Internal(format!("expected a {expected}, but received a {}", go_type(found)))
 }
 
-/// The Go type that a decoded value has.
+/// Returns the Go type of a decoded value.
 fn go_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "%!s(<nil>)",

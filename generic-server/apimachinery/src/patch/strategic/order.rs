@@ -9,7 +9,7 @@ use crate::{
     patch::{PatchError, go_format},
 };
 
-/// What an item is known by: its merge key's value, or itself.
+/// An item's identity: its merge key value, or the item itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Key<'v> {
     Null,
@@ -20,7 +20,7 @@ pub(super) enum Key<'v> {
 }
 
 impl<'v> Key<'v> {
-    /// A scalar as a key. Objects and lists are none.
+    /// Converts a scalar to a key. Objects and lists are rejected.
     pub(super) fn of(value: &'v Value) -> Result<Self, PatchError> {
         Ok(match value {
             Value::Null => Key::Null,
@@ -34,7 +34,7 @@ impl<'v> Key<'v> {
         })
     }
 
-    /// The key of an item of a list that is keyed by `merge_key` (none: by the items themselves).
+    /// Returns a list item's `merge_key` value, or the item itself if there is no merge key.
     pub(super) fn of_item(item: &'v Value, merge_key: Option<&str>) -> Result<Self, PatchError> {
         let Some(name) = merge_key else { return Key::of(item) };
         let Value::Object(members) = item else { return Err(bad_argument("map[string]interface {}", item)) };
@@ -46,11 +46,11 @@ pub(super) fn no_merge_key(item: &Value, name: &str) -> PatchError {
     PatchError::Internal(format!("map: {} does not contain declared merge key: {name}", go_format(item)))
 }
 
-/// Where keys stand in a list: the first place of each.
+/// The first index of each key in a list.
 pub(super) enum Places<'v> {
-    /// Short lists are searched.
+    /// A linear search, for short lists.
     Few(Vec<(Key<'v>, usize)>),
-    /// Long ones are hashed, so that no patch makes the merge quadratic.
+    /// A hash map for long lists, so that no patch makes the merge quadratic.
     Many(HashMap<Key<'v>, usize>),
 }
 
@@ -73,7 +73,7 @@ impl<'v> Places<'v> {
         Places::Few(Vec::new())
     }
 
-    /// The first place of a key.
+    /// Returns the first index of a key.
     pub(super) fn get(&self, key: &Key<'_>) -> Option<usize> {
         match self {
             Places::Few(list) => list.iter().find(|(k, _)| k == key).map(|(_, i)| *i),
@@ -85,7 +85,7 @@ impl<'v> Places<'v> {
         self.get(key).is_some()
     }
 
-    /// Notes a key at a place, unless it has one.
+    /// Records a key's index, unless it already has one.
     pub(super) fn add(&mut self, key: Key<'v>, place: usize) {
         if self.has(&key) {
             return;
@@ -102,8 +102,8 @@ impl<'v> Places<'v> {
     }
 }
 
-/// Puts the merged items in order: those that `wanted` names in its order, the others in that of `before`, interleaved
-/// so that an item of the server goes before one of the patch that it stood before.
+/// Orders the merged items: those in `wanted` by its order and the rest by that of `before`, interleaved so that a
+/// server item stays ahead of a patch item it preceded.
 pub(super) fn arrange(
     merged: Vec<Value>,
     wanted: &Places<'_>,
@@ -134,15 +134,15 @@ pub(super) fn arrange(
 }
 
 struct Placed {
-    /// Where the item shall stand among its like; none if that order does not know it.
+    /// The item's target index within its group; none if the order does not list it.
     place: Option<usize>,
-    /// Where it stood.
+    /// The original index.
     was: Option<usize>,
     item: Value,
 }
 
-/// Sorts by place. An item without one counts as less than whatever stands before it, which moves it forward: so does
-/// upstream's insertion sort of short lists.
+/// Sorts by index. An item without one compares less than its predecessors and so moves forward, as in upstream's
+/// insertion sort of short lists.
 fn sort(items: &mut [Placed]) {
     const INSERTION_SORTED: usize = 20;
     if items.iter().all(|i| i.place.is_some()) || items.len() > INSERTION_SORTED {

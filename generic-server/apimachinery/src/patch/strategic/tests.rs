@@ -1,4 +1,4 @@
-//! What the directives and the types' strategies do, on built-in types.
+//! Tests directives and patch strategies on built-in types.
 
 use super::*;
 use crate::{
@@ -27,7 +27,7 @@ fn check_refused(schema: &Schema, original: &str, patch: &str, code: u16, messag
     assert_eq!((e.code(), e.to_string().as_str()), (code, message), "{original} + {patch}");
 }
 
-/// A deployment with these containers, or a patch of them.
+/// Builds a deployment, or a patch, with these containers.
 fn containers(list: &str) -> String {
     format!(r#"{{"spec":{{"template":{{"spec":{{"containers":{list}}}}}}}}}"#)
 }

@@ -16,7 +16,7 @@ use crate::{Str, meta::GvkRef};
 static TEXT: &str = include_str!("types.tsv");
 
 struct Row {
-    /// Without `io.k8s.` and `api.`.
+    /// The name without `io.k8s.` and `api.`.
     name: &'static str,
     json: &'static str,
 }
@@ -100,7 +100,7 @@ pub fn by_gvk(kind: GvkRef<'_>) -> Option<TypeId> {
     find(kind).or_else(of_meta)
 }
 
-/// Whether a kind of this group version is served.
+/// Returns whether any kind of this group version is served.
 fn is_served(group: &str, version: &str) -> bool {
     let first = TABLE.kinds.partition_point(|k| (k.group, k.version) < (group, version));
     TABLE.kinds.get(first).is_some_and(|k| (k.group, k.version) == (group, version))
@@ -149,7 +149,7 @@ pub fn package(id: TypeId) -> &'static str {
     short_name(id).rsplit('.').nth(1).expect("names have packages")
 }
 
-/// The Go type of a member where it is a named one, as reflection prints it (`v1.PullPolicy`). Only error texts ask for it.
+/// Returns a member's named Go type, if any, as reflection prints it (`v1.PullPolicy`). Used only for error messages.
 pub(crate) fn named_go_type(id: TypeId, field: &str) -> Option<&'static str> {
     let lines = include_str!("go-types.txt").lines();
     let mut words = lines.map(|line| line.split(' '));

@@ -11,8 +11,8 @@ use crate::{
     },
 };
 
-/// Lists and maps (type, member) of which rules ask whether they are there, not whether something is in them, or which messages
-/// show as they were sent.
+/// The lists and maps, as (type, member), where empty differs from absent: rules test their presence, or messages show
+/// them as sent.
 const TELL_EMPTY: &[(&str, &str)] = &[
     ("autoscaling.v2.HPAScalingRules", "policies"),
     ("networking.v1.IngressSpec", "rules"),
@@ -33,7 +33,7 @@ const TELL_EMPTY: &[(&str, &str)] = &[
     ("resource.v1.ResourceSliceSpec", "sharedCounters"),
 ];
 
-/// The type whose members all tell what is empty from what is absent.
+/// The type whose members all distinguish empty from absent.
 const TELLS_ALL: &str = "apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 
 fn read(text: &str) -> Value {
@@ -130,7 +130,7 @@ fn field(name: Str, facts: &Value) -> Field {
     }
 }
 
-/// The shape, default and values of a place.
+/// Parses a schema node's shape, default and enum values.
 fn place(facts: &Value) -> Schema {
     let (default, enumeration) = (facts.get("default").cloned(), list(facts, "enum"));
     Schema { default, enumeration, ..Schema::of(shape(facts)) }
@@ -158,7 +158,8 @@ fn shape(facts: &Value) -> Shape {
     }
 }
 
-/// The definitions that are values, not objects. Those that hold any JSON stay references, so that their names are known.
+/// Returns the shape of a definition that is a value rather than an object. Those holding arbitrary JSON remain
+/// references, to keep their names.
 fn special(name: &str) -> Option<Shape> {
     Some(match name {
         "apimachinery.pkg.apis.meta.v1.Time" => Shape::String(StringFormat::Time),

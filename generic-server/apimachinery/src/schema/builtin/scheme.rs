@@ -8,17 +8,18 @@ use crate::meta::GvkRef;
 pub enum Scheme {
     /// The built-in groups.
     Core,
-    /// Definitions of custom resources.
+    /// CustomResourceDefinitions.
     Extensions,
     /// API services.
     Aggregator,
 }
 
-/// The groups of the two small servers.
+/// The API groups of the extensions server and the aggregator.
 const EXTENSIONS: &str = "apiextensions.k8s.io";
 const AGGREGATOR: &str = "apiregistration.k8s.io";
 
-/// Versions that are not served (or only if asked for), and kinds that are no resources. A star stands for the kind's list.
+/// Versions that are not served (or are opt-in), and kinds that are not resources. An asterisk includes the kind's
+/// list.
 const OTHERS: &[(&str, &str, &str)] = &[
     (
         "",
@@ -71,10 +72,10 @@ const OTHERS: &[(&str, &str, &str)] = &[
 const OF_GROUP_VERSIONS: [&str; 7] =
     ["CreateOptions", "DeleteOptions", "GetOptions", "ListOptions", "PatchOptions", "UpdateOptions", "WatchEvent"];
 
-/// Kinds without a version: whatever a document says, it is of theirs.
+/// Unversioned kinds, which match whatever version a document declares.
 const UNVERSIONED: [&str; 5] = ["APIGroup", "APIGroupList", "APIResourceList", "APIVersions", "Status"];
 
-/// Whether a kind is among those of a group version that is not in the table.
+/// Returns whether the kind is known in its group version without being in the table.
 fn is_other(GvkRef { group, version, kind }: GvkRef<'_>) -> bool {
     let of_version = OTHERS.iter().filter(|(g, v, _)| (*g, *v) == (group, version));
     of_version.flat_map(|(_, _, kinds)| kinds.split_ascii_whitespace()).any(|known| match known.strip_suffix('*') {
@@ -87,13 +88,13 @@ fn is_group_version(group: &str, version: &str) -> bool {
     super::is_served(group, version) || OTHERS.iter().any(|(g, v, _)| (*g, *v) == (group, version))
 }
 
-/// Whether a kind is one of the meta API's that belong to every group version, and this is one.
+/// Returns whether this is a meta API kind common to all group versions, in a known group version.
 pub(super) fn is_of_meta(GvkRef { group, version, kind }: GvkRef<'_>) -> bool {
     OF_GROUP_VERSIONS.contains(&kind) && (is_group_version(group, version) || (group, version) == ("meta.k8s.io", "v1"))
 }
 
 impl Scheme {
-    /// The one that knows the kinds of a group.
+    /// Returns the scheme that registers a group's kinds.
     pub fn of_group(group: &str) -> Self {
         match group {
             EXTENSIONS => Scheme::Extensions,
@@ -102,7 +103,7 @@ impl Scheme {
         }
     }
 
-    /// How upstream's errors call it: where it is made.
+    /// Returns the scheme's name in upstream's errors: the source location that creates it.
     pub const fn name(self) -> &'static str {
         match self {
             Scheme::Core => "pkg/api/legacyscheme/scheme.go:30",
@@ -111,7 +112,7 @@ impl Scheme {
         }
     }
 
-    /// The versions of a group that know a kind, in no order.
+    /// Returns the versions of a group that have the kind, in no particular order.
     pub fn versions_of(group: &str, kind: &str) -> Vec<&'static str> {
         let served = super::kinds().iter().filter(|k| k.group == group && k.kind == kind).map(|k| k.version);
         let others =
@@ -122,14 +123,14 @@ impl Scheme {
         versions
     }
 
-    /// Whether it knows a kind.
+    /// Returns whether the scheme recognizes a kind.
     pub fn knows(self, gvk: GvkRef<'_>) -> bool {
         let GvkRef { group, version, kind } = gvk;
         if UNVERSIONED.contains(&kind) {
             return true;
         }
         let meta = OF_GROUP_VERSIONS.contains(&kind);
-        // The small servers know their own group, and of v1 what belongs to every version.
+        // The extensions server and the aggregator know their own group, plus the v1 kinds common to all versions.
         let own = Scheme::of_group(group) == self && (self != Scheme::Core || group != "meta.k8s.io");
         match self {
             Scheme::Core => {

@@ -17,10 +17,10 @@ use crate::{
     meta::{Quantity, TimeForm},
 };
 
-/// Upstream stops to note unknown members after so many.
+/// The maximum number of unknown members that upstream records.
 const MAX_UNKNOWN: usize = 100;
 
-/// Schemas may nest in schemas without end; documents may not (the codecs' limit is the same).
+/// The maximum document depth, the same as in the codecs. Schemas can be recursive, so they set no bound.
 const MAX_DEPTH: usize = 512;
 
 /// An error decoding a document as its type, with Go's message: `json: cannot unmarshal …`, `illegal base64 data …`,
@@ -32,7 +32,7 @@ pub struct DecodeError(pub String);
 /// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
 /// order, at most 100 like upstream.
 ///
-/// Lists and maps that are empty stay where Go would write them empty; [`settle`] makes them what storing makes of them.
+/// Keeps empty lists and maps where Go would serialize them as empty; [`settle`] normalizes them as storage would.
 pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), DecodeError> {
     decode_text(schema, value, None)
 }
@@ -50,15 +50,15 @@ pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result
 
 struct Decoder<'t> {
     unknown: Vec<String>,
-    /// The first value of a wrong type. Go goes on, and a value that cannot be parsed wins over it.
+    /// The first type mismatch. Go keeps decoding, and a parse error takes precedence over it.
     wrong: Option<DecodeError>,
     depth: usize,
-    /// The text of the whole document, if it is there.
+    /// The source of the whole document, if available.
     text: Option<&'t [u8]>,
 }
 
 impl Decoder<'_> {
-    /// What stands for `value` in a list, a map or at the root; `null` is the type's zero value.
+    /// Decodes `value` as a list item, a map value or the root; `null` becomes the type's zero value.
     fn value(&mut self, schema: &Schema, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
         let schema = schema.resolve();
         match (&schema.shape, value) {
@@ -96,7 +96,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// A number's text.
+    /// Returns a number as written in the source.
     fn as_written(&self, place: &Place<'_>) -> Option<Value> {
         let written = scan::at(self.text?, &place.steps())?;
         Some(Value::from(std::str::from_utf8(written).ok()?))
@@ -108,7 +108,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// Go's text for a value of a wrong type. A number that an integer cannot hold is shown as it was written.
+    /// Returns Go's message for a type mismatch. A number that does not fit an integer appears as written.
     fn type_error(&self, schema: &Schema, value: &Value, place: &Place<'_>) -> String {
         let of_integer = matches!(schema.shape, Shape::Integer(_) | Shape::IntOrString);
         let written = match value {
@@ -131,7 +131,7 @@ impl Decoder<'_> {
         let mut fields = object.fields.as_slice();
         let mut added: Vec<(Str, Value)> = Vec::new();
         for i in 0..entries.len() {
-            // Both are sorted by name, so that one pass matches them.
+            // Both are sorted by name, so one pass matches them.
             let name = entries[i].0.as_str();
             let skipped = fields.partition_point(|f| f.name.as_str() < name);
             let (absent, rest) = fields.split_at(skipped);
@@ -147,7 +147,7 @@ impl Decoder<'_> {
             let value = std::mem::take(&mut entries[i].1);
             if let Some(value) = self.member(field, value, &place.child(Step::Field(&field.name, object)))? {
                 entries[i].1 = value;
-                entries.swap(kept, i); // keeps the order: what lies between are members that go
+                entries.swap(kept, i); // preserves order: the members in between are dropped
                 kept += 1;
             }
         }
@@ -179,7 +179,7 @@ impl Decoder<'_> {
         Ok(value.map(|v| (field.name.clone(), v)))
     }
 
-    /// A member's value; `None` if Go does not write it.
+    /// Decodes a member's value. Returns `None` if Go would omit it.
     fn member(&mut self, field: &Field, value: Value, place: &Place<'_>) -> Result<Option<Value>, DecodeError> {
         let nothing = || if field.keep { Some(Value::Null) } else { None };
         let schema = field.schema.resolve();
@@ -192,7 +192,7 @@ impl Decoder<'_> {
         }
         let value = self.value(schema, value, place)?;
         let empty = match (&schema.shape, &value) {
-            // A short form of which nothing could be read goes when it is stored.
+            // A short form that decodes to nothing is dropped when stored.
             (Shape::SchemaOr(_), value) => value.is_null(),
             _ if field.keep || field.tells_empty => false,
             (Shape::List(_) | Shape::Map(_), Value::Array(items)) => items.is_empty(),
@@ -212,7 +212,7 @@ impl Decoder<'_> {
         if let Shape::String(StringFormat::Plain) = values.shape
             && members.values().all(|v| matches!(v, Value::String(_)))
         {
-            return Ok(Value::Object(members)); // labels, annotations, data: most maps need no second look
+            return Ok(Value::Object(members)); // labels, annotations, data: most maps need no second pass
         }
         let mut entries = members.into_entries();
         for (key, value) in &mut entries {
@@ -243,7 +243,7 @@ impl Decoder<'_> {
         })
     }
 
-    /// Go also reads bytes from a list of small numbers.
+    /// Decodes bytes from a list of small integers, which Go also accepts.
     fn byte_list(&mut self, array: &[Value], schema: &Schema, place: &Place<'_>) -> Result<Value, DecodeError> {
         use base64::Engine as _;
         let item = Schema::of(Shape::Integer(IntFormat::Uint8));
@@ -271,7 +271,7 @@ impl Decoder<'_> {
         }
     }
 
-    /// The short forms read their schemas leniently: unknown members in them are dropped without a word.
+    /// Decodes a short form leniently, silently dropping unknown members of its schemas.
     fn schema_or(&mut self, form: ShortForm, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
         let props = json_schema();
         let noted = self.unknown.len();
@@ -290,7 +290,7 @@ impl Decoder<'_> {
     }
 }
 
-/// The type that schemas in definitions are of.
+/// Returns the type of the schemas in CRDs.
 fn json_schema() -> &'static Schema {
     builtin::by_name("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
         .map(builtin::schema)
@@ -306,7 +306,7 @@ fn fits(format: IntFormat, i: i64) -> bool {
     }
 }
 
-/// Go's word for a JSON value that does not fit. A number that an integer cannot hold is shown.
+/// Returns Go's term for a mismatched JSON value, including the number if it does not fit an integer.
 fn found(schema: &Schema, value: &Value) -> String {
     match value {
         Value::Null => "null".into(),
@@ -326,7 +326,7 @@ fn found(schema: &Schema, value: &Value) -> String {
     }
 }
 
-/// An integer as Go's float64 has it: the nearest double, where there is none for each integer.
+/// Rounds an integer to the nearest double where it is not exactly representable, as Go's float64 does.
 fn double(integer: i64) -> Value {
     const EXACT: u64 = 1 << 53;
     if integer.unsigned_abs() <= EXACT { Value::Int(integer) } else { Value::Float(integer as f64) }
@@ -353,7 +353,7 @@ pub fn packed_base64(text: &Str) -> Result<Str, usize> {
     }
 }
 
-/// The same text, with zeros for the bits of its last digit that belong to no byte.
+/// Zeroes the unused trailing bits of the last base64 digit.
 fn without_spare_bits(text: Str) -> Str {
     use base64::{
         Engine as _,
@@ -374,18 +374,18 @@ fn without_spare_bits(text: Str) -> Str {
     }
 }
 
-/// The byte at which padded base64 of the standard alphabet goes wrong, as Go counts; `None` if it does not.
+/// Returns the byte offset that Go reports for invalid standard padded base64, or `None` if it is valid.
 fn base64_fault(bytes: &[u8]) -> Option<usize> {
     let digit = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/');
     let digits = bytes.iter().take_while(|b| digit(b)).count();
     let padding = &bytes[digits..];
     match (digits % 4, padding) {
         (0, []) | (2, b"==") | (3, b"=") => None,
-        (left, []) => Some(digits - left), // the last group of four is cut short
+        (left, []) => Some(digits - left), // the last group of four is truncated
         (2, b"=") => Some(bytes.len()),
         (2, [b'=', b'=', ..]) => Some(digits + 2),
         (3, [b'=', ..]) => Some(digits + 1),
-        _ => Some(digits), // a foreign byte, or padding where none can be
+        _ => Some(digits), // an invalid byte or misplaced padding
     }
 }
 

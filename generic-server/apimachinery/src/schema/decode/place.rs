@@ -7,7 +7,7 @@ use crate::{
     schema::{Embedded, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin},
 };
 
-/// One step from the root of a document.
+/// A location in a document, linked back to the root.
 #[derive(Clone, Copy)]
 pub(super) struct Place<'a> {
     pub(super) parent: Option<&'a Place<'a>>,
@@ -17,10 +17,10 @@ pub(super) struct Place<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Step<'a> {
     Root,
-    /// A member of a struct.
+    /// A struct field.
     Field(&'a str, &'a Object),
     Index(usize),
-    /// A member of a map.
+    /// A map entry.
     Key(&'a str),
 }
 
@@ -31,7 +31,7 @@ impl<'a> Place<'a> {
         Place { parent: Some(self), step }
     }
 
-    /// The way from the root, as the scanner of JSON text goes it.
+    /// Returns the path from the root as JSON scanner steps.
     pub(super) fn steps(&self) -> Vec<scan::Step<'a>> {
         let mut steps = self.parent.map_or_else(Vec::new, Place::steps);
         match self.step {
@@ -42,7 +42,7 @@ impl<'a> Place<'a> {
         steps
     }
 
-    /// The path as strict decoding reports it: `spec.containers[0].port`.
+    /// Returns the path as strict decoding reports it: `spec.containers[0].port`.
     pub(super) fn path(&self) -> String {
         let mut out = self.parent.map_or_else(String::new, Place::path);
         match self.step {
@@ -58,7 +58,8 @@ impl<'a> Place<'a> {
         out
     }
 
-    /// The innermost struct and the names that lead to the value: `ContainerPort.spec.containers.ports.containerPort`.
+    /// Returns the innermost struct and the field names leading to the value:
+    /// `ContainerPort.spec.containers.ports.containerPort`.
     fn go_field(&self) -> Option<String> {
         let mut names = Vec::new();
         let mut innermost = None;
@@ -81,7 +82,7 @@ impl<'a> Place<'a> {
         Some(names.join("."))
     }
 
-    /// The type of the value, if it is that of a member, or of an item of a list or map, and has a name of its own.
+    /// Returns the named Go type, if any, of a member, list item or map value.
     fn named_type(&self) -> Option<&'static str> {
         let member = match self.step {
             Step::Index(_) | Step::Key(_) => self.parent?,
@@ -96,7 +97,7 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// Go's text for a value of a wrong type.
+    /// Returns Go's message for a type mismatch.
     pub(super) fn type_error(&self, found: &str, wanted: &Schema) -> String {
         let wanted = self.named_type().map_or_else(|| go_type(wanted), String::from);
         match self.go_field() {
@@ -110,7 +111,7 @@ fn last(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or(name)
 }
 
-/// The embedded structs that a member is in, the innermost first.
+/// Collects the embedded structs that contain a member, innermost first.
 fn embedding<'a>(embedded: &'a [Embedded], field: &str, names: &mut Vec<&'a str>) {
     let Some(holder) = embedded.iter().find(|e| embeds(e, field)) else { return };
     if let Some(object) = definition(holder) {
@@ -130,7 +131,7 @@ fn embeds(embedded: &Embedded, field: &str) -> bool {
     }
 }
 
-/// The Go type of a node, as reflection prints it.
+/// Returns the Go type of a node, as reflection prints it.
 pub(crate) fn go_type(schema: &Schema) -> String {
     match &schema.shape {
         Shape::Any => "interface {}".into(),

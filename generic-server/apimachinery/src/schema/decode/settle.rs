@@ -19,10 +19,10 @@ pub fn omit_empty(schema: &Schema, value: &mut Value) {
 const SETTLE: Settle = Settle { written: true };
 const OMIT: Settle = Settle { written: false };
 
-/// What becomes of empty members.
+/// How empty members are normalized.
 #[derive(Clone, Copy)]
 struct Settle {
-    /// Those that are always written become `null`.
+    /// Whether empty members that are always serialized become `null`.
     written: bool,
 }
 
@@ -38,7 +38,7 @@ fn is_container(value: &Value) -> bool {
     matches!(value, Value::Array(_) | Value::Object(_))
 }
 
-/// Whether there may be something to look at in the items of a list or the values of a map.
+/// Returns whether list items or map values of this schema may need visiting.
 fn holds_more(schema: &Schema) -> bool {
     matches!(schema.shape, Shape::Ref(_) | Shape::Object(_) | Shape::Map(_) | Shape::List(_) | Shape::SchemaOr(_))
 }

@@ -2,13 +2,13 @@
 
 use crate::meta::{TimeForm, Timestamp};
 
-/// The text in UTC, `None` for the zero time, or Go's error.
+/// Normalizes a timestamp to UTC. Returns `None` for the zero time, and Go's error for invalid input.
 pub(super) fn normalise(text: &str, form: TimeForm) -> Result<Option<String>, String> {
     let time = Timestamp::parse(text, form).map_err(|e| e.to_string())?;
     Ok((time != Timestamp::ZERO).then(|| time.text(form)))
 }
 
-/// Whether the text is already what [`normalise`] gives, by its form alone; most times are.
+/// Returns whether the format alone shows that [`normalise`] would change nothing, as for most timestamps.
 pub(super) fn is_normal(text: &str, form: TimeForm) -> bool {
     let pattern: &[u8] = match form {
         TimeForm::Seconds => b"dddd-dd-ddTdd:dd:ddZ",
@@ -21,7 +21,7 @@ pub(super) fn is_normal(text: &str, form: TimeForm) -> bool {
         return false;
     }
     let two = |i: usize| (bytes[i] - b'0') * 10 + (bytes[i + 1] - b'0');
-    // Days up to the 28th are in every month; the rest, and the zero time's year, take the long way.
+    // Every month has 28 days; later days and the zero time's year take the slow path.
     &bytes[..4] > b"0001".as_slice()
         && (1..=12).contains(&two(5))
         && (1..=28).contains(&two(8))

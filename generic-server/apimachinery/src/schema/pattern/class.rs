@@ -2,19 +2,19 @@
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
-/// A class of ranges, bounds included.
+/// Builds a class from inclusive ranges.
 pub(super) fn ranges(ranges: &[(char, char)]) -> ClassUnicode {
     ClassUnicode::new(ranges.iter().map(|&(a, b)| ClassUnicodeRange::new(a, b)))
 }
 
-/// Everything.
+/// Returns the class of all characters.
 pub(super) fn any() -> ClassUnicode {
     ranges(&[('\0', char::MAX)])
 }
 
 const WORD: &[(char, char)] = &[('0', '9'), ('A', 'Z'), ('_', '_'), ('a', 'z')];
 
-/// `\d`, `\s`, `\w` and their negations: ASCII alone.
+/// Returns the ASCII-only class for `\d`, `\s`, `\w` or their negations.
 pub(super) fn perl(letter: char) -> Option<ClassUnicode> {
     let mut class = match letter.to_ascii_lowercase() {
         'd' => ranges(&[('0', '9')]),
@@ -28,7 +28,7 @@ pub(super) fn perl(letter: char) -> Option<ClassUnicode> {
     Some(class)
 }
 
-/// `[:alpha:]` and its like, `^` in front of the name negating.
+/// Returns a POSIX class such as `[:alpha:]`; a leading `^` negates it.
 pub(super) fn posix(name: &str) -> Option<ClassUnicode> {
     let plain = name.strip_prefix('^');
     let mut class = ranges(match plain.unwrap_or(name) {
@@ -54,7 +54,7 @@ pub(super) fn posix(name: &str) -> Option<ClassUnicode> {
     Some(class)
 }
 
-/// `\p{Name}`: a category or a script, spelt as Unicode does; `Any` is everything.
+/// Returns the class for `\p{Name}`: a category or script in Unicode's spelling, or `Any` for all characters.
 pub(in crate::schema) fn unicode(name: &str) -> Option<ClassUnicode> {
     if name == "Any" {
         return Some(any());

@@ -12,7 +12,7 @@ use regex_automata::meta;
 
 use crate::Str;
 
-/// What compiled programs may take each: patterns come from clients.
+/// The size limit of each compiled program, since patterns come from clients.
 const PROGRAM_BYTES: usize = 16 << 20;
 const CACHE_BYTES: usize = 256 << 10;
 
@@ -25,9 +25,9 @@ pub struct Regex(meta::Regex);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error parsing regexp: {code}: `{expression}`")]
 pub struct RegexError {
-    /// Go's name of the fault.
+    /// Go's error code.
     pub code: &'static str,
-    /// The part of the expression that is at fault.
+    /// The offending part of the expression.
     pub expression: String,
 }
 
@@ -44,18 +44,18 @@ impl Regex {
         built.map(Regex).map_err(|_| RegexError { code: "expression too large", expression: expression.into() })
     }
 
-    /// Whether an expression can be compiled, without doing so where its text alone tells: only counted repetitions make
-    /// much of little.
+    /// Checks that an expression compiles, only parsing it where that suffices: only counted repetitions can blow up in
+    /// size.
     pub fn check(expression: &str) -> Result<(), RegexError> {
         if expression.contains('{') { Self::new(expression).map(|_| ()) } else { parse::parse(expression).map(|_| ()) }
     }
 
-    /// Whether the expression matches anywhere in `text`.
+    /// Returns whether the expression matches anywhere in `text`.
     pub fn is_match(&self, text: &str) -> bool {
         self.0.is_match(text)
     }
 
-    /// The expression as regex-automata has it.
+    /// Returns the underlying regex-automata regex.
     pub fn inner(&self) -> &meta::Regex {
         &self.0
     }
@@ -69,17 +69,17 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// An expression as written.
+    /// Creates a pattern from its source.
     pub fn new(text: Str) -> Self {
         Pattern { text, compiled: Arc::default() }
     }
 
-    /// The expression as written.
+    /// Returns the expression as written.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The compiled expression.
+    /// Returns the compiled expression.
     pub fn regex(&self) -> Result<&Regex, &RegexError> {
         self.compiled.get_or_init(|| Regex::new(&self.text)).as_ref()
     }

@@ -15,7 +15,7 @@ struct Flags {
     ungreedy: bool,
 }
 
-/// An expression, and how often its parts are repeated at most, which Go limits.
+/// An expression and the maximum repeat count of its parts, which Go limits.
 struct Node {
     hir: Hir,
     repeats: u32,
@@ -62,12 +62,12 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What was read since `before`.
+    /// Returns the input consumed since `before`.
     fn since(&self, before: &'a str) -> &'a str {
         &before[..before.len() - self.rest.len()]
     }
 
-    /// Up to the end or an unmatched `)`.
+    /// Parses up to the end of input or an unmatched `)`.
     fn alternation(&mut self) -> Result<Node> {
         let mut branches = Vec::new();
         let mut repeats = 1;
@@ -86,7 +86,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// An atom with its repetition, if it has one; `None` for what only changes flags.
+    /// Parses an atom and its optional repetition. Returns `None` if it only changes flags.
     fn repeated(&mut self, first: char) -> Result<Option<Node>> {
         if first == '*' || first == '+' || first == '?' {
             return error("missing argument to repetition operator", &self.rest[..1]);
@@ -108,7 +108,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// `\Q…\E`; a repetition that follows belongs to the last character.
+    /// Parses `\Q…\E`; a following repetition applies to the last character.
     fn quoted(&mut self) -> Result<Node> {
         self.rest = &self.rest[2..];
         let (text, rest) = self.rest.split_once(r"\E").unwrap_or((self.rest, ""));
@@ -141,7 +141,7 @@ impl<'a> Parser<'a> {
         Ok(Node { hir, repeats })
     }
 
-    /// A repetition operator, without what makes it lazy.
+    /// Parses a repetition operator, excluding the lazy modifier.
     fn operator(&mut self) -> Result<Option<(u32, Option<u32>)>> {
         let bounds = match self.peek() {
             Some('*') => (0, None),
@@ -216,7 +216,7 @@ impl<'a> Parser<'a> {
             } else {
                 captures = false;
                 if self.group_flags(before)? {
-                    return Ok(None); // (?i): what follows has these flags
+                    return Ok(None); // (?i): the flags apply to what follows
                 }
             }
         }
@@ -237,7 +237,7 @@ impl<'a> Parser<'a> {
         Ok(Some(Node { hir, repeats }))
     }
 
-    /// Reads a group's name, which nothing asks for later (Go lets several groups have one name).
+    /// Parses and discards a group name (Go allows duplicate names).
     fn group_name(&mut self, before: &'a str) -> Result<()> {
         let start = before.find('<').expect("the caller saw it") + 1;
         let Some(length) = before[start..].find('>') else { return error("invalid named capture", before) };
@@ -250,7 +250,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// `(?flags)` and `(?flags:`; whether the group ended.
+    /// Parses `(?flags)` or `(?flags:`, and returns whether the group ended.
     fn group_flags(&mut self, before: &'a str) -> Result<bool> {
         self.next(); // the question mark
         let (mut set, mut any) = (true, false);
@@ -292,7 +292,7 @@ impl<'a> Parser<'a> {
         Ok(self.literal(c))
     }
 
-    /// `\d` and its like, `\p{…}`.
+    /// Parses a class escape such as `\d` or `\p{…}`.
     fn escaped_class(&mut self) -> Result<Option<ClassUnicode>> {
         let before = self.rest;
         let mut chars = before[1..].chars();
@@ -330,7 +330,7 @@ impl<'a> Parser<'a> {
         let Some(c) = self.next() else { return error("trailing backslash at end of expression", "") };
         let digit = |c: Option<char>, radix| c.and_then(|c| c.to_digit(radix));
         let code = match c {
-            '1'..='7' if digit(self.peek(), 8).is_none() => None, // a back reference
+            '1'..='7' if digit(self.peek(), 8).is_none() => None, // a backreference
             '0'..='7' => {
                 let mut code = digit(Some(c), 8).expect("an octal digit");
                 for _ in 0..2 {
@@ -367,7 +367,7 @@ impl<'a> Parser<'a> {
         Some(code)
     }
 
-    /// `[…]`
+    /// Parses `[…]`.
     fn bracket(&mut self) -> Result<ClassUnicode> {
         let before = self.rest;
         self.next();
@@ -424,7 +424,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `{n}`, `{n,}` or `{n,m}` at the start of a text; numbers beyond what counts are cut to it.
+/// Parses a leading `{n}`, `{n,}` or `{n,m}`. Counts saturate on overflow.
 fn repeat_count(text: &str) -> Option<(u32, Option<u32>, &str)> {
     let inner = &text[1..text.find('}')?];
     let number = |digits: &str| {

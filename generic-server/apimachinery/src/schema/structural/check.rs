@@ -11,22 +11,22 @@ use crate::{
 /// Options for validating a schema.
 #[derive(Clone, Copy, Default)]
 pub struct CheckOptions<'a> {
-    /// The version has a status subresource, which leaves the root few members.
+    /// Whether the version has a status subresource, which restricts the members of the root.
     pub status_subresource: bool,
-    /// Checks the CEL rules of a node on a default.
+    /// A callback that checks a default against a node's CEL rules.
     pub default_rules: Option<RuleCheck<'a>>,
-    /// The rules that need not hold.
+    /// The rules that the schema is exempt from.
     pub tolerance: Tolerance,
 }
 
 /// The result of validating a schema.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checked {
-    /// The errors, in upstream's order; those of CEL rules' expressions come after them.
+    /// The errors, in upstream's order. Errors in CEL rule expressions come after them.
     pub errors: Vec<FieldError>,
-    /// The nodes that errors are about. The expressions of rules there and above are not looked at.
+    /// The nodes with errors. Rule expressions at or above them are not checked.
     pub faulty: Faulty,
-    /// The schema is structural and its defaults are sound, so that rules' expressions can be checked.
+    /// Whether the schema is structural and its defaults are valid, so that rule expressions can be checked.
     pub sound: bool,
 }
 
@@ -66,9 +66,9 @@ pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked
 /// The paths of invalid schema nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Faulty {
-    /// Sorted.
+    /// The node paths, sorted.
     nodes: Vec<String>,
-    /// Those whose map type is an unknown one.
+    /// The nodes with an unknown map type.
     maps: Vec<String>,
 }
 
@@ -78,7 +78,7 @@ impl Faulty {
         Faulty { nodes, maps }
     }
 
-    /// Whether one of them is this node, or below it.
+    /// Returns whether there is an error at or below this node.
     pub fn within(&self, node: &Path<'_>) -> bool {
         if self.nodes.is_empty() {
             return false;
@@ -91,13 +91,13 @@ impl Faulty {
         self.nodes.binary_search(&node).is_ok() || begins(&format!("{node}.")) || begins(&format!("{node}["))
     }
 
-    /// Whether the members of this node cannot be found again in an older object.
+    /// Returns whether this node's members cannot be correlated with an old object.
     pub fn is_unknown_map(&self, node: &Path<'_>) -> bool {
         !self.maps.is_empty() && self.maps.contains(&node.to_string())
     }
 }
 
-/// The members of the root that may stand beside a status subresource.
+/// The root members allowed with a status subresource.
 const BESIDE_STATUS: [&str; 22] = [
     "Description",
     "Type",
@@ -142,7 +142,7 @@ fn root_beside_status(props: &Value, at: &Path<'_>) -> Option<FieldError> {
     None
 }
 
-/// The first member that a structural schema cannot hold, in the node or those below.
+/// Returns the first member at or below the node that structural schemas do not support.
 pub(super) fn unsupported(props: &Value) -> Option<&'static str> {
     const MEMBERS: [(&str, &str); 7] = [
         ("id", "id"),
@@ -174,7 +174,7 @@ pub fn has_default(props: &Value) -> bool {
     keys.any(Keys::DEFAULT) || nodes_below(props, keys).any(has_default)
 }
 
-/// Whether this holds of the node or any below it.
+/// Returns whether the predicate holds for the node or any descendant.
 pub(super) fn any_node(props: &Value, holds: &dyn Fn(&Value) -> bool) -> bool {
     holds(props) || nodes_below(props, Keys::of(props)).any(|node| any_node(node, holds))
 }

@@ -17,7 +17,7 @@ use crate::{
 /// A callback that evaluates the `x-kubernetes-validations` rules of a node and its descendants on a value.
 pub type RuleCheck<'a> = &'a dyn Fn(&Schema, &Value, &Path<'_>) -> Vec<FieldError>;
 
-/// What is wrong with the defaults of a structural schema. `pruned`: they must not have unknown fields.
+/// Validates the defaults of a structural schema. If `pruned`, they must not have unknown fields.
 pub(super) fn errors(schema: &Schema, at: &Path<'_>, rules: Option<RuleCheck<'_>>, pruned: bool) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let walk = Walk { rules, pruned };
@@ -25,7 +25,7 @@ pub(super) fn errors(schema: &Schema, at: &Path<'_>, rules: Option<RuleCheck<'_>
     errors
 }
 
-/// Whether any default of a structural schema has unknown fields.
+/// Returns whether any default of a structural schema has unknown fields.
 pub(super) fn any_unpruned(schema: &Schema) -> bool {
     errors(schema, &Path::ROOT, None, true).iter().any(|error| error.detail == UNKNOWN)
 }
@@ -37,7 +37,7 @@ struct Walk<'a> {
     pruned: bool,
 }
 
-/// Where a node stands in its object.
+/// The position of a node within its object.
 #[derive(Clone)]
 struct Surroundings {
     steps: Vec<Segment>,
@@ -51,7 +51,7 @@ impl Surroundings {
         Surroundings { steps, in_metadata: self.in_metadata || in_metadata }
     }
 
-    /// An object with the value at this place.
+    /// Builds an object with the value at this position.
     fn object(&self, value: Value) -> Value {
         let inner = self.steps.iter().rev().fold(value, |value, step| match step {
             Segment::Field(name) | Segment::Key(name) => object! { name.clone() => value },
@@ -123,7 +123,7 @@ impl Walk<'_> {
     }
 }
 
-/// A default inside an object's metadata has to make valid metadata.
+/// Checks that a default inside an object's metadata yields valid metadata.
 fn in_metadata(schema: &Schema, default: &Value, surroundings: &Surroundings, at: &Path<'_>) -> Vec<FieldError> {
     let mut object = surroundings.object(default.clone());
     let invalid = |detail: String| {

@@ -8,25 +8,25 @@ use crate::{
 /// An error resolving a path. Displays the part of upstream's message after `is an invalid path: `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// It ends where more has to come.
+    /// The path ends prematurely.
     #[error("unexpected end of JSON path")]
     End,
-    /// `[` where names alone are steps.
+    /// `[` where only field names are allowed.
     #[error("array notation is not allowed")]
     ArrayNotation,
-    /// What stands in brackets has no quotes.
+    /// An unquoted name in brackets.
     #[error("expected single quoted string but got {0}")]
     NotQuoted(String),
-    /// What stands in quotes has an escape that is none.
+    /// An invalid escape in a quoted name.
     #[error("invalid string literal: invalid syntax")]
     Escape,
-    /// Something else than a step.
+    /// A token that does not start a segment.
     #[error("expected [ or . but got: {0}")]
     NoStep(String),
-    /// Something else than the end of a step in brackets.
+    /// A token in place of the closing bracket.
     #[error("expected ] but got {0}")]
     NoBracket(String),
-    /// The schema has nothing of this name.
+    /// The schema has no such field.
     #[error("does not refer to a valid field")]
     NoField,
 }
@@ -34,7 +34,7 @@ pub enum PathError {
 /// Resolves a path into its segments and the target schema. `brackets` also allows `['name']` segments.
 ///
 /// # Errors
-/// Why it names none.
+/// The path does not resolve to a field.
 pub fn resolve_path<'s>(
     schema: &'s Schema,
     path: &str,
@@ -81,7 +81,7 @@ struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    /// A delimiter, a quoted text, or what stands before the next delimiter.
+    /// Returns the next delimiter, quoted string, or input up to a delimiter.
     fn next(&mut self) -> Option<&'a str> {
         let bytes = self.rest.as_bytes();
         let length = match bytes.first()? {
@@ -97,7 +97,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// A text without its escapes; `None` if one of them is none.
+/// Unescapes a string. Returns `None` on an invalid escape.
 fn unescape(text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();

@@ -7,7 +7,7 @@ use crate::Value;
 enum Form {
     Text,
     Flag,
-    /// As it is, or null.
+    /// Verbatim, or null.
     Plain,
     Schema,
     Schemas,
@@ -19,7 +19,7 @@ enum Form {
     Rules,
 }
 
-/// The members: Go's name, JSON's, and the form.
+/// The Go name, JSON name and form of each member.
 const MEMBERS: [(&str, &str, Form); 43] = [
     ("ID", "id", Form::Text),
     ("Schema", "$schema", Form::Text),
@@ -68,7 +68,7 @@ const MEMBERS: [(&str, &str, Form); 43] = [
 
 const RULES: (&str, &str, Form) = ("XValidations", "x-kubernetes-validations", Form::Rules);
 
-/// The Go names of the members that a schema has, in the order of the Go struct.
+/// Returns the Go names of the members set in a schema, in Go struct order.
 pub(super) fn members_of(props: &Value) -> impl Iterator<Item = &'static str> {
     MEMBERS.iter().chain([&RULES]).filter(|(_, json, _)| props.get(json).is_some()).map(|(go, ..)| *go)
 }
@@ -80,7 +80,7 @@ pub fn internal_text(props: &Value) -> String {
     out
 }
 
-/// The `items` of a schema as upstream's messages show them.
+/// Formats a schema's `items` as in upstream's messages.
 pub(super) fn items_text(props: &Value) -> String {
     let mut out = String::new();
     member(props.get("items"), Form::SchemaOrList, &mut out);

@@ -11,7 +11,7 @@ enum Level {
     Field,
 }
 
-/// What keeps a schema from being structural, sorted by text.
+/// Returns the structural schema violations, sorted by message.
 pub(super) fn errors(props: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     node(props, Level::Root, at, &mut errors);
@@ -32,7 +32,7 @@ pub(super) fn type_of(props: &Value) -> &str {
     props.str_at(&["type"]).unwrap_or_default()
 }
 
-/// A member that is a schema.
+/// Returns a member if it is a schema.
 pub(super) fn schema<'a>(props: &'a Value, key: &str) -> Option<&'a Value> {
     props.get(key).filter(|v| v.as_object().is_some())
 }
@@ -122,7 +122,7 @@ fn node_type(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldE
     }
 }
 
-/// Objects, at the root and embedded, have their metadata's schema from the API.
+/// Checks root and embedded objects, whose metadata schema is defined by the API.
 fn metadata(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let embedded = flag(props, "x-kubernetes-embedded-resource");
     let checked = level == Level::Root || embedded;
@@ -155,7 +155,7 @@ fn restricts_names_only(metadata: &Value) -> bool {
     plain && properties(metadata).all(|(name, _)| matches!(name, "name" | "generateName"))
 }
 
-/// The one place where types may stand in alternatives: `anyOf: [{type: integer}, {type: string}]`.
+/// Returns whether this is `anyOf: [{type: integer}, {type: string}]`, the only case where alternatives may have types.
 fn is_int_or_string(alternatives: &[Value]) -> bool {
     let only = |props: &Value, name: &str| props.as_object().is_some_and(|o| o.len() == 1) && type_of(props) == name;
     matches!(alternatives, [a, b] if only(a, "integer") && only(b, "string"))
@@ -187,7 +187,7 @@ fn pattern(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// What may not stand in a branch, and what it would have to be.
+/// The members forbidden in a branch, each with its required state.
 const FORBIDDEN: [(&str, &str); 12] = [
     ("type", "empty"),
     ("additionalProperties", "undefined"),
@@ -231,7 +231,8 @@ fn nested(props: &Value, skip_any: bool, at: &Path<'_>, errors: &mut Vec<FieldEr
     }
 }
 
-/// What branches mention must be specified outside of them. As upstream, only the root's branches are looked at.
+/// Checks that everything branches mention is also specified outside them. Like upstream, checks only the root's
+/// branches.
 fn restrictions_complete(
     props: &Value,
     specified: Option<&Value>,

@@ -3,7 +3,7 @@
 
 use crate::Value;
 
-/// Kinds of members of a node.
+/// A set of categories of a node's members.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Keys(u16);
 
@@ -18,19 +18,19 @@ impl Keys {
     pub(super) const PATTERN: Keys = Keys(1 << 3);
     /// `allOf`, `anyOf`, `oneOf`, `not`.
     pub(super) const LOGIC: Keys = Keys(1 << 4);
-    /// What only restricts values: the above two, and numbers, lengths and the like.
+    /// Value constraints: the two above, numeric bounds, lengths and the like.
     pub(super) const RESTRICTING: Keys = Keys(1 << 5);
-    /// Kubernetes' own: `x-…`.
+    /// Kubernetes extensions: `x-…`.
     pub(super) const EXTENSION: Keys = Keys(1 << 6);
-    /// What JSON Schema has, and CRDs have not.
+    /// JSON Schema keywords that CRDs do not support.
     pub(super) const FOREIGN: Keys = Keys(1 << 7);
 
-    /// The members of a node.
+    /// Classifies the members of a node.
     pub(super) fn of(props: &Value) -> Keys {
         Keys(props.as_object().into_iter().flatten().fold(0, |all, (key, _)| all | kind(key).0))
     }
 
-    /// Whether any of them is of these kinds.
+    /// Returns whether any member is in these categories.
     pub(super) fn any(self, kinds: Keys) -> bool {
         self.0 & kinds.0 != 0
     }

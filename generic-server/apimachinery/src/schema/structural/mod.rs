@@ -27,7 +27,7 @@ pub fn parse(props: &Value) -> Schema {
     node(props, false)
 }
 
-/// Reads a node; `nested` ones (in `allOf`, `anyOf`, `oneOf`, `not`) only validate, and have no type of their own.
+/// Parses a node. `nested` nodes (in `allOf`, `anyOf`, `oneOf`, `not`) only validate and have no type of their own.
 fn node(props: &Value, nested: bool) -> Schema {
     let type_name = props.str_at(&["type"]).unwrap_or_default();
     let keys = Keys::of(props);
@@ -55,7 +55,7 @@ fn node(props: &Value, nested: bool) -> Schema {
     Schema { plain: is_plain(&schema), ..schema }
 }
 
-/// What [`Schema::plain`] says, from what it says of the nodes right below.
+/// Computes [`Schema::plain`] from that of the direct children.
 fn is_plain(schema: &Schema) -> bool {
     let below = |child: &Schema| child.plain && child.default.is_none();
     let children = match &schema.shape {
@@ -112,7 +112,7 @@ fn shape(props: &Value, type_name: &str, nested: bool) -> Shape {
     }))
 }
 
-/// The members that only restrict values; nodes that have none have no such part, so that they stay small.
+/// Parses the value constraints. Nodes without any omit this part to stay small.
 fn validation(props: &Value, type_name: &str) -> Box<Validation> {
     let number = |key: &str| props.get(key).and_then(Value::as_f64);
     let count = |key: &str| props.get(key).and_then(Value::as_i64);

@@ -16,25 +16,25 @@ use crate::{
     value::{Content, Path, Seen},
 };
 
-/// What the surroundings of a node say.
+/// The context of a node.
 #[derive(Clone, Copy, Default)]
 struct Scope {
     root: bool,
-    /// Why there may be no defaults here.
+    /// The reason defaults are forbidden here.
     no_defaults: Option<&'static str>,
-    /// Inside the metadata of an object.
+    /// Whether the node is inside object metadata.
     in_metadata: bool,
     tolerance: Tolerance,
 }
 
-/// What is wrong with a schema and those in it.
+/// The errors in a schema and its subschemas.
 pub(super) struct Found {
     pub(super) errors: Vec<FieldError>,
-    /// The nodes that the errors are about.
+    /// The nodes with errors.
     pub(super) faulty: Faulty,
 }
 
-/// Finds what is wrong with a schema and those in it.
+/// Validates a schema and its subschemas.
 pub(super) fn errors(props: &Value, at: &Path<'_>, tolerance: Tolerance) -> Found {
     let mut walk = Walk::default();
     walk.node(props, Scope { root: true, tolerance, ..Scope::default() }, at);
@@ -138,7 +138,7 @@ impl Walk {
     }
 }
 
-/// What Kubernetes has added to JSON Schema.
+/// Validates the Kubernetes extensions to JSON Schema.
 fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     if props.get("x-kubernetes-preserve-unknown-fields") == Some(&Value::Bool(false)) {
         errors.push(FieldError::invalid(
@@ -154,7 +154,7 @@ fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<Field
         keys_are_set(props, at, errors);
     }
     let parsed = OnceCell::new();
-    // A path into what is no schema of ours holds.
+    // Any path into an unsupported schema is accepted.
     let schema = || parsed.get_or_init(|| unsupported(props).is_none().then(|| parse(props)));
     let path_holds = |path: &str| schema().as_ref().is_none_or(|s| field_path::resolve_path(s, path, true).is_ok());
     for (i, rule) in list(props, "x-kubernetes-validations").iter().enumerate() {
@@ -162,7 +162,7 @@ fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<Field
     }
 }
 
-/// An object has named members, or any.
+/// Checks that an object does not have both named and arbitrary members.
 fn exclusive(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let restricted = props.get("additionalProperties").is_some_and(|additional| *additional != Value::Bool(true));
     if restricted && properties(props).next().is_some() {
@@ -205,7 +205,7 @@ fn standard(props: &Value, keys: Keys, scope: Scope, at: &Path<'_>, errors: &mut
     }
 }
 
-/// A type that an extension needs.
+/// Checks that a node has the type an extension requires.
 fn needs_type(props: &Value, wanted: &str, key: &str, at: &Path<'_>) -> Option<FieldError> {
     let detail = format!("must be {wanted} if {key} is specified");
     match type_of(props) {
@@ -226,7 +226,7 @@ fn map_type(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// The extension by which the items of a set are more than one value, and are not told apart as wholes.
+/// Returns the extension that makes a set's items non-atomic, if any.
 pub(super) fn splits(items: &Value) -> Option<&'static str> {
     let (list, map) = ("x-kubernetes-list-type", "x-kubernetes-map-type");
     match type_of(items) {
@@ -251,7 +251,7 @@ fn list_type(props: &Value, atomic_sets: bool, at: &Path<'_>, errors: &mut Vec<F
     }
 }
 
-/// Each of these errors shows all keys, so that many would be much text. Differs: upstream gives them all.
+/// The cap on key errors, each of which prints all keys. Differs: upstream reports them all.
 const MAX_KEY_ERRORS: usize = 8;
 
 fn map_keys(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
@@ -317,7 +317,7 @@ fn map_keys(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     }
 }
 
-/// Items of sets and maps, and the keys of the latter, are always there.
+/// Checks that set and map list items, and map list keys, are always present.
 pub(super) fn keys_are_set(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let Some(items) = schema(props, "items") else { return };
     let Some(list_type @ ("set" | "map")) = props.str_at(&["x-kubernetes-list-type"]) else { return };
@@ -349,7 +349,7 @@ pub(super) fn keys_are_set(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldE
 
 const REASONS: [&str; 4] = ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 
-/// What is wrong with a rule before its expressions are looked at.
+/// Validates a rule without compiling its expressions.
 fn cel_rule(rule: &Value, path_holds: &dyn Fn(&str) -> bool, at: &Path<'_>, errors: &mut Vec<FieldError>) {
     let text = |key: &str| rule.str_at(&[key]).unwrap_or_default();
     let broken = |text: &str| text.contains(['\n', '\r']);

@@ -30,11 +30,11 @@ fn what_has_nothing_to_look_for_below_is_plain() {
     check(&below(r#"{"type":"object","x-kubernetes-embedded-resource":true}"#), false);
     check(&below(r#"{"type":"array","x-kubernetes-list-type":"set","items":{"type":"string"}}"#), false);
     check(r#"{"type":"object","additionalProperties":{"type":"string","default":"x"}}"#, false);
-    // Its own default is its parent's business.
+    // A schema's own default is handled by its parent.
     check(r#"{"type":"object","default":{},"properties":{"a":{"type":"string"}}}"#, true);
 }
 
-/// Errors of a whole schema, with `$` for where it stands.
+/// Returns the errors of a whole schema, with `$` as its path.
 fn errors(schema: &str) -> Vec<String> {
     let checked = check(&read(schema), &Path::ROOT.field("$"), CheckOptions::default());
     checked.errors.iter().map(ToString::to_string).collect()
@@ -44,7 +44,7 @@ fn whole(schema: &str, want: &[&str]) {
     assert_eq!(errors(schema), want, "{schema}");
 }
 
-/// As [`whole`], for the schema of the property `v`; paths in `want` start there.
+/// Like [`whole`], for the schema of property `v`; paths in `want` are relative to it.
 fn property(schema: &str, want: &[&str]) {
     let want: Vec<_> = want.iter().map(|w| format!("$.properties[v]{w}")).collect();
     assert_eq!(errors(&format!(r#"{{"type":"object","properties":{{"v":{schema}}}}}"#)), want, "{schema}");

@@ -12,20 +12,20 @@ use crate::{Value, value::Path};
 /// The validation rules that a schema is exempt from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tolerance {
-    /// Types have one of the known names.
+    /// Types must have a known name.
     pub types: bool,
-    /// The schema is structural. (What only structural schemas can do still asks for it.)
+    /// The schema must be structural. Features that need a structural schema still require one.
     pub structure: bool,
-    /// Defaults have no unknown fields.
+    /// Defaults must not have unknown fields.
     pub pruned_defaults: bool,
-    /// The items of sets are atomic.
+    /// Set items must be atomic.
     pub atomic_sets: bool,
-    /// The items of sets and maps, and the keys of the latter, are always there.
+    /// Set and map list items, and map list keys, must always be present.
     pub set_keys: bool,
 }
 
 impl Tolerance {
-    /// What a stored `openAPIV3Schema` does not follow.
+    /// Returns the rules that a stored `openAPIV3Schema` violates.
     pub fn of(props: &Value) -> Self {
         let structural = invariants::errors(props, &Path::ROOT).is_empty();
         Tolerance {
@@ -44,7 +44,7 @@ impl Tolerance {
         }
     }
 
-    /// What either tolerates.
+    /// Returns the union of both sets of exemptions.
     pub fn or(self, other: Self) -> Self {
         Tolerance {
             types: self.types || other.types,

@@ -71,7 +71,7 @@ fn key_map(item: &Value, keys: &[Str]) -> Value {
     Value::Object(members.collect::<Map>())
 }
 
-/// The indexes of values that stood in the list before.
+/// Returns the indexes of values that duplicate an earlier item.
 pub(super) fn duplicates(array: &[Value]) -> Vec<usize> {
     if array.len() < 2 {
         return Vec::new();

@@ -59,7 +59,7 @@ impl Walk<'_> {
         outcome
     }
 
-    /// Tries alternatives, up to the first valid one if one will do.
+    /// Tries alternatives, stopping at the first valid one if one suffices.
     fn branches(
         &self,
         schemas: &[Schema],
@@ -88,6 +88,6 @@ impl Walk<'_> {
 
 struct Branches {
     valid: usize,
-    /// Of the first valid one, or else of the one that matched best.
+    /// The outcome of the first valid branch, or else of the best match.
     reported: Outcome,
 }

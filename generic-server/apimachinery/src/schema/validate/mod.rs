@@ -31,12 +31,12 @@ use crate::{
 /// `oneOf`, `not`. `at` is the value's path (the resource root, `status`, a default in a CRD); paths inside upstream's
 /// messages are relative to it. Fields are visited in name order.
 ///
-/// Differs: after a thousand errors no more are looked for.
+/// Differs: validation stops after a thousand errors.
 pub fn validate(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
     Walk::new(at, false).value(schema, value, None, &Path::ROOT).into_errors()
 }
 
-/// As [`validate`], for a default in a schema: upstream lets any value stand for an integer or string there.
+/// Like [`validate`], for a schema default, where upstream accepts any value as an int-or-string.
 pub(super) fn validate_default(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<FieldError> {
     Walk::new(at, true).value(schema, value, None, &Path::ROOT).into_errors()
 }
@@ -56,17 +56,17 @@ pub fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec
     (errors, walk.compared.get())
 }
 
-/// One validation of one value.
+/// The state of validating one value.
 struct Walk<'w> {
     at: &'w Path<'w>,
     of_default: bool,
-    /// The length of the texts made for errors so far, those of failed branches too.
+    /// The total length of the error messages built so far, including those of failed branches.
     text: Cell<usize>,
-    /// How long old and new values were compared.
+    /// The time spent comparing old and new values.
     compared: Cell<Duration>,
 }
 
-/// When this much text was made for errors, the following are made without theirs: most would not be shown.
+/// The total message size after which errors are built without messages, since most would not be shown.
 const MAX_TEXT: usize = 32 << 20;
 
 impl<'w> Walk<'w> {
@@ -76,7 +76,7 @@ impl<'w> Walk<'w> {
 }
 
 impl Walk<'_> {
-    /// The types that a node allows, as written.
+    /// Returns the types that a node allows, as written.
     fn allowed(&self, schema: &Schema) -> &'static [&'static str] {
         let implied: &[&str] = match &schema.shape {
             Shape::IntOrString if self.of_default => return &[],
@@ -95,7 +95,7 @@ impl Walk<'_> {
         }
     }
 
-    /// A child (member or item) with the old value that corresponds to it: errors of an unchanged value count as warnings.
+    /// Validates a member or item with ratcheting: if it equals its old value, errors count as warnings.
     fn ratcheted(&self, schema: &Schema, value: &Value, old: Option<Old<'_>>, path: &Path<'_>) -> Outcome {
         let mut outcome = self.value(schema, value, old, path);
         if !outcome.is_valid()
@@ -157,7 +157,7 @@ impl Walk<'_> {
         outcome
     }
 
-    /// An error about the value at `path`; `what` follows upstream's `PATH in body`.
+    /// Builds an error for the value at `path`; `what` follows upstream's `PATH in body`.
     fn fault(&self, kind: FieldErrorKind, path: &Path<'_>, value: Value, what: &str) -> Fault {
         if self.text.get() > MAX_TEXT {
             return self.textless(kind);
@@ -173,7 +173,7 @@ impl Walk<'_> {
         Fault { message: String::new(), error: FieldError::new(kind, self.at, "", "too many errors") }
     }
 
-    /// An error that upstream gives as plain text: it stands at the root.
+    /// Builds an error that upstream reports as a plain message, at the root path.
     fn plain(&self, message: String) -> Fault {
         Fault { error: FieldError::invalid(self.at, "", message.clone()), message }
     }
@@ -329,7 +329,7 @@ impl Walk<'_> {
             Shape::Map(values) => (&empty, Some(&**values)),
             _ => (&empty, None),
         };
-        // Values under keys that are not specified come first.
+        // Values of unspecified keys come first.
         if let Some(values) = values {
             for (name, value) in members.iter().filter(|(name, _)| object.field(name).is_none()) {
                 let old = old.and_then(|old| old.member(name));
@@ -352,7 +352,7 @@ impl Walk<'_> {
     }
 }
 
-/// Whether a value is the one that an enum lists. Go converts numbers to the type of the listed one.
+/// Returns whether a value equals an enum entry. Go converts numbers to the entry's type.
 fn same_enum(value: &Value, listed: &Value) -> bool {
     match (value, listed) {
         (Value::Null, _) => false,

@@ -11,7 +11,7 @@ use crate::{
     value::Path,
 };
 
-/// Whether a float is an integer, as go-openapi's swag sees it: within 2^53, and nearly so.
+/// Returns whether go-openapi's swag considers a float an integer: within 2^53 and nearly whole.
 pub(super) fn is_whole(f: f64) -> bool {
     const LARGEST: f64 = 9_007_199_254_740_991.0;
     if !f.is_finite() || f.abs() > LARGEST {
@@ -21,8 +21,8 @@ pub(super) fn is_whole(f: f64) -> bool {
     f == whole || (f - whole).abs() / (f.abs() + whole.abs()) < 1e-9
 }
 
-/// Whether a number can be held by a type and format. What upstream holds as a double is an integer if its shortest text
-/// reads as one: limits up to 9223372036854774784 do, the next double does not.
+/// Returns whether a number fits a type and format. Upstream treats a double as an integer if its shortest
+/// representation parses as one, which holds for limits up to 9223372036854774784 but not for the next double.
 fn in_range(number: &Value, type_name: &str, format: &str) -> bool {
     let text = match number {
         Value::Int(i) => i.to_string(),
@@ -57,7 +57,7 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     }
     if let Some(validation) = validation {
         let invalid = |what: String| walk.fault(FieldErrorKind::Invalid, path, value.clone(), &what);
-        // A limit that the type cannot hold is an error of its own, and then compared as a float.
+        // A limit that does not fit the type is itself an error, and is then compared as a float.
         let mut limited = |limit: Option<f64>, prefix: &str, broken: &dyn Fn(f64, bool) -> Option<String>| {
             let Some(limit) = limit else { return };
             let misfit = range(&Value::Float(limit), prefix);
@@ -83,7 +83,8 @@ pub(super) fn check(walk: &Walk<'_>, schema: &Schema, value: &Value, path: &Path
     outcome
 }
 
-/// Whether the value is below the limit, and whether it equals it. Integers are compared with the limit's whole part.
+/// Returns whether the value is below the limit, and whether it equals it. Integers are compared with the truncated
+/// limit.
 fn compare(limit: f64, value: &Value, native: bool) -> (bool, bool) {
     match value {
         Value::Int(i) if native => (*i < whole(limit), *i == whole(limit)),
@@ -94,7 +95,7 @@ fn compare(limit: f64, value: &Value, native: bool) -> (bool, bool) {
     }
 }
 
-/// The whole part of a float, or what Go's processors make of one that no integer holds: the least of them.
+/// Truncates a float. Out-of-range values become the minimum integer, as the hardware conversion in Go yields.
 fn whole(f: f64) -> i64 {
     let holds = (i64::MIN as f64..i64::MAX as f64).contains(&f);
     if holds { f as i64 } else { i64::MIN }
@@ -106,7 +107,7 @@ fn limit_text(limit: f64, native: bool) -> String {
 
 fn multiple_of(value: &Value, factor: f64, native: bool) -> Option<String> {
     let whole = match value {
-        // Differs: for integers upstream divides by the factor's whole part, and fails where that is zero.
+        // Differs: for integers, upstream divides by the truncated factor and fails if that is zero.
         Value::Int(i) if native && factor.trunc() != 0.0 => i.checked_rem(whole(factor)) == Some(0),
         _ => {
             let number = value.as_f64().unwrap_or(0.0);

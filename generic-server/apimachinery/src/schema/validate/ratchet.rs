@@ -7,8 +7,8 @@ use crate::{
     schema::{ListType, Schema, Shape},
 };
 
-/// The old value of a place, and the schema that tells how its parts correspond to new ones: the one outside of `allOf` and
-/// the like, which alone has list types.
+/// An old value and the schema that correlates its parts with new ones. This is the schema outside `allOf` and the
+/// like, the only one with list types.
 #[derive(Clone, Copy)]
 pub(super) struct Old<'a> {
     pub(super) value: &'a Value,
@@ -28,19 +28,19 @@ impl<'a> OldItems<'a> {
     }
 }
 
-/// The text by which an item of a map list is known.
+/// Returns the string that identifies a map list item.
 fn key_of(item: &Value, keys: &[crate::Str]) -> String {
     let parts = keys.iter().map(|k| item.get(k).map_or_else(String::new, crate::json::encode_text));
     parts.collect::<Vec<_>>().join("\0")
 }
 
 impl<'a> Old<'a> {
-    /// The old member of an object; a member that is not specified has none.
+    /// Returns a member's old value. Unspecified members have none.
     pub(super) fn member(self, name: &str) -> Option<Self> {
         Some(Old { value: self.value.get(name)?, schema: self.child(name)? })
     }
 
-    /// The old items that the new ones correspond to: by key; those of other lists are not items of their own.
+    /// Correlates old items with new ones by key. Items of unkeyed lists are not correlated.
     pub(super) fn items(self, new: &[Value]) -> OldItems<'a> {
         let schema = match &self.schema.shape {
             Shape::List(items) => Some(&**items),
@@ -49,7 +49,7 @@ impl<'a> Old<'a> {
         let old = self.value.as_array().unwrap_or_default();
         let items = match &self.schema.list_type {
             ListType::Map(keys) => {
-                // Of those with the same key the first one counts.
+                // The first item wins among duplicate keys.
                 let by_key: HashMap<String, &Value> = old.iter().rev().map(|item| (key_of(item, keys), item)).collect();
                 new.iter().map(|item| by_key.get(&key_of(item, keys)).copied()).collect()
             }
@@ -58,8 +58,8 @@ impl<'a> Old<'a> {
         OldItems { items, schema }
     }
 
-    /// Whether the new value is the old one; lists with keys may have another order. An object with members that are not
-    /// specified never is: upstream finds no old ones for them.
+    /// Returns whether the value is unchanged, ignoring order in keyed lists. An object with unspecified members always
+    /// counts as changed, because upstream cannot correlate them.
     pub(super) fn equals(self, new: &Value) -> bool {
         match (self.value, new) {
             (Value::Object(old), Value::Object(members)) => {

@@ -4,25 +4,25 @@ use std::collections::HashSet;
 
 use crate::meta::FieldError;
 
-/// Errors of one validation; more are not kept, since a document could have as many as it has values.
+/// The maximum number of errors kept per validation, since a document could have one per value.
 const MAX_ERRORS: usize = 1000;
 
-/// Nor much more text than this: one error may show all values of a long enum.
+/// The approximate limit on total message size, since one error may print all values of a long enum.
 const MAX_TEXT: usize = 4 << 20;
 
-/// An error, and the message by which upstream knows repetitions.
+/// An error and the message by which upstream deduplicates it.
 pub(super) struct Fault {
     pub(super) message: String,
     pub(super) error: FieldError,
 }
 
-/// What came of validating one value against one node.
+/// The result of validating one value against one node.
 #[derive(Default)]
 pub(super) struct Outcome {
     errors: Vec<Fault>,
-    /// The length of the errors' messages.
+    /// The total length of the error messages.
     text: usize,
-    /// Upstream's match count: of the branches of an `anyOf` that all fail, the one with most matches is reported.
+    /// Upstream's match count. If all branches of an `anyOf` fail, the one with the most matches is reported.
     pub(super) matches: u32,
 }
 
@@ -47,7 +47,7 @@ impl Outcome {
         self.errors.len() >= MAX_ERRORS || self.text >= MAX_TEXT
     }
 
-    /// Adds an error, unless its message is there already.
+    /// Adds an error, unless its message is a duplicate.
     pub(super) fn add(&mut self, fault: Fault) {
         if !self.is_full() && !self.errors.iter().any(|e| e.message == fault.message) {
             self.text += fault.message.len();
@@ -73,7 +73,7 @@ impl Outcome {
         }
     }
 
-    /// Drops the errors; what matched still counts.
+    /// Drops the errors but keeps the match count.
     pub(super) fn forgive(&mut self) {
         self.errors.clear();
         self.text = 0;

@@ -5,7 +5,7 @@ fn read(text: &str) -> Value {
     json::decode(text.as_bytes()).unwrap_or_else(|e| panic!("{text}: {e}"))
 }
 
-/// Errors of a value of the member `v` of an object.
+/// Returns the errors from validating a value as member `v` of an object.
 fn errors(schema: &str, value: &str) -> Vec<String> {
     let schema = structural::parse(&read(&format!(r#"{{"type":"object","properties":{{"v":{schema}}}}}"#)));
     let value = read(&format!(r#"{{"v":{value}}}"#));
@@ -58,13 +58,13 @@ fn limits_are_doubles() {
         "9223372036854775807",
         &["v: Invalid value: 9223372036854775807: v in body should be less than or equal to 9223372036854774784"],
     );
-    // The double next to the largest integer is none of its type.
+    // The double nearest to the largest integer is out of the integer range.
     check(
         r#"{"type":"integer","maximum":9223372036854775807}"#,
         "1",
         &[r#"<nil>: Invalid value: "": Maximum boundary value must be of type integer (default format) in v"#],
     );
-    // A limit that no integer holds is the least one to integers.
+    // For integer values, an out-of-range limit becomes the minimum integer.
     let least = "v: Invalid value: 5: v in body should be less than or equal to -9223372036854775808";
     check(r#"{"type":"number","maximum":1e30}"#, "5", &[least]);
     check(r#"{"type":"number","maximum":1e30}"#, "5.5", &[]);
@@ -204,10 +204,10 @@ fn updates_may_keep_what_was_wrong() {
     check(r#"{"l":[{"k":"a","w":5},{"k":"b"}]}"#, r#"{"l":[{"k":"b","w":7},{"k":"a","w":5}]}"#, &["l[0].w"]);
     check(r#"{"set":[5,0]}"#, r#"{"set":[5,0],"n":1}"#, &[]);
     check(r#"{"set":[5,0]}"#, r#"{"set":[5,1]}"#, &["set[0]"]);
-    // An object with members that are not specified is never the old one.
+    // An object with unspecified members never counts as unchanged.
     check(r#"{"free":{"y":5}}"#, r#"{"free":{"y":5},"n":1}"#, &[]);
     check(r#"{"free":{"z":5}}"#, r#"{"free":{"z":5},"n":1}"#, &["free.x"]);
-    // Inside of allOf items correspond as the schema outside says.
+    // Within allOf, items are correlated according to the outer schema.
     let old = r#"{"in":{"l":[{"k":"a","w":5},{"k":"b","w":1}]}}"#;
     check(old, r#"{"in":{"l":[{"k":"b","w":0},{"k":"a","w":5}]}}"#, &[]);
     check(old, r#"{"in":{"l":[{"k":"b","w":9},{"k":"a","w":5}]}}"#, &["in.l[0].w", "<nil>"]);

@@ -27,16 +27,16 @@ pub const KIND: ConfigKind = ConfigKind {
 pub struct AuthenticationConfiguration {
     /// Identity providers.
     pub jwt: Vec<JwtAuthenticator>,
-    /// Anonymous requests, if the file speaks of them.
+    /// The anonymous authentication settings, if the file has any.
     pub anonymous: Option<AnonymousConfig>,
 }
 
 /// Anonymous authentication settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AnonymousConfig {
-    /// Whether anybody.
+    /// Whether anonymous requests are allowed.
     pub enabled: bool,
-    /// On which paths; none: on all.
+    /// The allowed paths; empty allows all.
     pub paths: Vec<Str>,
 }
 
@@ -45,28 +45,28 @@ pub struct AnonymousConfig {
 pub struct JwtAuthenticator {
     /// The provider.
     pub issuer: Issuer,
-    /// What claims must be.
+    /// Rules that claims must satisfy.
     pub claim_validation_rules: Vec<ClaimValidationRule>,
-    /// What claims say of users.
+    /// The mapping from claims to user attributes.
     pub claim_mappings: ClaimMappings,
-    /// What users must be.
+    /// Rules that users must satisfy.
     pub user_validation_rules: Vec<UserValidationRule>,
 }
 
 /// An identity provider.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Issuer {
-    /// Its URL, which tokens name as their issuer.
+    /// The URL that tokens name as their issuer.
     pub url: Str,
-    /// Where it describes itself, if not below its URL; empty if so.
+    /// The discovery URL; empty if it is under the issuer URL.
     pub discovery_url: Str,
-    /// Its authorities, as PEM; empty: those that the machine believes.
+    /// The PEM CA bundle; empty uses the system trust store.
     pub certificate_authority: Str,
-    /// The audiences of tokens; one of them must be a token's.
+    /// The accepted audiences; a token must have one of them.
     pub audiences: Vec<Str>,
-    /// How they must match; `MatchAny` or empty.
+    /// The audience match policy: `MatchAny` or empty.
     pub audience_match_policy: Str,
-    /// By which proxy it is reached.
+    /// The egress proxy used to reach the issuer.
     pub egress_selector_type: Str,
 }
 
@@ -75,11 +75,11 @@ pub struct Issuer {
 pub struct ClaimValidationRule {
     /// The claim.
     pub claim: Str,
-    /// Its value.
+    /// The claim's required value.
     pub required_value: Str,
     /// The expression.
     pub expression: Str,
-    /// What is said when it is false.
+    /// The message reported when the expression is false.
     pub message: Str,
 }
 
@@ -90,9 +90,9 @@ pub struct ClaimMappings {
     pub username: Mapping,
     /// The groups.
     pub groups: Mapping,
-    /// The unique id; it has no prefix.
+    /// The UID, which has no prefix.
     pub uid: Mapping,
-    /// More facts, by key.
+    /// Extra attributes, by key.
     pub extra: Vec<ExtraMapping>,
 }
 
@@ -101,7 +101,7 @@ pub struct ClaimMappings {
 pub struct Mapping {
     /// The claim.
     pub claim: Str,
-    /// What stands before the value.
+    /// The prefix added to the value.
     pub prefix: Option<Str>,
     /// The expression.
     pub expression: Str,
@@ -110,9 +110,9 @@ pub struct Mapping {
 /// The mapping for one extra user attribute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ExtraMapping {
-    /// Its key.
+    /// The attribute key.
     pub key: Str,
-    /// Its value or values.
+    /// The expression that yields the value or values.
     pub value_expression: Str,
 }
 
@@ -121,7 +121,7 @@ pub struct ExtraMapping {
 pub struct UserValidationRule {
     /// The expression.
     pub expression: Str,
-    /// What is said when it is false.
+    /// The message reported when the expression is false.
     pub message: Str,
 }
 
@@ -130,7 +130,7 @@ pub fn all_of(errors: &[FieldError]) -> String {
     auth::aggregate(&errors.iter().map(ToString::to_string).collect::<Vec<_>>()).unwrap_or_default()
 }
 
-/// The shape of a version.
+/// Returns the schema of a version.
 fn shape(version: &str) -> Schema {
     let object = |name: &str, fields: Vec<_>| config::object(format!("{version}.{name}"), fields);
     let text = config::text;
@@ -175,7 +175,7 @@ impl AuthenticationConfiguration {
     /// Reads a file's content.
     ///
     /// # Errors
-    /// What is wrong with its form.
+    /// The content is malformed.
     pub fn read(content: &[u8]) -> Result<Self, ConfigError> {
         let document = KIND.read(content)?.document;
         let anonymous =

@@ -14,7 +14,7 @@ use crate::expressions::{
     Expression, ExpressionError, Expressions, Rule, claims_expression, reads_claim, user_expression,
 };
 
-/// The most identity providers.
+/// The maximum number of identity providers.
 const MAX_AUTHENTICATORS: usize = 64;
 
 /// The compiled expressions of each identity provider.
@@ -23,11 +23,12 @@ pub type Authenticators = Vec<Expressions>;
 /// The server settings that a configuration is validated against.
 #[derive(Clone, Debug)]
 pub struct IssuerRules {
-    /// This server's own issuers, which nobody else may be.
+    /// This server's own issuers, which no provider may use.
     pub own_issuers: Vec<Str>,
-    /// Whether issuers may be reached through a proxy (the gate StructuredAuthenticationConfigurationEgressSelector).
+    /// Whether issuers may be reached through a proxy (feature gate
+    /// StructuredAuthenticationConfigurationEgressSelector).
     pub egress: bool,
-    /// Whether it may be said where requests may be anonymous (the gate AnonymousAuthConfigurableEndpoints).
+    /// Whether anonymous paths are configurable (feature gate AnonymousAuthConfigurableEndpoints).
     pub anonymous: bool,
 }
 
@@ -40,7 +41,7 @@ impl Default for IssuerRules {
 /// Validates a configuration and returns its compiled expressions.
 ///
 /// # Errors
-/// All that is wrong, in upstream's words.
+/// Returns all validation errors, with upstream's messages.
 pub fn validate(config: &AuthenticationConfiguration, rules: &IssuerRules) -> Result<Authenticators, Vec<FieldError>> {
     let (mut errors, mut compiled) = (Vec::new(), Vec::new());
     if config.jwt.len() > MAX_AUTHENTICATORS {
@@ -73,10 +74,10 @@ pub fn validate(config: &AuthenticationConfiguration, rules: &IssuerRules) -> Re
     if errors.is_empty() { Ok(compiled) } else { Err(errors) }
 }
 
-/// Whether a provider calls itself as this server does; upstream finds that when it makes its authenticator.
+/// Rejects a provider that uses one of this server's issuers. Upstream checks this when building the authenticator.
 ///
 /// # Errors
-/// If so.
+/// The issuer is one of this server's own.
 pub(crate) fn check_issuer(issuer: &Issuer, own_issuers: &[Str]) -> Result<(), FieldError> {
     overlap(&issuer.url, own_issuers, "issuer.url").map_or(Ok(()), Err)
 }
@@ -91,7 +92,7 @@ fn overlap(url: &Str, own_issuers: &[Str], path: impl Display) -> Option<FieldEr
     Some(FieldError::invalid(path, url.clone(), detail))
 }
 
-/// The check of one provider.
+/// The validation state for one provider.
 struct Check<'a> {
     errors: &'a mut Vec<FieldError>,
     path: &'a str,

@@ -22,10 +22,10 @@ pub enum Algorithm {
 use Algorithm::*;
 
 impl Algorithm {
-    /// All of them, sorted by name.
+    /// All algorithms, sorted by name.
     pub const ALL: [Algorithm; 9] = [Es256, Es384, Es512, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512];
 
-    /// The name in a token's header.
+    /// Returns the name used in token headers.
     pub fn name(self) -> &'static str {
         match self {
             Es256 => "ES256",
@@ -40,12 +40,12 @@ impl Algorithm {
         }
     }
 
-    /// The algorithm of a name.
+    /// Looks up an algorithm by name.
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
     }
 
-    /// The keys that it works with.
+    /// Returns the key type that the algorithm uses.
     pub fn key_type(self) -> KeyType {
         match self {
             Es256 => KeyType::P256,

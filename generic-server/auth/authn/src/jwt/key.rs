@@ -12,16 +12,16 @@ use super::Algorithm;
 /// An error parsing a verification key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyingKeyError {
-    /// They are no SubjectPublicKeyInfo; what the parser says.
+    /// An invalid SubjectPublicKeyInfo, with the parser's message.
     #[error("{0}")]
     Malformed(String),
-    /// A key of a curve that no algorithm of tokens has, of so many bits.
+    /// A curve that no token algorithm uses, with its size in bits.
     #[error("a curve of {0} bits is not supported")]
     Curve(usize),
-    /// A key of another kind.
+    /// An unsupported key type.
     #[error("neither an RSA nor an ECDSA key")]
     OtherType,
-    /// It is of a right kind, and the cryptography library does not take it.
+    /// The key type is supported, but the cryptography library rejects the key.
     #[error("the key cannot be used")]
     Unusable,
 }
@@ -29,10 +29,10 @@ pub enum VerifyingKeyError {
 /// An error parsing a JSON Web Key Set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
-    /// It is no object.
+    /// The key set is not an object.
     #[error("no object")]
     NoObject,
-    /// What should be its keys are no list.
+    /// The keys are not a list.
     #[error("the keys are no list")]
     NoList,
 }
@@ -51,7 +51,7 @@ pub enum KeyType {
 }
 
 impl KeyType {
-    /// A curve's name in JSON Web Keys, and the length of a coordinate in bytes.
+    /// Returns the curve's JSON Web Key name and coordinate length in bytes.
     fn curve(self) -> Option<(&'static str, usize)> {
         match self {
             KeyType::Rsa => None,
@@ -61,7 +61,7 @@ impl KeyType {
         }
     }
 
-    /// The algorithm that this server signs with such a key.
+    /// Returns the algorithm that this server signs with for this key type.
     pub fn usual_algorithm(self) -> Algorithm {
         match self {
             KeyType::Rsa => Algorithm::Rs256,
@@ -75,13 +75,13 @@ impl KeyType {
 /// A signature verification key. The algorithm that a token declares must be valid for the key's type.
 #[derive(Debug)]
 pub struct VerifyingKey {
-    /// The name by which tokens refer to it; may be empty.
+    /// The key ID that tokens refer to; may be empty.
     pub id: Str,
-    /// Its type.
+    /// The key type.
     pub key_type: KeyType,
-    /// As the cryptography library reads it: a SubjectPublicKeyInfo, an RSAPublicKey or a point.
+    /// The key material for the cryptography library: a SubjectPublicKeyInfo, an RSAPublicKey or a point.
     material: Vec<u8>,
-    /// Of each algorithm, what was read; when it is first needed.
+    /// The lazily parsed key for each algorithm.
     parsed: [OnceLock<Option<ParsedPublicKey>>; Algorithm::ALL.len()],
     /// The parameters of the JSON Web Key.
     parameters: Vec<(&'static str, String)>,
@@ -101,10 +101,10 @@ impl VerifyingKey {
         }
     }
 
-    /// From a SubjectPublicKeyInfo (RFC 5280).
+    /// Parses a SubjectPublicKeyInfo (RFC 5280).
     ///
     /// # Errors
-    /// Another kind of key, or none.
+    /// The key is malformed or of an unsupported type.
     pub fn of_spki(id: Str, der: &[u8]) -> Result<Self, VerifyingKeyError> {
         let (_, info) = SubjectPublicKeyInfo::from_der(der).map_err(|e| VerifyingKeyError::Malformed(e.to_string()))?;
         match info.parsed().map_err(|e| VerifyingKeyError::Malformed(e.to_string()))? {
@@ -116,7 +116,7 @@ impl VerifyingKey {
                 let key_type = match point.key_size() {
                     256 => KeyType::P256,
                     384 => KeyType::P384,
-                    // 521 bits do not fill their bytes.
+                    // 521 bits is not a whole number of bytes.
                     521..=528 => KeyType::P521,
                     bits => return Err(VerifyingKeyError::Curve(bits)),
                 };
@@ -128,8 +128,7 @@ impl VerifyingKey {
         }
     }
 
-    /// From a JSON Web Key. `None` for keys of types that tokens are not checked with here (a shared secret, Ed25519), and
-    /// for what is no key.
+    /// Parses a JSON Web Key. Returns `None` for invalid keys and unsupported types (shared secrets, Ed25519).
     pub fn of_jwk(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk.str_at(&[name]);
         let number = |name: &str| BASE64.decode(text(name)?).ok().filter(|bytes| !bytes.is_empty());
@@ -149,7 +148,7 @@ impl VerifyingKey {
                     return None;
                 }
                 let mut point = vec![0; 1 + 2 * length];
-                point[0] = 4; // not compressed
+                point[0] = 4; // uncompressed
                 point[1 + length - x.len()..=length].copy_from_slice(&x);
                 point[1 + 2 * length - y.len()..].copy_from_slice(&y);
                 VerifyingKey::new(id, key_type, point, curve_parameters(key_type, &x, &y)).ok()
@@ -163,13 +162,13 @@ impl VerifyingKey {
         self.parsed[algorithm as usize].get_or_init(read).as_ref()
     }
 
-    /// Whether the key signed `message` with this algorithm.
+    /// Returns whether the key signed `message` with this algorithm.
     pub fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         algorithm.key_type() == self.key_type
             && self.parsed(algorithm).is_some_and(|key| key.verify_sig(message, signature).is_ok())
     }
 
-    /// The key as a JSON Web Key.
+    /// Returns the key as a JSON Web Key.
     pub fn jwk(&self) -> Value {
         let algorithm = self.key_type.usual_algorithm().name();
         let mut jwk = object! { "use" => "sig", "kid" => &self.id, "alg" => algorithm };
@@ -183,7 +182,7 @@ impl VerifyingKey {
 /// Returns the verification keys in a JSON Web Key Set, skipping encryption-only keys.
 ///
 /// # Errors
-/// What is no such set.
+/// The document is not a valid key set.
 pub fn keys_of_set(document: &Value) -> Result<Vec<VerifyingKey>, KeySetError> {
     let keys = match document.get("keys") {
         None | Some(Value::Null) if document.as_object().is_some() => return Ok(Vec::new()),
@@ -203,12 +202,12 @@ fn curve_parameters(key_type: KeyType, x: &[u8], y: &[u8]) -> Vec<(&'static str,
     vec![("kty", "EC".to_owned()), ("crv", curve.to_owned()), ("x", BASE64.encode(x)), ("y", BASE64.encode(y))]
 }
 
-/// A number without its leading zeros.
+/// Strips a number's leading zeros.
 fn significant(bytes: &[u8]) -> &[u8] {
     &bytes[bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len())..]
 }
 
-/// A positive number in DER.
+/// Encodes a positive integer as DER.
 fn der_integer(bytes: &[u8]) -> Vec<u8> {
     let bytes = significant(bytes);
     let sign = bytes.first().is_none_or(|byte| byte & 0x80 != 0);

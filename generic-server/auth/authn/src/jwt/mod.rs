@@ -8,23 +8,23 @@ use apimachinery::{Str, Value, codec::json};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 pub use key::{KeySetError, KeyType, VerifyingKey, VerifyingKeyError, keys_of_set};
 
-/// The longest token that is looked at, in bytes.
+/// The maximum token length, in bytes.
 const MAX_LEN: usize = 32 * 1024;
 
 /// A parsed token. Its contents are untrusted until the signature is verified.
 pub struct Token<'a> {
-    /// The part that is signed.
+    /// The signed part.
     message: &'a str,
     signature: Vec<u8>,
     header: Value,
     /// The claims.
     pub claims: Value,
-    /// Claims that stand there twice: of those, two readers may take one each.
+    /// Duplicate claims, which different parsers may resolve differently.
     pub doubled: Vec<String>,
 }
 
 impl<'a> Token<'a> {
-    /// Takes a token apart; `None` if the text is no token.
+    /// Parses a token. Returns `None` if it is malformed.
     pub fn parse(text: &'a str) -> Option<Self> {
         if text.len() > MAX_LEN {
             return None;
@@ -42,24 +42,24 @@ impl<'a> Token<'a> {
         (key_id && repeated.is_empty()).then_some(Token { message, signature, header, claims, doubled })
     }
 
-    /// The key that the token names; empty if it names none.
+    /// Returns the token's key ID, or an empty string.
     pub fn key_id(&self) -> &str {
         self.header.str_at(&["kid"]).unwrap_or_default()
     }
 
-    /// What the token says that it was signed with.
+    /// Returns the token's declared signing algorithm.
     pub fn algorithm(&self) -> &str {
         self.header.str_at(&["alg"]).unwrap_or_default()
     }
 
-    /// Whether the key that a token carries itself, if any, is a public one. It is never used.
+    /// Returns whether the token's embedded key, if any, is public. That key is never used.
     pub fn has_public_key(&self) -> bool {
         let Some(key) = self.header.get("jwk").filter(|key| !key.is_null()) else { return true };
         matches!(key.str_at(&["kty"]), Some("RSA" | "EC" | "OKP")) && key.get("d").is_none()
     }
 
-    /// Whether a key signed the token, with the algorithm that the token names. A token with an extension that must be
-    /// understood (RFC 7515, 4.1.11) is nobody's: none is.
+    /// Returns whether the key signed the token with its declared algorithm. Rejects tokens with critical extensions
+    /// (RFC 7515, 4.1.11), since none is supported.
     pub fn is_signed_by(&self, key: &VerifyingKey) -> bool {
         let extends = self.header.get("crit").is_some_and(|crit| crit.as_array().is_none_or(|names| !names.is_empty()));
         let algorithm = Algorithm::of_name(self.algorithm());
@@ -70,7 +70,7 @@ impl<'a> Token<'a> {
 /// Builds a token from a header and claims, and signs it with `sign`.
 ///
 /// # Errors
-/// Those of `sign`.
+/// Propagates errors from `sign`.
 pub fn assemble<E>(
     header: &Value,
     claims: &Value,

@@ -6,17 +6,17 @@ use apimachinery::{
     meta::{TimeForm, Timestamp, go_text, go_text::json_type_name},
 };
 
-/// What clocks may differ by where a token is not good yet, in seconds.
+/// The clock skew allowed for a token that is not yet valid, in seconds.
 const LEEWAY: i64 = 60;
-/// Dates that Go's times can show; the year 9999 ends with the last.
+/// The range of times that Go can format, through the end of the year 9999.
 const DATES: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
-/// The claims that every token is judged by.
+/// The claims checked on every token.
 #[derive(Debug, Default)]
 pub(super) struct IdToken {
     issuer: Str,
     audiences: Vec<Str>,
-    /// In seconds since 1970.
+    /// The expiry, in Unix seconds.
     expires: Option<i64>,
     not_before: Option<i64>,
 }
@@ -25,7 +25,7 @@ impl IdToken {
     /// Reads claims.
     ///
     /// # Errors
-    /// A claim of a wrong type.
+    /// A claim has the wrong type.
     pub(super) fn of(claims: &Value) -> Result<Self, String> {
         Self::read(claims).map_err(|why| format!("oidc: failed to unmarshal claims: {why}"))
     }
@@ -52,10 +52,10 @@ impl IdToken {
         })
     }
 
-    /// Whether all claims that are elsewhere have a source.
+    /// Checks that every distributed claim has a source.
     ///
     /// # Errors
-    /// One has none.
+    /// A distributed claim has no source.
     pub(super) fn check_sources(claims: &Value) -> Result<(), String> {
         let names = claims.get("_claim_names").and_then(Value::as_object);
         for source in names.into_iter().flat_map(Map::values) {
@@ -70,10 +70,10 @@ impl IdToken {
         Ok(())
     }
 
-    /// Whether the token is of `issuer`, for one of `audiences`, and good now.
+    /// Checks that the token is from `issuer`, is for one of `audiences`, and is currently valid.
     ///
     /// # Errors
-    /// Why not.
+    /// The issuer or audience does not match, or the token is not currently valid.
     pub(super) fn check(&self, issuer: &str, audiences: &[Str], now: Timestamp) -> Result<(), String> {
         if !is_issuer(issuer, &self.issuer) {
             let (expected, got) = (go_text::quote(issuer), go_text::quote(&self.issuer));
@@ -102,14 +102,14 @@ impl IdToken {
     }
 }
 
-/// Whether a token's issuer is the one that is believed. Google's tokens name it in two ways.
+/// Returns whether a token's issuer is the trusted one. Google's tokens spell it in two ways.
 pub(super) fn is_issuer(believed: &str, named: &str) -> bool {
     believed == named || (believed == "https://accounts.google.com" && named == "accounts.google.com")
 }
 
 fn audiences(value: &Value) -> Result<Vec<Str>, String> {
     match value {
-        Value::Null => Ok(vec![Str::default()]), // as Go reads it: a text that is empty
+        Value::Null => Ok(vec![Str::default()]), // Go decodes null as an empty string
         Value::String(one) => Ok(vec![one.clone()]),
         value => read_texts(value).map_err(|found| match value {
             Value::Array(_) => format!("json: cannot unmarshal {found} into Go value of type string"),
@@ -118,7 +118,7 @@ fn audiences(value: &Value) -> Result<Vec<Str>, String> {
     }
 }
 
-/// Claims that are elsewhere are where a source says, and their names and sources are texts.
+/// Checks that the names and source fields of distributed claims are strings.
 fn check_sources(claims: &Value) -> Result<(), String> {
     let member = |name: &str, of: &str| match claims.get(name) {
         None | Some(Value::Null) => Ok(None),
@@ -149,7 +149,7 @@ fn check_sources(claims: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// The texts of a list, or the type of what is in the way. What is null is empty.
+/// Returns the strings in a list, or the offending type. Null reads as empty.
 fn read_texts(value: &Value) -> Result<Vec<Str>, &'static str> {
     let text = |item: &Value| match item {
         Value::Null => Ok(Str::default()),
@@ -162,7 +162,7 @@ fn read_texts(value: &Value) -> Result<Vec<Str>, &'static str> {
     }
 }
 
-/// A date in seconds since 1970.
+/// Parses a date in Unix seconds.
 fn date(value: Option<&Value>) -> Result<Option<i64>, String> {
     match value {
         None => Ok(None),
@@ -172,7 +172,7 @@ fn date(value: Option<&Value>) -> Result<Option<i64>, String> {
             Ok(Some(if fits { *seconds as i64 } else { i64::MIN }))
         }
         Some(Value::Null) => Err("strconv.ParseFloat: parsing \"\": invalid syntax".to_owned()),
-        // A number may stand in quotes.
+        // A number may be quoted.
         Some(Value::String(text)) => match json::decode(text.as_bytes()) {
             Ok(number @ (Value::Int(_) | Value::Float(_))) => date(Some(&number)),
             _ => {
@@ -186,22 +186,22 @@ fn date(value: Option<&Value>) -> Result<Option<i64>, String> {
     }
 }
 
-/// A time as Go prints it; none is its zero time.
+/// Formats a time as Go does, using the zero time if absent.
 fn go_time(seconds: Option<i64>) -> String {
     let seconds = seconds.unwrap_or(*DATES.start()).clamp(*DATES.start(), *DATES.end());
     let text = Timestamp::new(seconds, 0).text(TimeForm::Seconds);
     format!("{} +0000 UTC", text.replace('T', " ").trim_end_matches('Z'))
 }
 
-/// A list of texts as Go's `%q` prints it.
+/// Formats a list of strings like Go's `%q`.
 pub(super) fn quoted(texts: &[Str]) -> String {
     format!("[{}]", texts.iter().map(|text| go_text::quote(text)).collect::<Vec<_>>().join(" "))
 }
 
-/// A claim that must be a text. What is null is an empty one, as Go reads it.
+/// Reads a string claim. Null reads as empty, as in Go.
 ///
 /// # Errors
-/// It is not there, or of another type.
+/// The claim is missing or has the wrong type.
 pub(super) fn text(claims: &Map, name: &str) -> Result<Str, String> {
     match claims.get(name).ok_or("claim not present")? {
         Value::Null => Ok(Str::default()),
@@ -210,10 +210,10 @@ pub(super) fn text(claims: &Map, name: &str) -> Result<Str, String> {
     }
 }
 
-/// A claim that must be a bool.
+/// Reads a boolean claim.
 ///
 /// # Errors
-/// It is of another type.
+/// The claim has the wrong type.
 pub(super) fn flag(value: &Value) -> Result<bool, String> {
     match value {
         Value::Null => Ok(false),
@@ -222,10 +222,10 @@ pub(super) fn flag(value: &Value) -> Result<bool, String> {
     }
 }
 
-/// A claim that is a list of texts, or one alone.
+/// Reads a claim that is a string or a list of strings.
 ///
 /// # Errors
-/// It is neither.
+/// The claim is neither a string nor a list of strings.
 pub(super) fn texts(value: &Value) -> Result<Vec<Str>, String> {
     match value {
         Value::Null => Ok(Vec::new()),

@@ -17,17 +17,17 @@ use super::{
 };
 use crate::jwt;
 
-/// So many issuers of distributed claims are known at once.
+/// The maximum number of cached issuers of distributed claims.
 const MAX_ISSUERS: usize = 16;
 
-/// Finds a claim that is elsewhere.
+/// A resolver for a distributed claim.
 pub(super) struct DistributedClaims {
     claim: Str,
     client: HttpsClient,
     verification: Arc<Verification>,
     metrics: IssuerMetrics,
     cancel: CancellationToken,
-    /// Those who have issued such claims.
+    /// The providers that have issued distributed claims.
     providers: Mutex<HashMap<Str, Arc<Provider>>>,
 }
 
@@ -42,10 +42,10 @@ impl DistributedClaims {
         DistributedClaims { claim, client, verification, metrics, cancel, providers: Mutex::default() }
     }
 
-    /// Adds the claim to verified claims, if they say where it is.
+    /// Adds the claim to verified claims, if they name its source.
     ///
     /// # Errors
-    /// It is not to be had there.
+    /// The claim cannot be obtained from its source.
     pub(super) async fn expand(&self, claims: &mut Map) -> Result<(), String> {
         let Some((url, token)) = self.endpoint(claims)? else { return Ok(()) };
         let value = self.resolve(&url, token.as_deref()).await?;
@@ -53,7 +53,7 @@ impl DistributedClaims {
         Ok(())
     }
 
-    /// The endpoint that has the claim, and the token that it wants.
+    /// Returns the claim's endpoint and access token.
     fn endpoint(&self, claims: &Map) -> Result<Option<(Str, Option<Str>)>, String> {
         if claims.get(&self.claim).is_some() {
             return Ok(None);

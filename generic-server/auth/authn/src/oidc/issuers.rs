@@ -20,25 +20,25 @@ use super::{
 };
 use crate::{TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of, jwt, jwt::Algorithm};
 
-/// How long providers of a new configuration may take until they are well, and how often they are asked whether they are.
+/// The timeout and poll interval for a new configuration's providers to become healthy.
 const WELL_WITHIN: Duration = Duration::from_secs(60);
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long after a change those who judge tokens by the old configuration may need it.
+/// How long in-flight authentications may use the old configuration after a change.
 const GRACE: Duration = Duration::from_secs(60);
 
 /// An error setting up identity providers. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum IssuersError {
-    /// One's configuration is wrong.
+    /// A provider's configuration is invalid.
     #[error(transparent)]
     Config(#[from] FieldError),
-    /// One is to be reached through a proxy that is not configured.
+    /// A provider needs an egress proxy that is not configured.
     #[error("oidc: {0}")]
     Egress(#[from] EgressConfigError),
-    /// One cannot be called: its authorities cannot be used.
+    /// A provider cannot be called because its CAs are unusable.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Tokens of these cannot be judged yet.
+    /// Providers whose tokens cannot be verified yet.
     #[error("{}", all_of(.0))]
     Unhealthy(Vec<UnhealthyIssuer>),
 }
@@ -53,13 +53,13 @@ fn all_of(sick: &[UnhealthyIssuer]) -> String {
 pub struct IssuersOptions {
     /// The algorithms that tokens may be signed with.
     pub algorithms: Vec<Algorithm>,
-    /// The server's audiences, which such a token is for whatever it says itself.
+    /// The server's audiences, which these tokens are valid for regardless of their claims.
     pub audiences: Arc<[Str]>,
-    /// The server's own issuers: nobody else may be one of them.
+    /// The server's own issuers, which no provider may use.
     pub own_issuers: Vec<Str>,
-    /// What is counted.
+    /// The metrics.
     pub metrics: OidcMetrics,
-    /// Through which proxies providers are reached that are to be reached through some.
+    /// The egress proxies for providers that use one.
     pub egress: Egress,
 }
 
@@ -72,16 +72,16 @@ pub struct Issuers {
 /// The providers of one configuration.
 struct Generation {
     issuers: Vec<IssuerTokens>,
-    /// Ends what they do beside the requests.
+    /// A guard that cancels the providers' background tasks.
     _cancel: DropGuard,
 }
 
 impl Issuers {
-    /// The providers of a configuration that has been validated, each with its compiled expressions. They are asked from now
-    /// on, beside the requests.
+    /// Creates the providers from a validated configuration and its compiled expressions, and starts discovery in the
+    /// background.
     ///
     /// # Errors
-    /// One that cannot be used.
+    /// A provider is unusable.
     pub fn new(
         options: IssuersOptions,
         config: Vec<JwtAuthenticator>,
@@ -91,18 +91,18 @@ impl Issuers {
         Ok(Arc::new(Issuers { options, current }))
     }
 
-    /// Whether tokens of all providers can be judged.
+    /// Checks that tokens from all providers can be verified.
     ///
     /// # Errors
-    /// Which cannot, and why.
+    /// Reports which providers are unhealthy, and why.
     pub fn health(&self) -> Result<(), IssuersError> {
         self.current.load().health()
     }
 
-    /// Takes the providers of another configuration, as soon as they are well.
+    /// Switches to a new configuration once its providers are healthy.
     ///
     /// # Errors
-    /// One cannot be used, or is not well in time; then the old ones stay.
+    /// A provider is unusable or does not become healthy in time. The old providers stay in use.
     pub async fn replace(&self, config: Vec<JwtAuthenticator>, compiled: Authenticators) -> Result<(), IssuersError> {
         let next = Generation::new(&self.options, config, compiled)?;
         let well = async {

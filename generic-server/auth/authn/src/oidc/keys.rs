@@ -12,20 +12,20 @@ use tokio::time::Instant;
 use super::metrics::IssuerMetrics;
 use crate::jwt::{Token, VerifyingKey, keys_of_set};
 
-/// The largest document that is read of a provider, in bytes.
+/// The maximum size of a provider response, in bytes.
 pub(super) const MAX_DOCUMENT: usize = 1 << 20;
-/// How long a provider may take for one.
+/// The timeout for a request to a provider.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
-/// Keys that are good for no longer than this are as good as stale.
+/// The remaining lifetime at which keys count as stale.
 const EXPIRY_DELTA: Duration = Duration::from_secs(30);
 
-/// Keys, and until when the provider says that they are all.
+/// A key set and its provider-declared expiry.
 struct KeySet {
     keys: Vec<VerifyingKey>,
     fresh_until: Instant,
 }
 
-/// The keys behind a URL.
+/// A key set fetched from a URL.
 pub(super) struct RemoteKeys {
     url: String,
     client: HttpsClient,
@@ -47,10 +47,10 @@ impl RemoteKeys {
         })
     }
 
-    /// Whether one of the keys signed the token.
+    /// Verifies that one of the keys signed the token.
     ///
     /// # Errors
-    /// None did, or the keys cannot be had.
+    /// No key verifies the signature, or the keys cannot be fetched.
     pub(super) async fn verify(self: &Arc<Self>, token: &Token<'_>) -> Result<(), String> {
         const FAILED: &str = "failed to verify id token signature";
         let cached = self.cached.load_full();
@@ -65,12 +65,12 @@ impl RemoteKeys {
         if keys.has_signed(token) { Ok(()) } else { Err(FAILED.to_owned()) }
     }
 
-    /// Fetches the keys before somebody asks for them.
+    /// Fetches the keys before they are needed.
     pub(super) async fn prefetch(self: &Arc<Self>) -> Result<(), String> {
         self.fetch().await.map(|_| ())
     }
 
-    /// The provider's keys of now. Who asks while a fetch is under way gets what that brings.
+    /// Fetches the provider's current keys. Concurrent callers share one fetch.
     async fn fetch(self: &Arc<Self>) -> Result<Arc<KeySet>, String> {
         let begin = || {
             if !self.budget.take() {

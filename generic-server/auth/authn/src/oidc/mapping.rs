@@ -9,16 +9,16 @@ use super::{
 };
 use crate::expressions::{Expressions, check, claims_value, texts_of, user_value};
 
-/// The key of the extra fact that says by which credential a user came.
+/// The user extra key that identifies the credential used.
 const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
-/// The user that verified claims name, if the rules let it pass.
+/// Maps verified claims to a user and applies the validation rules.
 ///
 /// # Errors
-/// A claim that is missing or of a wrong type, an expression that fails, a rule that is not met.
+/// A claim is missing or has the wrong type, an expression fails, or a rule is violated.
 pub(super) fn user_of(config: &JwtAuthenticator, expressions: &Expressions, claims: &Map) -> Result<User, String> {
     let mappings = &config.claim_mappings;
-    // Made for expressions alone, once for all of them.
+    // Only expressions need this; build it once for all of them.
     let value = match expressions.read_claims() {
         true => claims_value(&Value::Object(claims.clone())),
         false => cel::Value::Null,
@@ -100,7 +100,7 @@ fn extra(expressions: &Expressions, claims: &Map, value: &cel::Value) -> Result<
     if let Some(id) = claims.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
         extra.push((Str::new_static(CREDENTIAL_ID), vec![Str::from(format!("JTI={id}"))]));
     }
-    // All are evaluated before one is read.
+    // Evaluate all expressions before reading any result.
     let found: Vec<_> = expressions.extra.iter().map(|(_, e)| e.evaluate(value)).collect::<Result<_, _>>()?;
     for ((key, expression), found) in expressions.extra.iter().zip(&found) {
         let values = texts_of(found)

@@ -42,7 +42,7 @@ impl OidcMetrics {
         metrics
     }
 
-    /// Those of one provider.
+    /// Returns the metrics for one provider.
     pub(super) fn of(&self, issuer: &str) -> IssuerMetrics {
         IssuerMetrics { all: self.clone(), issuer: hash(issuer.as_bytes()), key_set: Default::default() }
     }
@@ -52,7 +52,7 @@ impl OidcMetrics {
 pub(super) struct IssuerMetrics {
     all: OidcMetrics,
     issuer: String,
-    /// The hash of the keys that were fetched last.
+    /// The hash of the most recently fetched keys.
     key_set: std::sync::Mutex<String>,
 }
 
@@ -70,7 +70,7 @@ impl IssuerMetrics {
 
     pub(super) fn keys_fetched(&self, document: &[u8]) {
         let mut last = self.key_set.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        // A family without a member of these labels has nothing to remove.
+        // There may be no series with these labels to remove.
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);
         *last = hash(document);
         self.all.key_sets.with_label_values(&[&self.issuer, &self.all.server, &last]).set(1);
@@ -86,7 +86,7 @@ impl IssuerMetrics {
         self.all.fetched.with_label_values(&[result, &self.issuer, &self.all.server]).set(now);
     }
 
-    /// Forgets the provider, which is no longer configured.
+    /// Removes the series of a provider that is no longer configured.
     pub(super) fn remove(&self) {
         let last = self.key_set.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);

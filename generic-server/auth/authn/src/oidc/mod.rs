@@ -32,7 +32,7 @@ use crate::{
     jwt::{Algorithm, Token},
 };
 
-/// What the tokens of a provider are judged by.
+/// The parameters for verifying a provider's tokens.
 struct Verification {
     /// The provider's URL.
     issuer: Str,
@@ -40,7 +40,7 @@ struct Verification {
     algorithms: Vec<Algorithm>,
 }
 
-/// The tokens of one identity provider.
+/// The token authenticator for one identity provider.
 struct IssuerTokens {
     config: JwtAuthenticator,
     expressions: Expressions,
@@ -51,10 +51,10 @@ struct IssuerTokens {
 }
 
 impl IssuerTokens {
-    /// The tokens of a provider, which is looked for from now on until `cancel`.
+    /// Creates the authenticator and starts provider discovery, which `cancel` stops.
     ///
     /// # Errors
-    /// Its authorities cannot be read, or it is to be reached in a way that there is not.
+    /// The CA certificates cannot be parsed, or the requested egress selector is not configured.
     fn new(
         config: JwtAuthenticator,
         expressions: Expressions,
@@ -85,7 +85,7 @@ impl IssuerTokens {
         Ok(IssuerTokens { config, expressions, verification, provider, distributed, metrics })
     }
 
-    /// The user of a token that says to be of this provider.
+    /// Authenticates a token that claims to be from this provider.
     async fn user(&self, text: &str) -> Result<User, TokenError> {
         let started = Instant::now();
         let user = self.judge(text).await;
@@ -109,10 +109,10 @@ impl IssuerTokens {
 }
 
 impl Verification {
-    /// The claims of a token that is good.
+    /// Verifies a token and returns its claims.
     ///
     /// # Errors
-    /// The provider is not there yet; or, within, what is wrong with the token.
+    /// The outer error means that the provider is not initialized yet; the inner, that the token is invalid.
     async fn verify(&self, text: &str, provider: &Provider) -> Result<Result<Value, String>, String> {
         let keys = provider.keys().ok_or("oidc: authenticator not initialized")?;
         let Some(token) = Token::parse(text) else { return Ok(Err(malformed(text))) };
@@ -137,7 +137,7 @@ impl Verification {
     }
 }
 
-/// What is said of a text that is no token.
+/// Returns the error message for a malformed token.
 fn malformed(text: &str) -> String {
     match jwt::wrong_key_id(text) {
         Some(id) => format!(

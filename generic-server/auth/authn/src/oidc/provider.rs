@@ -14,13 +14,13 @@ use super::{
     metrics::IssuerMetrics,
 };
 
-/// How long after a failure a provider is asked again.
+/// The delay before retrying a provider after a failure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A provider.
 pub(super) struct Provider {
     issuer: Str,
-    /// Where it describes itself.
+    /// The URL of the discovery document.
     discovery_url: String,
     client: HttpsClient,
     metrics: IssuerMetrics,
@@ -35,12 +35,12 @@ pub(super) struct Provider {
 pub struct UnhealthyIssuer {
     /// The provider's URL.
     pub issuer: Str,
-    /// What came of asking it.
+    /// The discovery error.
     pub why: String,
 }
 
 impl Provider {
-    /// A provider that is asked from now on, until it has answered or `cancel` comes.
+    /// Creates a provider and retries discovery until it succeeds or `cancel` fires.
     pub(super) fn start(
         issuer: Str,
         discovery_url: Str,
@@ -62,15 +62,15 @@ impl Provider {
         provider
     }
 
-    /// Its keys, as soon as it is known where they are.
+    /// Returns the provider's keys once their location is discovered.
     pub(super) fn keys(&self) -> Option<&Arc<RemoteKeys>> {
         self.keys.get()
     }
 
-    /// Whether tokens can be judged.
+    /// Checks that tokens can be verified.
     ///
     /// # Errors
-    /// Why not.
+    /// Reports why the provider is unhealthy.
     pub(super) fn health(&self) -> Result<(), UnhealthyIssuer> {
         if self.keys.get().is_some() {
             return Ok(());
@@ -103,7 +103,7 @@ impl Provider {
         }
     }
 
-    /// Where the keys are.
+    /// Discovers the key set URL.
     async fn discover(&self) -> Result<String, String> {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_DOCUMENT };
         let found =

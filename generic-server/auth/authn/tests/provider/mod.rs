@@ -1,4 +1,4 @@
-//! An identity provider on a port of its own, which says what a test tells it to.
+//! A fake identity provider that serves scripted responses on its own port.
 
 use std::{
     collections::HashMap,
@@ -30,10 +30,10 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// What a path answers: a status, a header, a body.
+/// The response for a path: status, header and body.
 pub(crate) type Answer = (u16, Option<(header::HeaderName, String)>, Vec<u8>);
 
-/// A provider on a port of its own. It ends with the test's runtime.
+/// A provider on its own port. It stops with the test's runtime.
 pub(crate) struct FakeProvider {
     address: String,
     authority: String,
@@ -53,13 +53,13 @@ enum Pair {
 }
 
 impl SigningKey {
-    /// One that signs with ES256.
+    /// Generates an ES256 key.
     pub(crate) fn new(id: &'static str) -> Self {
         let pair = EcdsaKeyPair::generate(&signature::ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
         SigningKey { id, pair: Pair::Ecdsa(pair) }
     }
 
-    /// One that signs with RS256.
+    /// Generates an RS256 key.
     #[allow(dead_code, reason = "who includes this file needs only some of it")]
     pub(crate) fn rsa(id: &'static str) -> Self {
         SigningKey { id, pair: Pair::Rsa(RsaKeyPair::generate(KeySize::Rsa2048).expect("a key")) }
@@ -91,7 +91,7 @@ impl SigningKey {
         }
     }
 
-    /// A token with these claims.
+    /// Signs a token with these claims.
     pub(crate) fn sign(&self, claims: &Value) -> String {
         let header = object! { "alg" => self.algorithm(), "kid" => self.id };
         jwt::assemble(&header, claims, |message| self.signature(message)).expect("signed")
@@ -157,7 +157,7 @@ impl FakeProvider {
         lock(&self.answers).insert(path.to_owned(), (200, None, json::encode(document)));
     }
 
-    /// Describes itself as `issuer`, with keys at `/keys`.
+    /// Serves a discovery document for `issuer`, with keys at `/keys`.
     pub(crate) fn describe(&self, issuer: &str) {
         let document = object! { "issuer" => issuer, "jwks_uri" => format!("{}/keys", self.url()) };
         self.answer("/.well-known/openid-configuration", &document);
@@ -167,7 +167,7 @@ impl FakeProvider {
         self.answer("/keys", &object! { "keys" => keys.iter().map(|key| key.jwk()).collect::<Vec<_>>() });
     }
 
-    /// How often the keys were fetched.
+    /// Returns the number of key fetches.
     #[allow(dead_code, reason = "who includes this file needs only some of it")]
     pub(crate) fn fetches(&self) -> usize {
         lock(&self.asked).iter().filter(|path| *path == "/keys").count()
@@ -190,11 +190,11 @@ impl FakeProvider {
     }
 }
 
-/// Mappings: the user is the subject.
+/// Claim mappings that use the subject as the username.
 #[allow(dead_code, reason = "who includes this file needs only some of it")]
 pub(crate) const SUB: &str = "{username: {claim: sub, prefix: ''}}";
 
-/// The authenticator of a configuration, and what it counts.
+/// Builds the authenticator for a configuration, and its metrics registry.
 pub(crate) fn issuers(config: AuthenticationConfiguration) -> (Arc<Issuers>, Registry) {
     let registry = Registry::new();
     let options = IssuersOptions {

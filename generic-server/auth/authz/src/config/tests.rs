@@ -2,7 +2,7 @@ use super::*;
 
 const HEAD: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthorizationConfiguration\n";
 
-/// A webhook with one line that is another than usual.
+/// Builds a webhook configuration with one line overridden.
 fn webhook(kubeconfig: &Path, other: &str) -> String {
     let connection = format!("{{type: KubeConfigFile, kubeConfigFile: '{}'}}", kubeconfig.display());
     let lines = [

@@ -9,17 +9,17 @@ use crate::syntax::{
     token::{Token, TokenKind, is_reserved, unescape},
 };
 
-/// The same where a call's arguments may end.
+/// The expected tokens where an argument list may also end.
 const OPERAND_OR_END: &str = "{'[', '{', '(', ')', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
-/// The same where an index may be optional.
+/// The expected tokens where an index may be optional.
 const OPERAND_OR_OPTION: &str = "{'[', '{', '(', '.', '-', '!', '?', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
-/// The same where a list may end, or have a comma alone.
+/// The expected tokens where a list may end or have a lone comma.
 const ITEM_OR_END: &str = "{'[', ']', '{', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
-/// The same where a map may.
+/// The expected tokens where a map may end or have a lone comma.
 const ENTRY_OR_END: &str = "{'[', '{', '}', '(', '.', ',', '-', '!', '?', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
-/// What may follow the brace of a struct.
+/// The expected tokens after a struct's opening brace.
 const FIELD_OR_END: &str = "{'}', ',', '?', IDENTIFIER, ESC_IDENTIFIER}";
-/// What stands between operands.
+/// The infix operators.
 const INFIX: [&str; 15] = ["+", "-", "*", "/", "%", "<", "<=", ">=", ">", "==", "!=", "in", "&&", "||", "?"];
 
 impl Parser {
@@ -75,7 +75,7 @@ impl Parser {
         }
     }
 
-    /// Expressions between commas, up to the closing bracket.
+    /// Parses comma-separated expressions up to the closing parenthesis.
     fn args(&mut self) -> Result<Vec<Expr>> {
         let mut args = Vec::new();
         self.skip_before(")", OPERAND_OR_END);
@@ -127,7 +127,7 @@ impl Parser {
         }
     }
 
-    /// A dot with nothing behind it.
+    /// Reports a dot with no name after it.
     #[cold]
     fn no_name(&mut self) -> Result<Expr> {
         let next = self.token();
@@ -135,7 +135,7 @@ impl Parser {
         self.stop(next.at, format!("Syntax error: no viable alternative at input '.{text}'"))
     }
 
-    /// What no operand begins with. Apart from [`Parser::primary`], so that nesting takes less of the stack.
+    /// Handles a token that cannot start an operand. Separate from [`Parser::primary`] so that nesting uses less stack.
     #[cold]
     fn no_operand(&mut self, token: &Token, wanted: &str) -> Result<Expr> {
         let (at, text) = (token.at, token.text.as_str());
@@ -147,7 +147,7 @@ impl Parser {
         if !INFIX.contains(&text) || token.kind == TokenKind::End {
             return Err(Stop);
         }
-        // Reading goes on as if there were an operand before the operator.
+        // Continue as if an operand preceded the operator.
         self.at -= 1;
         Ok(self.literal(at, Literal::Null))
     }
@@ -203,7 +203,7 @@ impl Parser {
         self.literal(token.at, literal)
     }
 
-    /// A name: a variable, a function, or the beginning of a struct.
+    /// Parses a variable, function call or struct that starts with a name.
     fn name(&mut self, at: Offset, token: Token, leading_dot: bool) -> Result<Expr> {
         let dot = if leading_dot { "." } else { "" };
         if let Some(brace) = self.struct_ahead() {
@@ -227,7 +227,7 @@ impl Parser {
         }
     }
 
-    /// Where the brace of `a.b.C{` stands, if this is one.
+    /// Returns the index of the brace if `a.b.C{` is ahead.
     fn struct_ahead(&self) -> Option<usize> {
         let symbol = |i: usize, s: &str| self.tokens.get(i).is_some_and(|t| t.kind == TokenKind::Symbol && t.text == s);
         let mut i = self.at;
@@ -240,7 +240,7 @@ impl Parser {
     fn list(&mut self, at: Offset) -> Result<Expr> {
         let mut items = Vec::new();
         if self.is(",") && self.is_symbol(self.at + 1, "]") {
-            self.advance(); // an empty list may have the comma of a full one
+            self.advance(); // an empty list may have a trailing comma too
         }
         self.skip_before("]", ITEM_OR_END);
         while self.take("]").is_none() {
@@ -284,7 +284,7 @@ impl Parser {
     fn structure(&mut self, at: Offset, name: Str) -> Result<Expr> {
         let mut fields = Vec::new();
         if self.take(",").is_some() {
-            self.expect("}")?; // a comma alone
+            self.expect("}")?; // a lone comma
             self.at -= 1;
         }
         while self.take("}").is_none() {

@@ -26,7 +26,7 @@ impl Parser {
         Ok(expr)
     }
 
-    /// A chain of `||` or `&&`, made a balanced tree.
+    /// Parses a chain of `||` or `&&` into a balanced tree.
     fn logical(&mut self, function: &'static str, symbol: &str) -> Result<Expr> {
         let mut terms = vec![self.term(function)?];
         let mut places = Vec::new();
@@ -81,7 +81,7 @@ impl Parser {
         self.chain(&[("*", operator::MULTIPLY), ("/", operator::DIVIDE), ("%", operator::MODULO)], Self::unary)
     }
 
-    /// Operators of one rank, the left ones first.
+    /// Parses left-associative operators of equal precedence.
     fn chain(&mut self, operators: &[(&str, &'static str)], operand: fn(&mut Self) -> Result<Expr>) -> Result<Expr> {
         let mut left = operand(self)?;
         let before = self.depth;
@@ -112,7 +112,7 @@ impl Parser {
         self.member()
     }
 
-    /// What stands behind `-` or `!`.
+    /// Parses the operand of `-` or `!`.
     fn signed(&mut self, sign: &str) -> Result<Expr> {
         self.wanted = OPERAND;
         let next = self.token();
@@ -122,7 +122,7 @@ impl Parser {
         self.unsigned(sign, &next)
     }
 
-    /// What is wrong behind `-` or `!`.
+    /// Reports an invalid token after `-` or `!`.
     #[cold]
     fn unsigned(&mut self, sign: &str, next: &Token) -> Result<Expr> {
         if sign == "-" {

@@ -1,9 +1,9 @@
-//! Gates as they are set.
+//! Tests setting feature gates.
 
 use super::*;
 use crate::features::OLDEST;
 
-/// The gates of the real server: name, stage, default, and whether the help shows it.
+/// Upstream's gates: name, stage, default, and whether the help lists it.
 const FACTS: &str = include_str!("../facts.tsv");
 
 fn state(minor: u32, set: &[(&str, bool)]) -> Result<GateState, Vec<String>> {
@@ -12,7 +12,7 @@ fn state(minor: u32, set: &[(&str, bool)]) -> Result<GateState, Vec<String>> {
     state.map_err(|wrong| wrong.iter().map(ToString::to_string).collect())
 }
 
-/// What a row of the table is, for messages.
+/// Returns the entries of the gate table, for messages.
 fn rows() -> impl Iterator<Item = &'static Gate> {
     GATES.iter()
 }
@@ -54,7 +54,7 @@ fn versions_have_the_gates_that_the_real_server_has_when_it_emulates_them() {
         let found: BTreeMap<&str, (&str, bool, bool)> =
             found.map(|(name, spec)| (name, (spec.stage.label(), spec.default, spec.locked))).collect();
         assert_eq!(found, expected, "1.{minor}");
-        // What a gate is by default it is, whatever it is now.
+        // Each gate has that version's default, regardless of its current one.
         let state = state(minor, &[]).expect("nothing is set");
         assert!(expected.iter().all(|(name, (_, on, _))| state.is_on(name) == *on), "1.{minor}");
     }
@@ -149,7 +149,7 @@ fn all_alpha_and_all_beta_speak_of_those_that_nobody_has_set() {
     check(36, &[("AllAlpha", true), (unsafe_deletion, false)], unsafe_deletion, false);
     check(36, &[("AllBeta", false)], "APIResponseCompression", false);
     check(36, &[("AllBeta", false), ("APIResponseCompression", true)], "APIResponseCompression", true);
-    // What is beta now was alpha before.
+    // A gate that is beta now was alpha then.
     check(34, &[("AllAlpha", true)], "DRAConsumableCapacity", true);
     check(36, &[("AllAlpha", true)], "KMSv1", false);
 }

@@ -10,21 +10,21 @@ use storage::cache::Object;
 
 use super::super::View;
 
-/// So much of what others convert is had before the header is sent.
+/// The bytes converted remotely before headers are sent.
 const CONVERTED_AHEAD: usize = 4 << 20;
 
-/// An object on its way into a list.
+/// An object to be written to a list.
 pub(super) enum Item {
-    /// As it is in the cache.
+    /// The cached object.
     Cached(Arc<Object>),
-    /// Its JSON in the version asked for.
+    /// Its JSON in the requested version.
     Json(Bytes),
-    /// Its message.
+    /// Its protobuf message.
     Message(Bytes),
 }
 
 impl Item {
-    /// The bytes that it is made of.
+    /// Returns the size of the underlying bytes.
     pub(super) fn size(&self) -> usize {
         match self {
             Item::Cached(object) => object.bytes().len(),
@@ -33,10 +33,10 @@ impl Item {
     }
 }
 
-/// Where the items come from.
+/// The source of the items.
 pub(super) enum Source {
     Cached(vec::IntoIter<Arc<Object>>),
-    /// What others convert: a batch, and more batches.
+    /// Remotely converted items: the current batch and the remaining ones.
     Converted(vec::IntoIter<Bytes>, BoxStream<'static, Result<Vec<Bytes>, Status>>),
     Messages(vec::IntoIter<Bytes>),
 }

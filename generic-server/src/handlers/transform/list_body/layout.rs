@@ -12,11 +12,11 @@ use crate::{negotiate::Form, response::encode};
 pub(super) struct Layout {
     /// The other members, in order.
     members: Vec<(&'static str, Value)>,
-    /// So many of them stand before the items.
+    /// The number of members that precede the items.
     before: usize,
     /// The member that holds the items.
     items: &'static str,
-    /// What an empty list has there.
+    /// That member's value in an empty list.
     none: Value,
 }
 
@@ -70,7 +70,7 @@ impl Layout {
         text
     }
 
-    /// What stands before the items and behind them, in text.
+    /// Returns the text before and after the items.
     pub(super) fn texts(&self, view: &View) -> (Vec<u8>, Vec<u8>) {
         match (view.accepted.media, view.accepted.pretty) {
             (Media::Yaml, _) => self.yaml(),
@@ -83,7 +83,7 @@ impl Layout {
         }
     }
 
-    /// What stands before and behind the list of items. Only compact text ends with a line feed.
+    /// Returns the JSON before and after the item array. Only compact JSON ends with a line feed.
     pub(super) fn json(&self, pretty: bool) -> (Vec<u8>, Vec<u8>) {
         let (colon, comma, end): (&[u8], &[u8], &[u8]) =
             if pretty { (b": ", b",\n  ", b"\n}") } else { (b":", b",", b"}\n") };
@@ -115,7 +115,7 @@ impl Layout {
         (head, tail)
     }
 
-    /// CBOR's members are sorted, too, and the items are counted before they come.
+    /// Returns the CBOR before and after the items. Members are sorted, and the item count precedes the items.
     pub(super) fn cbor(&self, items: usize) -> (Vec<u8>, Vec<u8>) {
         let order = |name: &str| (name.len(), name.to_owned());
         let mut members: Vec<_> = self.members.iter().collect();
@@ -132,7 +132,7 @@ impl Layout {
         (head, tail)
     }
 
-    /// YAML's members are sorted: some stand before the items, some behind them.
+    /// Returns the YAML before and after the items. Members are sorted, so some fall on each side.
     fn yaml(&self) -> (Vec<u8>, Vec<u8>) {
         let part = |wanted: &dyn Fn(&str) -> bool| {
             let members = self.members.iter().filter(|(name, _)| wanted(name));

@@ -14,27 +14,27 @@ use crate::{body::BodyError, offload};
 
 /// The size of a piece, give or take an object.
 const PIECE: usize = 32 << 10;
-/// So much is made before the header is sent. Beyond this a list is large enough to be compressed.
+/// The bytes built before headers are sent. A longer list is large enough to compress.
 const AHEAD: usize = 128 << 10;
-/// So many objects are looked at before others have their turn.
+/// The number of objects processed before yielding.
 const TURN: usize = 64;
 
 /// A list that is being written.
 pub(super) struct Pieces {
     pub(super) writer: Writer,
     pub(super) source: Source,
-    /// What is sent before the next item.
+    /// The bytes to send before the next item.
     pub(super) head: Vec<u8>,
-    /// What is sent behind the last one; `None` once it was.
+    /// The bytes to send after the last item; `None` once sent.
     pub(super) tail: Option<Vec<u8>>,
     /// Whether an item was written.
     pub(super) begun: bool,
-    /// All bytes, if they can be counted before they are made.
+    /// The total length in bytes, if known in advance.
     pub(super) length: Option<u64>,
 }
 
 impl Pieces {
-    /// A list of messages begins with its length: each object is measured, once in its life.
+    /// Prepares a protobuf list, which starts with its length. Each object is measured once in its lifetime.
     pub(super) async fn of_messages(writer: Writer, source: Source, layout: &Layout) -> Result<Self, Status> {
         let (mut size, source) = (0, source);
         let source = match source {
@@ -48,7 +48,8 @@ impl Pieces {
                 }
                 Source::Cached(objects)
             }
-            // What others convert cannot be had twice. It is metadata alone: custom resources have no messages.
+            // Remotely converted items cannot be read twice. These are metadata only, since custom resources have no
+            // protobuf form.
             mut converted => {
                 let mut messages = Vec::new();
                 let mut pace = Pace::default();
@@ -67,7 +68,7 @@ impl Pieces {
         Ok(Pieces { writer, source, head, tail: Some(tail), begun: false, length })
     }
 
-    /// The next piece.
+    /// Builds the next piece.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         if self.tail.is_none() {
             return Ok(None);
@@ -90,7 +91,7 @@ impl Pieces {
         Ok(Some(piece.into()))
     }
 
-    /// The first pieces, their size, and whether they are all.
+    /// Returns the first pieces, their size, and whether they are the whole list.
     pub(super) async fn ahead(&mut self) -> Result<(Vec<Bytes>, u64, bool), Status> {
         let (mut made, mut size) = (Vec::new(), 0);
         while size <= AHEAD {
@@ -102,7 +103,7 @@ impl Pieces {
         Ok((made, size as u64, self.tail.is_none()))
     }
 
-    /// Finds what would cut the rest short: text that cannot be parsed, though its metadata could be read.
+    /// Checks for objects that would truncate the rest: unparsable JSON whose metadata was readable.
     pub(super) async fn check_rest(&mut self) -> Result<(), Status> {
         let Source::Cached(objects) = &self.source else { return Ok(()) };
         if !self.writer.parses() {
@@ -120,7 +121,7 @@ impl Pieces {
         Ok(())
     }
 
-    /// The rest, a piece at each poll; others have their turn in between.
+    /// Streams the rest, one piece per poll, yielding in between.
     pub(super) fn into_stream(self) -> impl futures_util::Stream<Item = Result<Bytes, BodyError>> + Send {
         stream::try_unfold(self, |mut pieces| async move {
             tokio::task::yield_now().await;
@@ -136,7 +137,7 @@ impl Pieces {
     }
 }
 
-/// What was looked at since others had their turn.
+/// The work done since the last yield.
 #[derive(Default)]
 struct Pace {
     objects: usize,
@@ -144,7 +145,7 @@ struct Pace {
 }
 
 impl Pace {
-    /// Lets others have their turn, if this object was enough.
+    /// Yields to other tasks if this object exhausts the budget.
     async fn after(&mut self, bytes: usize) {
         self.objects += 1;
         self.bytes += bytes;

@@ -17,19 +17,19 @@ use super::{
 };
 use crate::negotiate::Form;
 
-/// Of the numbers noted of an object: 1 if its text is known to be JSON, or the size of its message.
+/// The object note that holds 1 if its bytes are known to be valid JSON, or the size of its protobuf message.
 pub(super) const NOTE_WHOLE: usize = 0;
 pub(super) const SOUND: u32 = 1;
-/// The size of its metadata's message.
+/// The object note that holds the size of its metadata's protobuf message.
 const NOTE_METADATA: usize = 1;
 
-/// Writes items in the form that was agreed on.
+/// A writer of items in the negotiated form.
 pub(super) struct Writer {
     pub(super) view: View,
     pub(super) lister: Arc<Lister>,
-    /// Whether other forms of the objects are kept beside them.
+    /// Whether other forms are cached with the objects.
     pub(super) keep: bool,
-    /// What ages in tables are counted from, in seconds.
+    /// The reference time for ages in tables, in seconds.
     pub(super) now: i64,
 }
 
@@ -73,7 +73,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether a text is made by way of a tree.
+    /// Returns whether non-protobuf output requires parsing each object.
     pub(super) fn parses(&self) -> bool {
         let accepted = self.view.accepted;
         let made = accepted.pretty || matches!(accepted.media, Media::Yaml | Media::Cbor);
@@ -81,7 +81,7 @@ impl Writer {
         text && (made || self.view.version.is_some() || matches!(accepted.form, Form::Table { .. }))
     }
 
-    /// The JSON of an object in the version asked for.
+    /// Returns an object's JSON in the requested version.
     fn json(&self, item: &Item) -> Result<Bytes, Status> {
         match item {
             Item::Json(json) | Item::Message(json) => Ok(json.clone()),
@@ -92,7 +92,7 @@ impl Writer {
         }
     }
 
-    /// The tree of an item of a text.
+    /// Builds an item's value for non-protobuf output.
     fn value(&self, json: &Bytes) -> Result<Value, Status> {
         match self.view.accepted.form {
             Form::Table { .. } => Ok(self.view.table_row(&decode(json)?, self.now)),
@@ -109,7 +109,7 @@ impl Writer {
         }
     }
 
-    /// The message of an item: as it is kept beside the object, or made.
+    /// Returns an item's protobuf message, either cached with the object or newly encoded.
     pub(super) fn message(&self, item: &Item) -> Result<Bytes, Status> {
         let object = match item {
             Item::Message(message) => return Ok(message.clone()),
@@ -135,7 +135,7 @@ impl Writer {
         protobuf::message_of(&value).map_err(Status::internal_error)
     }
 
-    /// The size of a cached object's message: once known it is noted, for it does not change.
+    /// Returns the size of a cached object's protobuf message, memoized because it never changes.
     pub(super) fn message_len(&self, object: &Arc<Object>) -> Result<usize, Status> {
         let whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated { .. });
         let which = if whole { NOTE_WHOLE } else { NOTE_METADATA };
@@ -153,7 +153,7 @@ impl Writer {
 }
 
 impl View {
-    /// The kept form that has the message of a list's item: that of a single object.
+    /// Returns the cached form that holds a list item's message: the single-object form.
     fn item_form(&self) -> Option<FormId> {
         let form = match self.accepted.form {
             Form::MetadataList { beta } => Form::Metadata { beta },
@@ -163,7 +163,7 @@ impl View {
     }
 }
 
-/// What an item of a list is, for its members' order.
+/// Returns the type of a list item, which determines its member order.
 fn part_of(form: Form) -> json::Part {
     match form {
         Form::Table { .. } => json::Part::Row,

@@ -1,4 +1,4 @@
-//! Over the embedded store: several threads write, and each finds what it wrote at once.
+//! Tests over the embedded store: several threads write, and each immediately sees its own writes.
 
 use super::*;
 use crate::embedded;
@@ -49,7 +49,7 @@ async fn every_writer_finds_its_acknowledged_write_and_every_watcher_all_of_them
     }
     drop(store);
 
-    // Another process finds the same.
+    // Another process sees the same state.
     let before = show(&cache.latest());
     let store = embedded::Embedded::open(folder.path(), embedded::EmbeddedOptions::default()).unwrap();
     let cache = cache_with(store.clone(), options()).await;

@@ -1,4 +1,4 @@
-//! Losing the feed and getting it back.
+//! Tests of losing and recovering the feed.
 
 use super::*;
 use crate::{Error, cache::tests::remote::Remote};
@@ -88,7 +88,7 @@ async fn events_that_the_list_had_already_are_not_told_twice() {
     assert_eq!(show(&cache.latest()), "a/x=1");
 }
 
-/// `reset` and what the snapshot shows, or the event.
+/// Formats an update as `reset` plus the snapshot's contents, or as the event.
 fn learn(followed: Option<Followed>) -> String {
     match followed {
         None => "stopped".into(),
@@ -131,7 +131,7 @@ async fn what_is_too_old_leaves_the_window_though_no_new_changes_come() {
     }
     until(|| cache.metrics().window_changes == 2).await;
     assert_eq!(show(&cache.read(ReadAt::Any).await.unwrap()), "a/x=9");
-    // A watcher that has not read what is gone has fallen behind; one from what is left goes on.
+    // A watcher that missed evicted events has lagged; one that starts within the retained events continues.
     assert_eq!(drain(&mut watcher), ["Lagged", "end"]);
     let mut watcher = cache.watch(Start::After(last - 2), all()).await.unwrap();
     assert_eq!(drain(&mut watcher), [format!("M a/x=8@{}", last - 1), format!("M a/x=9@{last}")]);

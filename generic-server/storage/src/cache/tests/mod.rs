@@ -1,4 +1,4 @@
-//! The cache over a store in memory.
+//! Tests of the cache over an in-memory store.
 //!
 //! Stored values are `label field text`; `!` is a value that cannot be decoded.
 
@@ -65,7 +65,7 @@ async fn memory_and_cache() -> (Arc<Memory>, Arc<Cache>) {
     (store, cache)
 }
 
-/// Writes `value` at `name` below the prefix, whatever is there; answers the revision.
+/// Unconditionally writes `value` at `name` under the prefix, and returns the revision.
 async fn put(store: &dyn Store, name: &str, value: &str) -> Revision {
     let key = format!("{PREFIX}{name}");
     let (current, _) = store.get(&key).await.unwrap();
@@ -79,7 +79,7 @@ async fn delete(store: &dyn Store, name: &str) -> Revision {
     store.delete(&key, current.mod_revision).await.unwrap()
 }
 
-/// `name=text` of all objects, in order; `name!` for one that is broken.
+/// Formats all objects in order as `name=text`, or `name!` if undecodable.
 fn show(snapshot: &Snapshot) -> String {
     let show = |entry: &CacheEntry| {
         let name = &entry.key()[PREFIX.len()..];
@@ -120,7 +120,7 @@ fn show_event(event: &WatchEvent) -> String {
     }
 }
 
-/// All that a watcher has to tell without waiting: events, then how it ended if it did.
+/// Collects a watcher's ready events, followed by its end reason if it ended.
 fn drain(watcher: &mut Watcher) -> Vec<String> {
     let mut told = Vec::new();
     while let Some(next) = watcher.next().now_or_never() {

@@ -12,14 +12,14 @@ enum Step {
     /// Writes a value to a key (both small numbers).
     Put(u8, u8),
     Delete(u8),
-    /// Opens a watch so many changes back, with a scope and perhaps a label to select.
+    /// Opens a watch `back` changes in the past, with a scope and an optional label selector.
     Watch {
         back: u8,
         scope: u8,
         label: Option<u8>,
         initial: bool,
     },
-    /// Reads exactly so many changes back.
+    /// Reads the state exactly this many changes ago.
     Exact(u8),
     /// Lets one of the watchers catch up.
     Drain(u8),
@@ -40,12 +40,12 @@ fn name(key: u8) -> String {
     format!("n{}/{}", key % 2, key / 2)
 }
 
-/// `label field text`, from the bits of a small number.
+/// Builds `label field text` from the bits of a small number.
 fn value(v: u8, n: usize) -> String {
     format!("l{} f{} {n}", v & 1, (v >> 1) & 1)
 }
 
-/// Every change ever: revision, name, the value there since.
+/// The full change history, as revision, name and new value.
 type History = Vec<(Revision, String, Option<String>)>;
 
 fn state_at(history: &History, revision: Revision) -> BTreeMap<String, (Revision, String)> {
@@ -59,7 +59,7 @@ fn state_at(history: &History, revision: Revision) -> BTreeMap<String, (Revision
     state
 }
 
-/// Whether a name and its value are selected.
+/// A predicate on a name and its value.
 type Selects = Box<dyn Fn(&str, &str) -> bool>;
 
 struct Watching {
@@ -70,7 +70,7 @@ struct Watching {
     told: Vec<String>,
 }
 
-/// Selects what has a label, and says so to an index.
+/// A label filter that exposes its term for index lookups.
 struct Labelled(Term);
 
 impl Filter for Labelled {
@@ -101,7 +101,7 @@ fn selection(scope: u8, label: Option<u8>) -> (WatchOptions, Selects) {
     (WatchOptions { scope, filter, ..all() }, Box::new(selects))
 }
 
-/// What a watcher should have been told by now.
+/// Returns the events that a watcher should have received by now.
 fn expected(history: &History, watching: &Watching) -> Vec<String> {
     let text = |value: &str| value.split(' ').nth(2).unwrap().to_owned();
     let mut state = state_at(history, watching.after);

@@ -1,4 +1,4 @@
-//! Reads at all kinds of revisions.
+//! Tests of reads at each kind of revision.
 
 use super::*;
 use crate::cache::tests::remote::Remote;
@@ -176,12 +176,12 @@ async fn a_store_that_cannot_tell_what_it_delivered_is_asked_and_waited_for() {
     let snapshot = cache.read(ReadAt::Latest).await.unwrap();
     assert_eq!(show(&snapshot), "a/x=1");
 
-    // A write elsewhere is known by a progress notification alone.
+    // A write elsewhere is observed only through a progress notification.
     let elsewhere = remote.put("/r/others/y", "v".into(), Expect::Absent, None).await.unwrap();
     assert!(cache.latest().revision() < elsewhere);
     assert_eq!(cache.read(ReadAt::Latest).await.unwrap().revision(), elsewhere);
 
-    // Events that do not arrive in time: the store itself is read, one key of it at once.
+    // If events are late, reads fall back to the store; single-key reads do so immediately.
     remote.hold();
     let held = put(&*remote, "a/x", "l f 2").await;
     let key = format!("{PREFIX}a/x");

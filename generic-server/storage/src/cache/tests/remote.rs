@@ -1,4 +1,4 @@
-//! A store as one over a network behaves: it cannot tell what it has delivered, may be late, and loses watches.
+//! A simulated remote store: it cannot report its delivered revision, may lag, and loses watches.
 
 use std::sync::{
     Mutex,
@@ -15,7 +15,7 @@ pub(super) struct Remote {
     link: Arc<Mutex<Link>>,
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
-    /// Questions for the revision and for progress.
+    /// The numbers of revision requests and progress requests.
     pub(super) questions: [AtomicUsize; 2],
 }
 
@@ -26,7 +26,7 @@ struct Link {
     sinks: Vec<Arc<dyn Sink>>,
 }
 
-/// Passes on what the memory store feeds, or holds it.
+/// A sink that forwards or holds back the memory store's events.
 struct Relay {
     link: Arc<Mutex<Link>>,
     to: Arc<dyn Sink>,
@@ -75,7 +75,7 @@ impl Remote {
         link.held.drain(..).for_each(|(sink, events)| sink.apply(&events));
     }
 
-    /// Ends all watches; what was held is lost.
+    /// Ends all watches, discarding held events.
     pub(super) fn cut(&self, error: Error) {
         let mut link = self.link.lock().unwrap();
         link.held.clear();

@@ -1,4 +1,4 @@
-//! What watchers are told.
+//! Tests of the events that watchers receive.
 
 use super::*;
 

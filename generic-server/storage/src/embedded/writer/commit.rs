@@ -18,20 +18,20 @@ use crate::{
     },
 };
 
-/// The most keys expired beside the writes of one frame.
+/// The maximum number of keys expired alongside one frame's writes.
 const MAX_EXPIRED: usize = 128;
-/// How long relaxed writes may be lost by a crash.
+/// The period during which a crash can lose relaxed writes.
 const RELAXED: Duration = Duration::from_millis(100);
-/// How many revisions the relaxed mode sets aside at once, so that a crash makes it use none twice.
+/// The number of revisions that relaxed mode reserves at a time, so that none is reused after a crash.
 const SET_ASIDE: Revision = 1_000_000;
-/// The longest that the first of a batch waits for the others; and which part of the time that writing takes.
+/// The maximum time a batch's first write waits for others, as a duration and as a fraction of the write time.
 const GATHER: Duration = Duration::from_micros(300);
 const GATHER_PART: u32 = 8;
-/// How long to leave a failed disk alone.
+/// The backoff after a disk failure.
 const BACKOFF: Duration = Duration::from_millis(100);
 
 impl Writer {
-    /// Does the writes, and what else is due in the journal.
+    /// Performs the writes and any other journal work that is due.
     pub(super) fn write(&mut self, mut writes: Vec<Write>) -> Result<(), Error> {
         if let Err(error) = self.usable() {
             answer_all(writes.into_iter().map(|write| write.answer), &error);
@@ -57,7 +57,7 @@ impl Writer {
         Ok(())
     }
 
-    /// What has expired.
+    /// Takes the expired keys.
     fn take_due(&mut self, now: u64) -> Vec<IndexedKey> {
         match self.shared.index().next_deadline() {
             Some(deadline) if deadline <= now => {}
@@ -66,7 +66,7 @@ impl Writer {
         self.shared.index_mut().take_expired(now, MAX_EXPIRED)
     }
 
-    /// Puts writes into the journal, and on the disk unless that may wait.
+    /// Appends writes to the journal, and syncs unless that can be deferred.
     fn log(&mut self, planned: &[Planned]) -> Result<(), Error> {
         let mut must_sync = !self.shared.options.relaxed || self.sync_at.is_some_and(|at| at <= Instant::now());
         if let (Some(first), Some(last)) = (planned.first(), planned.last()) {
@@ -91,8 +91,8 @@ impl Writer {
         Ok(())
     }
 
-    /// What became of the last write is unknown: it counts as failed, and what it left counts no more once the journal
-    /// has been renewed.
+    /// Handles a journal write with an unknown outcome. It counts as failed, and renewing the journal invalidates
+    /// anything it left.
     fn journal_failed(&mut self, error: Error) -> Error {
         tracing::error!(%error, "the journal could not be written");
         self.renew = true;
@@ -102,11 +102,11 @@ impl Writer {
         error
     }
 
-    /// Whether writes can be taken. After a failure of the journal: goes on in another part of it, but not too often.
+    /// Checks that writes can be accepted. After a journal failure, resumes in the other segment, with backoff.
     pub(crate) fn usable(&mut self) -> Result<(), Error> {
         let now = Instant::now();
         if self.retry_at.is_none() && self.shared.engine().is_none() {
-            // A checkpoint opens it again.
+            // A checkpoint reopens the database.
             self.retry_at = Some(now + BACKOFF);
         }
         if self.retry_at.is_some_and(|at| at > now) {
@@ -141,7 +141,7 @@ impl Writer {
         answer_all(puts.into_iter().map(|write| write.answer), &error);
     }
 
-    /// After writing to the journal: memory follows.
+    /// Updates the in-memory state after a journal write.
     fn logged(&mut self, batch: &Batch) {
         let mut memtable = self.shared.pending_mut();
         for planned in &batch.planned {
@@ -152,7 +152,7 @@ impl Writer {
         self.publish(batch);
     }
 
-    /// What was written is seen by reads, then the sinks are fed.
+    /// Makes the writes visible to reads, then feeds the sinks.
     pub(crate) fn publish(&mut self, batch: &Batch) {
         let events = batch.events(&mut Past::new(&self.shared));
         let mut index = self.shared.index_mut();

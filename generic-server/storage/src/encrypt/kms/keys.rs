@@ -10,7 +10,7 @@ use crate::encrypt::keys::{self, Cipher};
 /// A value's key.
 pub(super) struct ValueKey {
     gcm: Cipher,
-    /// What servers before v1.25 wrote with it.
+    /// The cipher for values written by servers before v1.25.
     cbc: Cipher,
 }
 
@@ -27,13 +27,13 @@ impl ValueKey {
         self.gcm.decrypt(path, text).or_else(|why| self.cbc.decrypt(path, text).map_err(|_| why))
     }
 
-    /// Whether a value was written as values are written now.
+    /// Returns whether a value was written in the current format.
     pub(super) fn wrote(&self, path: &str, text: &[u8]) -> bool {
         self.gcm.decrypt(path, text).is_ok()
     }
 }
 
-/// Keys by what the plugin has made of them; whose last use is longest ago goes first.
+/// An LRU cache of keys, indexed by their plugin-encrypted form.
 pub(super) struct LastKeys {
     most: usize,
     uses: u64,
@@ -42,12 +42,12 @@ pub(super) struct LastKeys {
 }
 
 impl LastKeys {
-    /// None yet, and never more than `most`.
+    /// Creates an empty cache for up to `most` keys.
     pub(super) fn new(most: usize) -> LastKeys {
         LastKeys { most, uses: 0, known: HashMap::new(), by_use: BTreeMap::new() }
     }
 
-    /// A key, which is used by that.
+    /// Returns a key and marks it as recently used.
     pub(super) fn get(&mut self, wrapped: &[u8]) -> Option<Arc<ValueKey>> {
         let (used, key) = self.known.get_mut(wrapped)?;
         let wrapped = self.by_use.remove(used)?;
@@ -57,14 +57,14 @@ impl LastKeys {
         Some(key.clone())
     }
 
-    /// Forgets a key.
+    /// Evicts a key.
     pub(super) fn forget(&mut self, wrapped: &[u8]) {
         if let Some((used, _)) = self.known.remove(wrapped) {
             self.by_use.remove(&used);
         }
     }
 
-    /// Keeps a key.
+    /// Caches a key.
     pub(super) fn put(&mut self, wrapped: &[u8], key: Arc<ValueKey>) {
         let wrapped: Arc<[u8]> = wrapped.into();
         self.uses += 1;

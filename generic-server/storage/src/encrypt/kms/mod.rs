@@ -10,33 +10,33 @@ use std::{sync::Arc, time::Duration};
 use self::{thread::Thread, v1::KmsV1, v2::KmsV2};
 use super::error::{EncryptionFault, KmsError, UnwellPlugin};
 
-/// A plugin's name in the file, and how it is reached.
+/// A plugin's configured name and connection settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Reached<'a> {
     pub(super) name: &'a str,
     /// `unix:///path`, or `unix:///@name`.
     pub(super) endpoint: &'a str,
-    /// How long a call may take.
+    /// The call timeout.
     pub(super) timeout: Duration,
 }
 
-/// Which protocol a plugin speaks.
+/// A plugin's protocol version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
-    /// The first one (the gate KMSv1): it encrypts each value's key. So many keys are kept.
+    /// KMS v1 (the KMSv1 gate), which encrypts each value's key. `keys` is the cache size.
     V1 { keys: i32 },
-    /// It encrypts seeds of keys.
+    /// KMS v2, which encrypts key seeds.
     V2,
 }
 
-/// A plugin, by the protocol that it speaks.
+/// A plugin client for either protocol.
 pub(super) enum Kms {
     V1(KmsV1),
     V2(KmsV2),
 }
 
 impl Kms {
-    /// Starts to talk to a plugin.
+    /// Starts a plugin client.
     pub(super) fn start(reached: Reached<'_>, protocol: Protocol) -> Result<Arc<Kms>, EncryptionFault> {
         Ok(Arc::new(match protocol {
             Protocol::V1 { keys } => Kms::V1(KmsV1::start(reached, keys)?),
@@ -58,12 +58,12 @@ impl Kms {
         }
     }
 
-    /// What it is called.
+    /// Returns the plugin's name.
     pub(super) fn name(&self) -> &str {
         self.thread().reached().name
     }
 
-    /// What values begin with that it has to do with.
+    /// Returns the prefix of this plugin's stored values.
     pub(super) fn prefix(&self) -> String {
         match self {
             Kms::V1(_) => format!("k8s:enc:kms:v1:{}:", self.name()),
@@ -71,17 +71,17 @@ impl Kms {
         }
     }
 
-    /// Whether it is this plugin, reached in this way.
+    /// Returns whether the client has these connection settings and this protocol.
     pub(super) fn is(&self, reached: Reached<'_>, protocol: Protocol) -> bool {
         self.thread().reached() == reached && self.protocol() == protocol
     }
 
-    /// Whether it speaks the first protocol.
+    /// Returns whether the plugin uses KMS v1.
     pub(super) fn is_first(&self) -> bool {
         matches!(self, Kms::V1(_))
     }
 
-    /// Whether the plugin is well; why not.
+    /// Returns an error if the plugin is unhealthy.
     pub(super) fn health(&self) -> Result<(), KmsError> {
         match self {
             Kms::V1(kms) => kms.health(),
@@ -89,7 +89,7 @@ impl Kms {
         }
     }
 
-    /// Why it is not well, if it is not.
+    /// Returns the plugin's name and error if it is unhealthy.
     pub(super) fn unwell(&self) -> Option<UnwellPlugin> {
         self.health().err().map(|error| UnwellPlugin { name: self.name().to_owned(), error })
     }
@@ -102,7 +102,7 @@ impl Kms {
         }
     }
 
-    /// Whether a stored value is as one that is written now.
+    /// Returns whether a stored value is encrypted as a new write would be.
     pub(super) fn is_current(&self, path: &str, stored: &[u8]) -> bool {
         match self {
             Kms::V1(kms) => kms.is_current(path, stored),
@@ -110,7 +110,7 @@ impl Kms {
         }
     }
 
-    /// Has the data keys of stored values decrypted that are not known yet, each once.
+    /// Decrypts the uncached data keys of stored values, each once.
     pub(super) async fn prepare(&self, stored: impl Iterator<Item = &[u8]> + Send) {
         match self {
             Kms::V1(kms) => kms.prepare(stored).await,
@@ -118,7 +118,7 @@ impl Kms {
         }
     }
 
-    /// Decrypts a stored value. Waits for the plugin if the value's data key is not known.
+    /// Decrypts a stored value. Blocks on the plugin if the data key is not cached.
     pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
         match self {
             Kms::V1(kms) => kms.decrypt(path, stored),

@@ -1,7 +1,7 @@
 //! The connection to a KMS plugin: gRPC over a Unix socket.
 //!
-//! All calls are made by a thread with a runtime of its own, so that a sink, which must not wait for the runtime it runs on,
-//! can have a data key decrypted.
+//! All calls run on a thread with its own runtime, so that a sink, which must not wait on the runtime it runs on, can
+//! have a data key decrypted.
 
 use std::{
     future::Future,
@@ -19,10 +19,10 @@ use tonic::transport::{Channel, Endpoint};
 use super::Reached;
 use crate::encrypt::error::{EncryptionFault, KmsError};
 
-/// How much longer than for the plugin it is waited for the thread.
+/// The extra time to wait for the thread, beyond the plugin's timeout.
 const MORE: Duration = Duration::from_secs(1);
 
-/// A plugin's socket, and how long a call may take.
+/// A plugin's socket and call timeout.
 #[derive(Clone)]
 pub(super) struct Connection {
     channel: Channel,
@@ -41,8 +41,8 @@ pub(super) struct Thread {
 }
 
 impl Thread {
-    /// Starts to talk to the plugin at a socket (`unix:///path`, or `unix:///@name` for an abstract one). `poll` is done at
-    /// once, and again after the time that it gives.
+    /// Starts a client for the plugin at a socket (`unix:///path`, or `unix:///@name` for an abstract one). `poll` runs
+    /// immediately, and again after each delay it returns.
     pub(super) fn start<P>(
         Reached { name, endpoint, timeout }: Reached<'_>,
         poll: impl Fn(Connection) -> P + Send + 'static,
@@ -62,17 +62,17 @@ impl Thread {
         Ok(Thread { name: name.into(), endpoint: endpoint.into(), timeout, jobs })
     }
 
-    /// What the plugin is called.
+    /// Returns the plugin's name.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    /// How it is reached.
+    /// Returns the connection settings.
     pub(super) fn reached(&self) -> Reached<'_> {
         Reached { name: &self.name, endpoint: &self.endpoint, timeout: self.timeout }
     }
 
-    /// What comes of some work with the plugin.
+    /// Runs `work` on the plugin's thread and awaits the result.
     pub(super) async fn ask<T, F>(&self, work: impl FnOnce(Connection) -> F + Send + 'static) -> Result<T, KmsError>
     where
         T: Send + 'static,
@@ -83,7 +83,7 @@ impl Thread {
         told.await.unwrap_or(Err(KmsError::ThreadEnded))
     }
 
-    /// The same, for who cannot wait otherwise than by holding up a thread. One call may be made.
+    /// Runs `work` on the plugin's thread, for callers that can only block. It may make one call.
     pub(super) fn ask_blocking<T, F>(&self, work: impl FnOnce(Connection) -> F + Send + 'static) -> Result<T, KmsError>
     where
         T: Send + 'static,
@@ -117,7 +117,7 @@ async fn run<P: Future<Output = Duration>>(
     poll: impl Fn(Connection) -> P,
     mut asked: tokio::sync::mpsc::UnboundedReceiver<Job>,
 ) {
-    // The connector ignores the address; a plugin that is not there yet is tried at each call.
+    // The connector ignores the address. If the plugin is not up yet, each call retries the connection.
     let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(tower::service_fn(move |_| {
         let path = path.clone();
         async move { UnixStream::connect(path).await.map(TokioIo::new) }

@@ -28,15 +28,16 @@ use crate::{
 
 const SERVICE: &str = "v1beta1.KeyManagementService";
 const VERSION: &str = "v1beta1";
-/// How often a plugin that is well, or not, is asked to encrypt a word.
+/// The encryption probe intervals for a healthy and an unhealthy plugin.
 const POLL: Duration = Duration::from_secs(20);
 const POLL_FAILED: Duration = Duration::from_secs(3);
-/// So many keys are asked for at once.
+/// The maximum number of concurrent key requests.
 const AT_ONCE: usize = 32;
-/// So many keys are kept, however few are asked to be: those of a part of a list, and of a write until caches have it.
-/// Differs: upstream keeps no more than it is told; its caches need no key either for what they have.
+/// The minimum key cache size, regardless of configuration: enough for one batch of a list, and for a write until it
+/// reaches the caches. Differs: upstream keeps only the configured number; its caches also need no keys for what they
+/// already hold.
 const LEAST_KEYS: usize = 1024;
-/// So long a plugin that is away is not asked again for keys.
+/// The backoff before requesting keys from an unavailable plugin again.
 const AWAY_FOR: Duration = Duration::from_secs(2);
 
 #[derive(Clone, PartialEq, Message)]
@@ -67,7 +68,7 @@ struct CryptResponse {
     text: Vec<u8>,
 }
 
-/// A plugin.
+/// A KMS v1 plugin client.
 pub(in crate::encrypt) struct KmsV1 {
     thread: Thread,
     shared: Arc<Shared>,
@@ -75,18 +76,18 @@ pub(in crate::encrypt) struct KmsV1 {
 }
 
 struct Shared {
-    /// Whether the plugin has said that it speaks this protocol.
+    /// Whether the plugin has confirmed that it supports this protocol.
     checked: AtomicBool,
     health: Mutex<Result<(), KmsError>>,
     keys: Mutex<LastKeys>,
-    /// Whether keys that are not known count as misses: not if none should be kept.
+    /// Whether uncached keys count as misses. False if caching is configured off.
     counts_misses: bool,
-    /// When the plugin did not answer, and why.
+    /// When and why the plugin failed to respond.
     away: Mutex<Option<(Instant, KmsError)>>,
 }
 
 impl KmsV1 {
-    /// Starts to talk to the plugin. `keys` is the file's `cachesize`.
+    /// Starts the plugin client. `keys` is the configured `cachesize`.
     pub(super) fn start(reached: Reached<'_>, keys: i32) -> Result<KmsV1, EncryptionFault> {
         let most = usize::try_from(keys).unwrap_or_default().max(LEAST_KEYS);
         let shared = Arc::new(Shared {
@@ -112,22 +113,22 @@ impl KmsV1 {
         Ok(KmsV1 { thread, shared, keys })
     }
 
-    /// The plugin's thread.
+    /// Returns the plugin's thread.
     pub(super) fn thread(&self) -> &Thread {
         &self.thread
     }
 
-    /// The file's `cachesize`.
+    /// Returns the configured `cachesize`.
     pub(super) fn keys(&self) -> i32 {
         self.keys
     }
 
-    /// Whether the plugin is well; why not.
+    /// Returns an error if the plugin is unhealthy.
     pub(super) fn health(&self) -> Result<(), KmsError> {
         lock(&self.shared.health).clone()
     }
 
-    /// Appends the encrypted value to `out`, behind its key as the plugin has encrypted it.
+    /// Appends the plugin-encrypted key and then the encrypted value to `out`.
     pub(super) async fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsError> {
         let bytes = new_key()?;
         let key = Arc::new(ValueKey::new(&bytes)?);
@@ -141,27 +142,27 @@ impl KmsV1 {
         Ok(key.encrypt(path, value, out)?)
     }
 
-    /// Whether a stored value was written as values are written now; those before v1.25 were not.
+    /// Returns whether a stored value uses the current format. Values from before v1.25 do not.
     pub(super) fn is_current(&self, path: &str, stored: &[u8]) -> bool {
         let Ok((wrapped, text)) = split(stored) else { return false };
         self.known(wrapped).is_none_or(|key| key.wrote(path, text))
     }
 
-    /// Has the keys of stored values decrypted that are not known yet.
+    /// Decrypts the uncached keys of stored values.
     pub(super) async fn prepare(&self, stored: impl Iterator<Item = &[u8]> + Send) {
         let wrapped = stored.filter_map(|stored| split(stored).ok()).map(|(wrapped, _)| wrapped);
         let missing: HashSet<&[u8]> = wrapped.filter(|wrapped| self.known(wrapped).is_none()).collect();
         let missing: Vec<&[u8]> = missing.into_iter().collect();
         for part in missing.chunks(AT_ONCE) {
             if self.shared.is_away().is_some() {
-                return; // the decryption itself tells it
+                return; // decryption reports the error
             }
             let asked = part.iter().map(|wrapped| self.thread.ask(self.shared.clone().fetching(wrapped.to_vec())));
             join_all(asked).await;
         }
     }
 
-    /// Decrypts a stored value. Waits for the plugin if the value's key is not known.
+    /// Decrypts a stored value. Blocks on the plugin if the key is not cached.
     pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
         let (wrapped, text) = split(stored)?;
         let key = match self.known(wrapped) {
@@ -173,7 +174,7 @@ impl KmsV1 {
         };
         let opened = key.decrypt(path, text);
         if opened.is_err() {
-            lock(&self.shared.keys).forget(wrapped); // the plugin may not have told the truth
+            lock(&self.shared.keys).forget(wrapped); // the plugin may have returned a wrong key
         }
         Ok(opened?)
     }
@@ -183,21 +184,21 @@ impl KmsV1 {
     }
 }
 
-/// A stored value's key, and what follows it.
+/// Splits a stored value into its key and the remainder.
 fn split(stored: &[u8]) -> Result<(&[u8], &[u8]), ObjectError> {
     let (length, rest) = stored.split_first_chunk::<2>().ok_or(ObjectError::NoKey)?;
     rest.split_at_checked(u16::from_be_bytes(*length).into()).ok_or(ObjectError::NoKey)
 }
 
 impl Shared {
-    /// Has a word encrypted and decrypted.
+    /// Encrypts and decrypts a probe value.
     async fn probe(&self, connection: &Connection) -> Result<(), KmsError> {
         let failed = |section| move |error| KmsError::Probe { section, error: Box::new(error) };
         let made = self.crypt(connection, "Encrypt", b"ping").await.map_err(failed("encrypt"))?;
         self.crypt(connection, "Decrypt", &made).await.map(drop).map_err(failed("decrypt"))
     }
 
-    /// The work that gets a value's key which is not known: that it is not is counted now.
+    /// Returns a job that fetches an uncached key. Counts the miss immediately.
     fn fetching(
         self: Arc<Self>,
         wrapped: Vec<u8>,
@@ -218,7 +219,7 @@ impl Shared {
         }
     }
 
-    /// Why the plugin need not be asked now.
+    /// Returns the recent error, if any, that lets callers skip the plugin for now.
     fn is_away(&self) -> Option<KmsError> {
         lock(&self.away).as_ref().filter(|(since, _)| since.elapsed() < AWAY_FOR).map(|(_, error)| error.clone())
     }

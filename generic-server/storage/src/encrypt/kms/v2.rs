@@ -26,21 +26,21 @@ use crate::{
 
 const SERVICE: &str = "v2.KeyManagementService";
 
-/// How often a plugin that is well, or not, is asked for its status.
+/// The status polling intervals for a healthy and an unhealthy plugin.
 const POLL: Duration = Duration::from_secs(60);
 const POLL_FAILED: Duration = Duration::from_secs(10);
-/// How long a seed is used to write after the last good status.
+/// How long a seed stays usable for writes after the last healthy status.
 const WRITE_FOR: Duration = Duration::from_secs(180);
-/// Bounds on what a plugin says.
+/// Size limits for plugin responses.
 const MAX_KEY_ID: usize = 1024;
 const MAX_SOURCE: usize = 1024;
 const MAX_ANNOTATIONS: usize = 32 * 1024;
-/// So long a failed decryption of a data key is the answer for all values that have the key.
+/// How long a failure to decrypt a data key is cached for all values that use it.
 const FAILED_FOR: Duration = Duration::from_secs(2);
-/// Data keys kept in memory.
+/// The maximum number of cached data keys.
 const MAX_KEYS: usize = 4096;
 
-/// What is stored after a KMS provider's prefix.
+/// The message stored after a KMS provider's prefix.
 #[derive(Clone, PartialEq, Message)]
 struct EncryptedObject {
     #[prost(bytes = "vec", tag = "1")]
@@ -107,12 +107,12 @@ struct DecryptResponse {
 /// The seed that values are written with.
 struct Current {
     seed: Vec<u8>,
-    /// What is stored with each value, but for its data.
+    /// The envelope stored with each value, without the data.
     object: EncryptedObject,
     until: Instant,
 }
 
-/// A plugin.
+/// A KMS v2 plugin client.
 pub(in crate::encrypt) struct KmsV2 {
     thread: Thread,
     shared: Arc<Shared>,
@@ -122,12 +122,12 @@ struct Shared {
     current: Mutex<Option<Arc<Current>>>,
     health: Mutex<Result<(), KmsError>>,
     keys: Mutex<HashMap<Vec<u8>, Arc<Kept>>>,
-    /// Keys that could not be decrypted lately, when and why not: thousands of values may have the same one.
+    /// Recent key decryption failures with their time and cause. Thousands of values may share one key.
     failures: Mutex<HashMap<Vec<u8>, (Instant, KmsError)>>,
 }
 
 impl KmsV2 {
-    /// Starts to talk to the plugin.
+    /// Starts the plugin client.
     pub(super) fn start(reached: Reached<'_>) -> Result<KmsV2, EncryptionFault> {
         let shared = Arc::new(Shared {
             current: Mutex::default(),
@@ -151,12 +151,12 @@ impl KmsV2 {
         Ok(KmsV2 { thread, shared })
     }
 
-    /// The plugin's thread.
+    /// Returns the plugin's thread.
     pub(super) fn thread(&self) -> &Thread {
         &self.thread
     }
 
-    /// Whether the plugin is well; why not.
+    /// Returns an error if the plugin is unhealthy.
     pub(super) fn health(&self) -> Result<(), KmsError> {
         lock(&self.shared.health).clone()
     }
@@ -178,7 +178,7 @@ impl KmsV2 {
         object.encode(out).map_err(|error| ObjectError::Encode(error).into())
     }
 
-    /// Whether a stored value was written with the current key.
+    /// Returns whether a stored value was written with the current key.
     pub(super) fn is_current(&self, stored: &[u8]) -> bool {
         let Ok(object) = EncryptedObject::decode(stored) else { return false };
         let current = lock(&self.shared.current);
@@ -187,7 +187,7 @@ impl KmsV2 {
         })
     }
 
-    /// Has the data keys of stored values decrypted that are not known yet, each once.
+    /// Decrypts the uncached data keys of stored values, each once.
     pub(super) async fn prepare(&self, stored: impl Iterator<Item = &[u8]> + Send) {
         let mut missing = HashMap::new();
         for object in stored.filter_map(|stored| decode(stored).ok()) {
@@ -198,12 +198,12 @@ impl KmsV2 {
             missing.entry(name).or_insert_with(|| keyless(object));
         }
         for object in missing.into_values() {
-            // The decryption itself tells what went wrong.
+            // Decrypting the value reports any error.
             let _ = self.thread.ask(self.shared.clone().fetching(object)).await;
         }
     }
 
-    /// Decrypts a stored value. Waits for the plugin if the value's data key is not known.
+    /// Decrypts a stored value. Blocks on the plugin if the data key is not cached.
     pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
         let object = decode(stored)?;
         if let Some(key) = self.shared.known(&object) {
@@ -226,7 +226,7 @@ fn decode(stored: &[u8]) -> Result<EncryptedObject, ObjectError> {
     Ok(object)
 }
 
-/// The object without the value's data, which a plugin never sees.
+/// Returns the object without the value's data, which a plugin never sees.
 fn keyless(object: EncryptedObject) -> EncryptedObject {
     EncryptedObject { data: Vec::new(), ..object }
 }
@@ -258,7 +258,7 @@ impl Shared {
         lock(&self.keys).get(&fingerprint(object)).cloned()
     }
 
-    /// Decrypts a value. A data key that does not fit, and never did, is asked for again next time.
+    /// Decrypts a value. A data key that fails and has never worked is refetched next time.
     fn open(&self, kept: &Kept, path: &str, object: &EncryptedObject) -> Result<Vec<u8>, KmsError> {
         let opened = kept.decrypt(path, &object.data);
         if opened.is_err() && !kept.fits() {
@@ -289,14 +289,14 @@ impl Shared {
     }
 }
 
-/// Names a data key by all that its decryption depends on.
+/// Identifies a data key by all inputs to its decryption.
 fn fingerprint(object: &EncryptedObject) -> Vec<u8> {
     let named = EncryptedObject { data: Vec::new(), ..object.clone() };
     digest::digest(&digest::SHA256, &named.encode_to_vec()).as_ref().to_vec()
 }
 
 impl Shared {
-    /// Asks for the status, and makes a new seed when the plugin's key has changed.
+    /// Polls the status, and generates a new seed if the plugin's key has changed.
     async fn poll(&self, connection: &Connection) -> Result<(), KmsError> {
         let status: StatusResponse = connection.call(SERVICE, "Status", StatusRequest {}).await?;
         if !["v2", "v2beta1"].contains(&&*status.version) {
@@ -316,7 +316,7 @@ impl Shared {
         self.make(connection, until).await
     }
 
-    /// Makes a new seed, which is used to write until then.
+    /// Generates a new seed that is valid for writes up to `until`.
     async fn make(&self, connection: &Connection, until: Instant) -> Result<(), KmsError> {
         let seed = new_key()?;
         let request = EncryptRequest { plaintext: seed.to_vec(), uid: uid()? };
@@ -334,7 +334,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The work that gets a data key which is not known: that it is not is counted now.
+    /// Returns a job that fetches an uncached data key. Counts the miss immediately.
     fn fetching(
         self: Arc<Self>,
         object: EncryptedObject,
@@ -369,7 +369,7 @@ impl Shared {
     }
 }
 
-/// Names a request in the plugin's logs.
+/// Generates a request ID for the plugin's logs.
 fn uid() -> Result<String, CipherError> {
     let bytes: [u8; 16] = random()?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())

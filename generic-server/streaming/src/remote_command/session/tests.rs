@@ -1,4 +1,4 @@
-//! Commands between a client that speaks WebSocket and a kubelet that speaks SPDY, both played here.
+//! Tests commands between a simulated WebSocket client and a simulated SPDY kubelet.
 
 use std::{io, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::{
 use super::*;
 use crate::spdy::{Incoming, Stream, StreamReader, StreamWriter};
 
-/// The client's end, and the translation.
+/// The client's end and the translation task.
 struct Client {
     io: DuplexStream,
     translation: JoinHandle<u16>,
@@ -41,7 +41,7 @@ impl Client {
         self.io.write_all(&frame).await.expect("sent");
     }
 
-    /// The next message; its kind comes first.
+    /// Returns the next message's opcode and payload.
     async fn next(&mut self) -> (u8, Vec<u8>) {
         let kind = self.io.read_u8().await.expect("a frame");
         let length = match self.io.read_u8().await.expect("a frame") {
@@ -54,7 +54,7 @@ impl Client {
         (kind & 0x0f, payload)
     }
 
-    /// What comes until the WebSocket is closed, by channel, and what is counted.
+    /// Reads until the WebSocket closes. Returns the data by channel and the status code for metrics.
     async fn rest(mut self) -> (Vec<Vec<u8>>, u16) {
         let mut channels = vec![Vec::new(); 5];
         loop {
@@ -71,7 +71,7 @@ impl Client {
 }
 
 impl Node {
-    /// The streams that are opened, which must be of these kinds.
+    /// Accepts the opened streams, asserting that they have these types.
     async fn accept<const N: usize>(&mut self, kinds: [&str; N]) -> [(StreamReader, StreamWriter); N] {
         let mut streams: Vec<Stream> = Vec::new();
         for kind in kinds {

@@ -1,4 +1,4 @@
-//! Two connections that speak with each other, and with others who do not keep to the protocol.
+//! Tests connections against each other and against peers that violate the protocol.
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
@@ -63,7 +63,7 @@ async fn who_does_not_read_holds_up_who_sends() {
     let (mut other_in, _) = other.split();
     let piece = Bytes::from(vec![0; crate::PIECE]);
     let mut sent = 0;
-    // With nobody reading, everything comes to a standstill when the queues are full.
+    // Without a reader, everything stalls once the queues are full.
     let stuck = async {
         loop {
             out.write(piece.clone()).await.expect("sent");
@@ -93,7 +93,7 @@ async fn streams_are_refused_and_reset() {
     other_out.reset();
     assert_eq!(own_in.next().await, None);
     assert_eq!(own_out.write(Bytes::from_static(b"x")).await, Err(SpdyError::Reset));
-    // The end that opens streams wants none itself.
+    // The side that opens streams does not accept any.
     assert_eq!(server.open(named("data")).await.err(), Some(SpdyError::Reset));
 }
 
@@ -147,7 +147,7 @@ async fn pings_without_end_are_not_kept() {
     (0..10_000).for_each(|i| frame::ping(&mut pings, i * 2 + 2));
     let (mut here, there) = duplex(16);
     let client = Connection::client(there);
-    // Nobody reads the answers.
+    // The replies are never read.
     here.write_all(&pings).await.expect("all of them are read");
     assert!(client.shared.control.take().len() <= CONTROL + 12);
 }

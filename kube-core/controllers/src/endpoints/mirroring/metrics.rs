@@ -10,7 +10,7 @@ use crate::{
 
 const SUBSYSTEM: &str = "endpoint_slice_mirroring_controller";
 
-/// The families; clones count into the same ones.
+/// The metric families, shared between clones.
 #[derive(Clone)]
 pub(super) struct Metrics {
     added: Histogram,
@@ -23,7 +23,7 @@ pub(super) struct Metrics {
 }
 
 impl Metrics {
-    /// Families that are registered; none of a registry that has them already.
+    /// Creates and registers the families. The registry must not have them already.
     pub(super) fn new(registry: &Registry) -> Self {
         let counts = |name: &str, help: &str| counts(registry, SUBSYSTEM, name, help);
         let buckets = exponential_buckets(0.001, 2.0, 15).expect("constant arguments");
@@ -43,7 +43,7 @@ impl Metrics {
         }
     }
 
-    /// Notes what a sync is about to do.
+    /// Records a sync's planned changes.
     pub(super) fn observe(&self, key: &Key, plan: &Plan) {
         self.added.observe(plan.added as f64);
         self.updated.observe(plan.updated as f64);

@@ -34,9 +34,9 @@ use crate::{
 
 const CONTROLLER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// So many addresses of a subset are mirrored (`--mirroring-max-endpoints-per-subset`).
+/// Maximum number of addresses mirrored per subset (`--mirroring-max-endpoints-per-subset`).
 const MAX_ADDRESSES: usize = 1000;
-/// Endpoints that are looked at at once (`--mirroring-concurrent-service-endpoint-syncs`).
+/// Number of Endpoints synced concurrently (`--mirroring-concurrent-service-endpoint-syncs`).
 const WORKERS: usize = 5;
 const BACKOFF: Backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(100) };
 
@@ -46,7 +46,7 @@ struct Controller {
     metrics: Metrics,
 }
 
-/// Keeps the mirrors as Endpoints and services are.
+/// Keeps mirrored slices in sync with Endpoints and services.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint_slice_mirroring", BACKOFF, &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
@@ -112,7 +112,7 @@ fn may_be_mirrored(endpoints: &Object) -> bool {
 }
 
 impl Controller {
-    /// The Endpoints to be mirrored; none if there is nothing to mirror.
+    /// Returns the Endpoints to mirror, or `None` if there is nothing to mirror.
     async fn mirrored(&self, key: &Key) -> Result<Option<Value>, Status> {
         let Some(endpoints) = objects::read(&self.shared, ENDPOINTS, key).await? else { return Ok(None) };
         let meta = Meta::of(&endpoints);

@@ -19,7 +19,7 @@ use crate::endpoints::{
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const FAMILIES: [(Family, &str); 2] = [(Family::V4, "IPv4"), (Family::V6, "IPv6")];
 
-/// What is to be done, and what is counted of it.
+/// The planned changes and their counts.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) create: Vec<Slice>,
@@ -28,15 +28,15 @@ pub(super) struct Plan {
     pub(super) added: usize,
     pub(super) updated: usize,
     pub(super) removed: usize,
-    /// Addresses that are none.
+    /// Number of invalid addresses.
     pub(super) invalid: usize,
-    /// Addresses that are not mirrored, those among them.
+    /// Number of addresses not mirrored, including invalid ones.
     pub(super) skipped: usize,
-    /// How many endpoints and slices each group will have.
+    /// The resulting endpoint and slice counts per group.
     pub(super) groups: Vec<(usize, usize)>,
 }
 
-/// An address type and the ports of a group.
+/// A group's address type and ports.
 type GroupKey = (String, PortKey);
 
 #[derive(Default)]
@@ -45,7 +45,7 @@ struct Groups {
     by_key: HashMap<GroupKey, (Vec<Value>, Desired)>,
 }
 
-/// Computes what is to be done about the slices that mirror Endpoints; none if that would be too much.
+/// Plans the changes to the slices that mirror Endpoints. Returns `None` if the result would be too large.
 pub(super) fn reconcile(endpoints: &Value, existing: Vec<Slice>) -> Option<Plan> {
     let mut plan = Plan::default();
     let mut groups = desired(endpoints, &mut plan)?;
@@ -102,7 +102,7 @@ fn desired(endpoints: &Value, plan: &mut Plan) -> Option<Groups> {
     Some(groups)
 }
 
-/// An address as an endpoint, and of which type it is; none if it is no address.
+/// Converts an address to its address type and endpoint, or `None` if it is invalid.
 fn endpoint(address: &Value, is_ready: bool) -> Option<(&'static str, Value)> {
     let ip = ip::parse_sloppy(text(address, &["ip"]))?;
     let (_, address_type) = FAMILIES.into_iter().find(|(family, _)| *family == ip::family(ip))?;
@@ -151,7 +151,7 @@ fn group(endpoints: &Value, mut present: Vec<Slice>, mut desired: Desired, of: (
     }
 }
 
-/// How many endpoints a slice lacks, has in another state, and has too many.
+/// Counts a slice's missing, changed and surplus endpoints.
 fn changes(slice: &Slice, desired: &Desired) -> [usize; 3] {
     let (mut matches, mut updated, mut removed) = (0, 0, 0);
     for endpoint in &slice.endpoints {
@@ -179,7 +179,7 @@ fn labels(endpoints: &Value) -> Map {
     labels
 }
 
-/// Whether a slice has the labels, annotations and owner that it should have.
+/// Returns whether a slice has the expected labels, annotations and owner.
 fn describes(slice: &Slice, endpoints: &Value) -> bool {
     let (meta, of) = (slice.meta(), Meta::of(endpoints));
     let is_stale = |kind: &str, name: &str, uid: &str| kind == "Endpoints" && name == of.name() && uid != of.uid();
@@ -194,7 +194,7 @@ fn new_slice(endpoints: &Value, address_type: &str, ports: Vec<Value>) -> Slice 
     Slice::new(metadata, address_type, ports)
 }
 
-/// Turns deletions and creations of one address type into updates, as far as both are there.
+/// Merges pairs of deletes and creates of the same address type into updates.
 pub(super) fn recycle(plan: &mut Plan) {
     let mut gone = Vec::new();
     for slice in std::mem::take(&mut plan.delete) {

@@ -9,16 +9,16 @@ use super::{
 };
 use crate::endpoints::{service::Service, text};
 
-/// How near endpoints should be.
+/// The preferred locality of endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Distribution {
     /// In the same zone.
     Zone,
-    /// On the same node, else in the same zone.
+    /// On the same node, otherwise in the same zone.
     Node,
 }
 
-/// What a service asks for, and the word for it. All words but the first one came with a feature.
+/// Returns a service's traffic distribution and its name. All values but the first are feature-gated.
 pub(super) fn wanted<'a>(service: &'a Service, features: &Features) -> Option<(Distribution, &'a str)> {
     let word = text(&service.0, &["spec", "trafficDistribution"]);
     let distribution = match word {
@@ -30,7 +30,7 @@ pub(super) fn wanted<'a>(service: &'a Service, features: &Features) -> Option<(D
     features.is_on("PreferSameTrafficDistribution").then_some((distribution, word))
 }
 
-/// Gives the endpoints of all slices their hints, or takes them away.
+/// Sets or removes the hints on the endpoints of all slices.
 pub(super) fn apply(plan: &mut Plan, distribution: Option<Distribution>) {
     for slice in plan.create.iter_mut().chain(&mut plan.update) {
         set(slice, distribution);
@@ -43,8 +43,8 @@ pub(super) fn apply(plan: &mut Plan, distribution: Option<Distribution>) {
     }
 }
 
-/// Sets the hints of a slice; whether any has changed. What endpoints that are not ready have is nobody's concern, while there
-/// are hints.
+/// Sets a slice's hints and returns whether any changed. While hints are enabled, endpoints that are not ready are left
+/// alone.
 fn set(slice: &mut Slice, distribution: Option<Distribution>) -> bool {
     let mut changed = false;
     for endpoint in &mut slice.endpoints {

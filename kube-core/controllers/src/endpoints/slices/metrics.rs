@@ -16,7 +16,7 @@ use crate::objects::Key;
 
 const SUBSYSTEM: &str = "endpoint_slice_controller";
 
-/// The families; clones count into the same ones.
+/// The metric families, shared between clones.
 #[derive(Clone)]
 pub(super) struct Metrics {
     added: Histogram,
@@ -29,7 +29,7 @@ pub(super) struct Metrics {
     distributions: Arc<Mutex<HashMap<Key, Str>>>,
 }
 
-/// Endpoints and slices, as they are and as they would be if all slices were full.
+/// Totals of endpoints, of slices, and of the slices needed if all were full.
 #[derive(Clone)]
 pub(in crate::endpoints) struct Totals {
     endpoints: Gauge,
@@ -38,7 +38,7 @@ pub(in crate::endpoints) struct Totals {
     known: Arc<Mutex<HashMap<Key, ByKind>>>,
 }
 
-/// The three totals of each kind of addresses.
+/// The three totals per address type.
 type ByKind = BTreeMap<&'static str, [usize; 3]>;
 
 /// Registers a family under a subsystem's name.
@@ -47,14 +47,14 @@ pub(in crate::endpoints) fn registered<C: Collector + Clone + 'static>(registry:
     family
 }
 
-/// A histogram of counts.
+/// Registers a histogram of counts.
 pub(in crate::endpoints) fn counts(registry: &Registry, subsystem: &str, name: &str, help: &str) -> Histogram {
     let buckets = exponential_buckets(2.0, 2.0, 15).expect("constant arguments");
     let options = HistogramOpts::new(format!("{subsystem}_{name}"), help).buckets(buckets);
     registered(registry, Histogram::with_opts(options).expect("a valid name"))
 }
 
-/// A counter by one label.
+/// Registers a counter with one label.
 pub(in crate::endpoints) fn counter(
     registry: &Registry,
     subsystem: &str,
@@ -78,7 +78,7 @@ impl Totals {
         }
     }
 
-    /// Notes the endpoints and slices of each group that an object has, of one kind of addresses.
+    /// Records an object's per-group endpoint and slice counts for one address type.
     pub(in crate::endpoints) fn set(&self, key: &Key, kind: &'static str, groups: &[(usize, usize)], max: usize) {
         let full: usize = groups.iter().map(|(endpoints, _)| endpoints.div_ceil(max)).sum();
         let endpoints: usize = groups.iter().map(|(endpoints, _)| endpoints).sum();
@@ -89,7 +89,7 @@ impl Totals {
         self.add(new, old);
     }
 
-    /// Forgets an object.
+    /// Removes an object from the totals.
     pub(in crate::endpoints) fn forget(&self, key: &Key) {
         let gone = self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
         gone.into_iter().flat_map(BTreeMap::into_values).for_each(|old| self.add([0; 3], old));
@@ -103,7 +103,7 @@ impl Totals {
 }
 
 impl Metrics {
-    /// Families that are registered; none of a registry that has them already.
+    /// Creates and registers the families. The registry must not have them already.
     pub(super) fn new(registry: &Registry) -> Self {
         let counts = |name: &str, help: &str| counts(registry, SUBSYSTEM, name, help);
         let counter = |name: (&str, &str), help: &str| counter(registry, SUBSYSTEM, name, help);
@@ -131,14 +131,14 @@ impl Metrics {
         }
     }
 
-    /// Notes what a sync is about to do with the slices of one address type.
+    /// Records a sync's planned changes to the slices of one address type.
     pub(super) fn observe(&self, key: &Key, kind: &'static str, plan: &super::reconcile::Plan) {
         self.added.observe(plan.added as f64);
         self.removed.observe(plan.removed as f64);
         self.totals.set(key, kind, &plan.groups, MAX_ENDPOINTS);
     }
 
-    /// Notes what a service asks for.
+    /// Records a service's traffic distribution.
     pub(super) fn distribute(&self, key: &Key, distribution: Option<&str>) {
         let mut known = self.distributions.lock().unwrap_or_else(PoisonError::into_inner);
         let old = match distribution {
@@ -153,7 +153,7 @@ impl Metrics {
         }
     }
 
-    /// Forgets a service.
+    /// Removes a service from the metrics.
     pub(super) fn forget(&self, key: &Key) {
         self.totals.forget(key);
         self.distribute(key, None);

@@ -47,11 +47,11 @@ use crate::{
 };
 
 const CONTROLLER: &str = "endpointslice-controller.k8s.io";
-/// So many endpoints are in a slice at most (`--max-endpoints-per-slice`).
+/// Maximum number of endpoints per slice (`--max-endpoints-per-slice`).
 const MAX_ENDPOINTS: usize = 100;
-/// Services that are looked at at once (`--concurrent-service-endpoint-syncs`).
+/// Number of services synced concurrently (`--concurrent-service-endpoint-syncs`).
 const WORKERS: usize = 5;
-/// Changes of slices are gathered for so long.
+/// The period over which slice changes are batched.
 const BATCH_PERIOD: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(1000) };
 
@@ -64,7 +64,7 @@ struct Controller {
     topology: Mutex<Topology>,
 }
 
-/// Keeps EndpointSlices as services, pods and nodes are.
+/// Keeps EndpointSlices in sync with services, pods and nodes.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue: Queue<Key> = Queue::new("endpoint_slice", BACKOFF, &shared.metrics);
     let lister = |of: GrRef<'static>| shared.lister(of.group, of.resource).clone();
@@ -129,14 +129,14 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     }
 }
 
-/// The service of a slice that a controller manages.
+/// Returns the service of a slice managed by `manager`.
 pub(super) fn service_of(slice: &Object, manager: &str) -> Option<Key> {
     let labels = slice.labels();
     let name = labels.get(SERVICE_NAME).filter(|name| !name.is_empty() && labels.get(MANAGED_BY) == Some(manager))?;
     Some(Key { namespace: slice.namespace().unwrap_or_default().into(), name: name.into() })
 }
 
-/// Whether a change of a node may change the capacity of zones.
+/// Returns whether a node change may affect zone capacity.
 fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
     let (Some(old), Some(new)) = (old, new) else { return true };
     let is_ready = |node: &Object| {
@@ -147,7 +147,7 @@ fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
     old.labels().get(topology::ZONE) != new.labels().get(topology::ZONE) || is_ready(old) != is_ready(new)
 }
 
-/// The slices of a service that a controller manages and that nobody deletes.
+/// Returns a service's slices that are managed by `manager` and not terminating.
 pub(super) async fn managed(shared: &ControllerContext, key: &Key, manager: &str) -> Result<Vec<Slice>, Status> {
     let lister = shared.lister(SLICES.group, SLICES.resource);
     let snapshot = latest(lister).await?;
@@ -164,7 +164,7 @@ struct Zones {
 }
 
 impl Zones {
-    /// None if there is no such node.
+    /// Returns a node's zone, or `None` if the node does not exist.
     fn of(&self, node: &str) -> Option<reconcile::Zone> {
         let node = self.snapshot.get(&self.nodes.key("", node)).filter(|_| !node.is_empty())?.object()?;
         Some(node.labels().get(topology::ZONE).filter(|zone| !zone.is_empty()).map(Str::from))
@@ -176,7 +176,7 @@ impl Controller {
         self.topology.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Looks at the capacity of zones when nodes have changed.
+    /// Recomputes zone capacity whenever nodes change.
     async fn look_at_nodes(&self, changed: &Notify, queue: &Queue<Key>) {
         let nodes = self.shared.lister("", "nodes");
         loop {
@@ -202,7 +202,7 @@ impl Controller {
             self.pods.take(key);
             self.topology().forget(key);
             self.metrics.forget(key);
-            return Ok(Outcome::Done); // the garbage collector deletes what it owned
+            return Ok(Outcome::Done); // the garbage collector deletes its dependents
         };
         let service = Service(service);
         let Some(selector) = service.selector().filter(|_| service.is_served()).cloned() else {
@@ -229,7 +229,7 @@ impl Controller {
         });
         let (service, (pods, known), plans, others) = computed.await??;
         self.pods.keep(key, known);
-        // Whether or not something is written, what was seen is seen.
+        // Record the observed state whether or not anything is written.
         let time = self.times.at_sync(key, &service, &pods).map(trigger_time::written);
         drop(pods);
         let mut errors = Vec::new();
@@ -249,7 +249,7 @@ impl Controller {
         }
     }
 
-    /// Gives the slices of one family their hints and writes them.
+    /// Sets the hints on the slices of one IP family and writes them.
     async fn finish(&self, key: &Key, service: &Service, of: (Family, Plan), time: Option<&str>) -> Vec<String> {
         let (family, mut plan) = of;
         let mut errors = std::mem::take(&mut plan.errors);
@@ -278,12 +278,12 @@ impl Controller {
         errors
     }
 
-    /// Does what was planned; how many slices it has written.
+    /// Executes a plan and returns the number of slices written.
     async fn write(&self, key: &Key, service: &Service, plan: &mut Plan, time: Option<&str>) -> Result<usize, String> {
         let changed = plan.create.len() + plan.update.len() + plan.delete.len();
         let place = format!("EndpointSlice for Service {}/{}", key.namespace, key.name);
         let (client, all) = (self.shared.client(), slices_of(&key.namespace));
-        // While a service goes, the collector deletes its slices: new ones would be left.
+        // The garbage collector deletes a terminating service's slices, and new ones would be left behind.
         let create: &mut [Slice] = if service.meta().is_terminating() { &mut [] } else { &mut plan.create };
         for slice in create {
             slice.set_trigger_time(time);
@@ -335,17 +335,17 @@ impl Controller {
     }
 }
 
-/// Where the slices of a namespace are.
+/// Returns the path of a namespace's slice collection.
 pub(super) fn slices_of(namespace: &str) -> String {
     collection(SLICES.in_version("v1"), namespace)
 }
 
-/// Writes a slice that is there.
+/// Updates an existing slice.
 pub(super) async fn update(client: &Client, all: &str, slice: &Slice) -> Result<(), Status> {
     client.update(&format!("{all}/{}", segment(slice.name())), &slice.body()).await.map(drop)
 }
 
-/// Deletes a slice; one that is gone already is well.
+/// Deletes a slice, ignoring NotFound.
 pub(super) async fn delete(client: &Client, all: &str, name: &str) -> Result<(), Status> {
     match client.delete(&format!("{all}/{}", segment(name)), Deletion::default()).await {
         Err(status) if !status.is_not_found() => Err(status),

@@ -14,26 +14,26 @@ use crate::endpoints::{
     service::Service,
 };
 
-/// What is known of a node: its zone, if it says one.
+/// A node's zone, if it has one.
 pub(super) type Zone = Option<Str>;
 
-/// What is to be done, and what is counted of it.
+/// The planned changes and their counts.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) create: Vec<Slice>,
     pub(super) update: Vec<Slice>,
     pub(super) delete: Vec<Slice>,
-    /// What stays as it is.
+    /// Slices that need no change.
     pub(super) unchanged: Vec<Slice>,
     pub(super) added: usize,
     pub(super) removed: usize,
-    /// How many endpoints and slices each group of ports will have.
+    /// The resulting endpoint and slice counts per port group.
     pub(super) groups: Vec<(usize, usize)>,
-    /// Pods that were left out.
+    /// Errors for pods that were skipped.
     pub(super) errors: Vec<String>,
 }
 
-/// The type of a family's addresses.
+/// Returns the address type for an IP family.
 pub(super) fn address_type(family: Family) -> &'static str {
     match family {
         Family::V4 => "IPv4",
@@ -41,7 +41,7 @@ pub(super) fn address_type(family: Family) -> &'static str {
     }
 }
 
-/// Computes what is to be done about the slices of one family.
+/// Plans the changes to the slices of one IP family.
 pub(super) fn reconcile(
     service: &Service,
     pods: &[Pod],
@@ -68,7 +68,7 @@ pub(super) fn reconcile(
         let key = ports::order(&mut ports);
         group(service, present.remove(&key).unwrap_or_default(), desired, (ports, family), &mut plan);
     }
-    // Ports that nobody has any more.
+    // Delete slices whose ports are no longer in use.
     plan.delete.extend(present_keys.iter().filter_map(|key| present.remove(key)).flatten());
     if count == plan.delete.len() && plan.create.is_empty() {
         keep_one(service, family, &mut plan);
@@ -76,7 +76,7 @@ pub(super) fn reconcile(
     plan
 }
 
-/// The endpoints that there should be, by the ports that they have.
+/// Returns the desired endpoints, grouped by ports.
 fn desired(
     service: &Service,
     pods: &[Pod],
@@ -96,7 +96,7 @@ fn desired(
         };
         let zone = zone(pod.node());
         if zone.is_none() && !service.publishes_not_ready() {
-            // It is tried again later: the node may not be there yet. Others are not held up.
+            // The node may not exist yet, so retry later without blocking other pods.
             errors.push(skipping(&format!("Node {} Not Found", pod.node())));
             continue;
         }
@@ -107,7 +107,7 @@ fn desired(
     groups
 }
 
-/// A pod as an endpoint; none if it has no address of the family.
+/// Converts a pod to an endpoint, or `None` if it has no address of the family.
 fn endpoint(service: &Service, pod: &Pod, zone: Zone, family: Family) -> Option<Value> {
     let addresses: Vec<String> = pod.addresses(family).collect();
     if addresses.is_empty() {
@@ -144,8 +144,8 @@ fn new_slice(service: &Service, ports: &[Value], family: Family) -> Slice {
     Slice::new(metadata, address_type(family), ports.to_vec())
 }
 
-/// Places the endpoints of one group of ports with as few writes as possible: slices that change anyway are filled first, what is
-/// left goes into one slice that has room for all of it, or into new ones.
+/// Places the endpoints of one port group with as few writes as possible. Slices that change anyway are filled first,
+/// and the rest go into one slice that fits them all, or into new slices.
 fn group(service: &Service, present: Vec<Slice>, mut desired: Desired, new: (Vec<Value>, Family), plan: &mut Plan) {
     let (total, before, made, gone) = (desired.len(), present.len(), plan.create.len(), plan.delete.len());
     let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
@@ -201,14 +201,14 @@ fn group(service: &Service, present: Vec<Slice>, mut desired: Desired, new: (Vec
     plan.groups.push((total, before + plan.create.len() - made - (plan.delete.len() - gone)));
 }
 
-/// The slice that has room for so many endpoints and least beyond.
+/// Returns the slice that fits `count` more endpoints with the least space to spare.
 fn best_fit(slices: &[Slice], count: usize) -> Option<usize> {
     let room = |slice: &Slice| MAX_ENDPOINTS.checked_sub(slice.endpoints.len() + count);
     let rooms = slices.iter().enumerate().filter_map(|(at, slice)| Some((room(slice)?, at)));
     rooms.min().map(|(_, at)| at)
 }
 
-/// A service always has a slice, be it an empty one. One that is there already stays.
+/// Ensures that a service has at least one slice, even if empty. An existing placeholder is kept.
 fn keep_one(service: &Service, family: Family, plan: &mut Plan) {
     let placeholder = new_slice(service, &[], family);
     let is_placeholder = |slice: &Slice| {
@@ -224,7 +224,7 @@ fn keep_one(service: &Service, family: Family, plan: &mut Plan) {
     plan.groups.push((0, 1));
 }
 
-/// Turns deletions and creations into updates, as far as both are there.
+/// Merges pairs of deletes and creates into updates.
 pub(super) fn recycle(service: &Service, plan: &mut Plan) {
     let mut gone = Vec::new();
     for slice in std::mem::take(&mut plan.delete) {
@@ -240,7 +240,7 @@ pub(super) fn recycle(service: &Service, plan: &mut Plan) {
     plan.delete = gone;
 }
 
-/// Of slices, those of each address type that a service has, and the rest.
+/// Partitions slices by the service's address types, and returns the rest separately.
 pub(super) fn by_family(slices: Vec<Slice>, families: &[Family]) -> (Vec<Vec<Slice>>, Vec<Slice>) {
     let mut by_family: Vec<Vec<Slice>> = families.iter().map(|_| Vec::new()).collect();
     let mut others = Vec::new();
@@ -253,7 +253,7 @@ pub(super) fn by_family(slices: Vec<Slice>, families: &[Family]) -> (Vec<Vec<Sli
     (by_family, others)
 }
 
-/// The families that a service's endpoints have.
+/// Returns the IP families of a service's endpoints.
 pub(super) fn families(service: &Service) -> Vec<Family> {
     let mut families = service.families();
     if families.is_empty() {

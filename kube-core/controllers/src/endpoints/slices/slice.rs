@@ -13,7 +13,7 @@ use crate::endpoints::{TRIGGER_TIME, items, text};
 pub(in crate::endpoints) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub(in crate::endpoints) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
-/// A slice, apart from its endpoints.
+/// A slice, with its endpoints held separately.
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::endpoints) struct Slice {
     pub(in crate::endpoints) object: Value,
@@ -21,14 +21,14 @@ pub(in crate::endpoints) struct Slice {
 }
 
 impl Slice {
-    /// One that is there.
+    /// Wraps an existing slice.
     pub(in crate::endpoints) fn read(mut object: Value) -> Self {
         let endpoints = object.remove_at(&["endpoints"]);
         let endpoints = endpoints.as_ref().and_then(Value::as_array).unwrap_or_default().to_vec();
         Slice { object, endpoints }
     }
 
-    /// One that is to be made.
+    /// Builds a slice to be created.
     pub(in crate::endpoints) fn new(metadata: Value, address_type: &str, ports: Vec<Value>) -> Self {
         let object = object! {
             "kind" => "EndpointSlice", "apiVersion" => "discovery.k8s.io/v1",
@@ -41,7 +41,7 @@ impl Slice {
         Meta::of(&self.object)
     }
 
-    /// Empty if it is to be made.
+    /// Returns the name, which is empty for a slice yet to be created.
     pub(in crate::endpoints) fn name(&self) -> &str {
         self.meta().name()
     }
@@ -58,7 +58,7 @@ impl Slice {
         self.object.set(&["metadata", "labels"], labels);
     }
 
-    /// Makes it the next state of a slice that would go.
+    /// Turns this slice into an update of one that would otherwise be deleted.
     pub(in crate::endpoints) fn replace(&mut self, name: &str) {
         MetaMut::of(&mut self.object).set_name(name);
     }
@@ -71,7 +71,7 @@ impl Slice {
         }
     }
 
-    /// What is sent.
+    /// Builds the request body.
     pub(in crate::endpoints) fn body(&self) -> Value {
         let mut body = self.object.clone();
         body.set(&["endpoints"], Value::from(self.endpoints.clone()));
@@ -79,7 +79,7 @@ impl Slice {
     }
 }
 
-/// The metadata of a new slice.
+/// Builds the metadata for a new slice.
 pub(in crate::endpoints) fn metadata(owner: (&str, Meta<'_>), labels: Map) -> Value {
     let (kind, meta) = owner;
     let reference = object! {
@@ -92,13 +92,13 @@ pub(in crate::endpoints) fn metadata(owner: (&str, Meta<'_>), labels: Map) -> Va
     }
 }
 
-/// What the names of a service's slices begin with.
+/// Returns the name prefix for a service's slices.
 fn prefix(name: &str) -> String {
     let prefix = format!("{name}-");
     if names::name_is_dns_subdomain(&prefix, true).is_empty() { prefix } else { name.to_owned() }
 }
 
-/// Which endpoint it is, whatever its state.
+/// Returns an endpoint's identity, independent of its state.
 fn key(endpoint: &Value) -> String {
     let mut addresses: Vec<&str> = items(endpoint, &["addresses"]).iter().filter_map(Value::as_str).collect();
     addresses.sort_unstable();
@@ -107,7 +107,7 @@ fn key(endpoint: &Value) -> String {
     format!("{}\n{hostname}\n{}\n{}", addresses.join(","), target[0], target[1])
 }
 
-/// Whether two states of an endpoint are the same. Hints are looked at later, the versions of pods never.
+/// Returns whether two states of an endpoint are equal. Hints are compared later, and pod resourceVersions never.
 pub(in crate::endpoints) fn same_state(a: &Value, b: &Value) -> bool {
     let equal = |path: &[&str]| {
         let of = |endpoint: &'_ Value| endpoint.at(path).filter(|value| !value.is_null()).cloned();
@@ -125,12 +125,12 @@ pub(in crate::endpoints) fn same_state(a: &Value, b: &Value) -> bool {
         && target(a).semantic_eq(&target(b))
 }
 
-/// Whether an endpoint is ready.
+/// Returns whether an endpoint is ready.
 pub(super) fn is_ready(endpoint: &Value) -> bool {
     endpoint.at(&["conditions", "ready"]).and_then(Value::as_bool) == Some(true)
 }
 
-/// The endpoints that should be there and have no place yet, in the order in which they came.
+/// The desired endpoints not yet placed in a slice, in insertion order.
 #[derive(Clone, Debug, Default)]
 pub(in crate::endpoints) struct Desired {
     endpoints: Vec<Option<Value>>,
@@ -140,7 +140,7 @@ pub(in crate::endpoints) struct Desired {
 }
 
 impl Desired {
-    /// Adds one; of those that are the same one the last counts.
+    /// Adds an endpoint. The last duplicate wins.
     pub(in crate::endpoints) fn insert(&mut self, endpoint: Value) {
         let key = key(&endpoint);
         match self.known.get(&key) {
@@ -157,19 +157,19 @@ impl Desired {
         self.left
     }
 
-    /// The state that an endpoint should have.
+    /// Returns an endpoint's desired state.
     pub(in crate::endpoints) fn get(&self, endpoint: &Value) -> Option<&Value> {
         self.endpoints[*self.known.get(&key(endpoint))?].as_ref()
     }
 
-    /// Takes the one that an endpoint should be.
+    /// Removes and returns an endpoint's desired state.
     pub(super) fn take(&mut self, endpoint: &Value) -> Option<Value> {
         let taken = self.endpoints[*self.known.get(&key(endpoint))?].take();
         self.left -= usize::from(taken.is_some());
         taken
     }
 
-    /// Moves as many into a slice as there is room for.
+    /// Moves as many endpoints into a slice as fit.
     pub(in crate::endpoints) fn fill(&mut self, slice: &mut Slice, max: usize) {
         while slice.endpoints.len() < max && self.next < self.endpoints.len() {
             if let Some(endpoint) = self.endpoints[self.next].take() {
@@ -181,7 +181,7 @@ impl Desired {
     }
 }
 
-/// The labels of what a controller makes for something, and whether those that a slice has are others.
+/// Returns the labels for a service's managed slice, and whether the existing slice's labels differ.
 pub(super) fn labels(slice: Option<Meta<'_>>, service: Meta<'_>, has_ip: bool, manager: &str) -> (Map, bool) {
     let is_ours = |key: &str| matches!(key, SERVICE_NAME | MANAGED_BY | crate::endpoints::HEADLESS);
     let foreign = |meta: Meta<'_>| {

@@ -1,4 +1,4 @@
-//! What becomes of slices, as tables.
+//! Table-driven tests of slice reconciliation.
 
 use apimachinery::{array, object};
 use registry::features::Features;
@@ -50,7 +50,7 @@ fn zone(node: &str) -> Option<Zone> {
     }
 }
 
-/// What the plan makes of these slices: the writes are done, names are given.
+/// Returns the slices that result from executing a plan and naming the new ones.
 fn done(plan: Plan, round: &str) -> Vec<Slice> {
     let mut all = plan.unchanged;
     all.extend(plan.update);
@@ -126,7 +126,7 @@ fn slices_are_filled_before_new_ones_are_made_and_left_alone_if_they_are_right()
     let slices = done(second, "b");
     assert_eq!(sizes(&slices), [60, 100, 100]);
 
-    // Ten go and thirty come: slices that change anyway take what they have room for.
+    // Ten are removed and thirty added: slices that change anyway are filled to capacity.
     let other: Vec<Pod> = (10..290).map(|number| pod(number, "ready")).collect();
     let third = plan(&service, &other, slices);
     assert_eq!((writes(&third), third.added, third.removed), ([0, 2, 0], 30, 10));

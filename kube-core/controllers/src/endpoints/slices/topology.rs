@@ -19,31 +19,31 @@ use crate::{
     objects::Key,
 };
 
-/// The label of a node's zone.
+/// The node zone label.
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 const MODE: &str = "service.kubernetes.io/topology-mode";
 const DEPRECATED_MODE: &str = "service.kubernetes.io/topology-aware-hints";
-/// How far beyond its share an endpoint may be loaded.
+/// The fraction by which an endpoint's load may exceed its share.
 const OVERLOAD: f64 = 0.2;
-/// Nodes with these serve no users.
+/// Labels of nodes that run no user workloads.
 const EXCLUDED: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 type ByZone = BTreeMap<Str, i64>;
 
-/// What a service's owner is told: type, reason, message.
+/// An event for a service: type, reason and message.
 pub(super) type Event = (&'static str, &'static str, String);
 
-/// Whether a service wants such hints.
+/// Returns whether a service enables topology hints.
 pub(super) fn is_on(service: &Service) -> bool {
     let meta = service.meta();
     let mode = meta.annotation(DEPRECATED_MODE).or_else(|| meta.annotation(MODE));
     matches!(mode, Some("Auto" | "auto"))
 }
 
-/// What is known of nodes and services.
+/// Cached state of nodes and services.
 #[derive(Debug, Default)]
 pub(super) struct Topology {
-    /// Each zone's part of the processors; none if it cannot be told.
+    /// Each zone's share of CPU, or `None` if it cannot be determined.
     ratios: Option<BTreeMap<Str, f64>>,
     allocated: HashMap<Key, HashMap<&'static str, ByZone>>,
     populated: HashSet<Key>,
@@ -61,7 +61,7 @@ fn disabled(message: &str, family: Family) -> Event {
 }
 
 impl Topology {
-    /// Looks at the nodes anew.
+    /// Recomputes the zone ratios from the nodes.
     pub(super) fn set_nodes(&mut self, nodes: &[Value]) {
         let mut by_zone: BTreeMap<Str, i64> = BTreeMap::new();
         for node in nodes.iter().filter(|node| is_capacity(node)) {
@@ -79,7 +79,7 @@ impl Topology {
         self.ratios = (by_zone.len() >= 2 && total > 0).then(|| by_zone.into_iter().map(ratio).collect());
     }
 
-    /// The services some of whose zones have too few endpoints now.
+    /// Returns the services that now have too few endpoints in some zone.
     pub(super) fn overloaded(&self) -> Vec<Key> {
         let is_overloaded = |zones: &ByZone| {
             let Some(ratios) = &self.ratios else { return !zones.is_empty() };
@@ -93,7 +93,7 @@ impl Topology {
         services.filter(|(_, types)| types.values().any(is_overloaded)).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Forgets the hints of a service's addresses of one family.
+    /// Forgets a service's hints for one address type.
     pub(super) fn remove(&mut self, key: &Key, address_type: &str) -> bool {
         if let Some(types) = self.allocated.get_mut(key) {
             types.remove(address_type);
@@ -110,12 +110,12 @@ impl Topology {
         self.populated.remove(key);
     }
 
-    /// Says that a service has no such hints any more, if it had.
+    /// Returns an event reporting that a service's hints are disabled, if it had any.
     pub(super) fn turn_off(&mut self, key: &Key, family: Family) -> Option<Event> {
         self.remove(key, address_type(family)).then(|| disabled("Topology Aware Hints has been disabled", family))
     }
 
-    /// Gives the endpoints of all slices their hints, or takes them away where it cannot be done.
+    /// Sets the hints on the endpoints of all slices, or removes them if allocation fails.
     pub(super) fn apply(&mut self, key: &Key, plan: &mut Plan, family: Family) -> Option<Event> {
         let slices = plan.create.iter().chain(&plan.update).chain(&plan.unchanged);
         let ready = slices.flat_map(|slice| &slice.endpoints).filter(|endpoint| is_ready(endpoint)).count();
@@ -135,7 +135,7 @@ impl Topology {
         }
     }
 
-    /// How many of so many endpoints each zone gets.
+    /// Computes each zone's share of `endpoints` endpoints.
     fn shares(&self, endpoints: usize) -> Result<BTreeMap<Str, Share>, String> {
         let Some(ratios) = &self.ratios else {
             return Err(
@@ -168,13 +168,13 @@ fn is_capacity(node: &Value) -> bool {
     !is_excluded && is_node_ready(node)
 }
 
-/// Whether a node is ready.
+/// Returns whether a node is ready.
 pub(super) fn is_node_ready(node: &Value) -> bool {
     let mut conditions = items(node, &["status", "conditions"]).iter();
     conditions.find(|c| text(c, &["type"]) == "Ready").is_some_and(|c| text(c, &["status"]) == "True")
 }
 
-/// Sets the hints: endpoints are for their own zone, as far as others do not need them more.
+/// Sets the hints. Endpoints serve their own zone unless another zone needs them more.
 fn allocate(plan: &mut Plan, shares: &BTreeMap<Str, Share>) -> Result<ByZone, String> {
     let mut allocated = ByZone::new();
     for slice in std::mem::take(&mut plan.unchanged) {
@@ -211,7 +211,7 @@ fn allocate(plan: &mut Plan, shares: &BTreeMap<Str, Share>) -> Result<ByZone, St
     Ok(allocated)
 }
 
-/// The zone that gets an endpoint instead of its own.
+/// Returns the zone an endpoint is reassigned to, if any.
 fn redirect(own: &Str, giving: &mut ByZone, receiving: &mut ByZone) -> Option<Str> {
     let give = giving.get_mut(own).filter(|count| **count > 0)?;
     let (zone, receive) = receiving.iter_mut().find(|(_, count)| **count > 0)?;
@@ -220,7 +220,7 @@ fn redirect(own: &Str, giving: &mut ByZone, receiving: &mut ByZone) -> Option<St
     Some(zone.clone())
 }
 
-/// How many endpoints each zone gives to others, or gets.
+/// Computes how many endpoints each zone gives or receives.
 fn exchange(shares: &BTreeMap<Str, Share>, allocated: &ByZone) -> (ByZone, ByZone) {
     let (mut surplus, mut lack): (BTreeMap<&Str, f64>, BTreeMap<&Str, f64>) = Default::default();
     for (zone, share) in shares {
@@ -251,7 +251,7 @@ fn exchange(shares: &BTreeMap<Str, Share>, allocated: &ByZone) -> (ByZone, ByZon
     (giving, receiving)
 }
 
-/// How many hints for each zone a slice has; none if they are not as they should be.
+/// Counts a slice's hints per zone. Returns `None` if they are invalid.
 fn hinted(slice: &Slice, allocated: &ByZone, shares: &BTreeMap<Str, Share>) -> Option<ByZone> {
     let mut hinted = ByZone::new();
     for endpoint in slice.endpoints.iter().filter(|endpoint| is_ready(endpoint)) {

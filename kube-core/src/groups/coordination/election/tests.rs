@@ -1,12 +1,12 @@
-//! Who is to hold a lease.
+//! Tests for electing a lease holder.
 
 use super::*;
 
-/// An hour after 1970, in microseconds.
+/// One hour after the Unix epoch, in microseconds.
 const NOW: i64 = 3_600_000_000;
 const SECOND: i64 = 1_000_000;
 
-/// A candidate that renewed itself and was asked so many seconds ago.
+/// Builds a candidate that renewed and was pinged the given number of seconds ago.
 fn candidate(name: &str, versions: (&str, &str), renewed: i64, asked: Option<i64>) -> Candidate {
     let mut object = object! {
         "metadata" => object! { "name" => name, "creationTimestamp" => "1970-01-01T00:00:00Z" },
@@ -21,7 +21,7 @@ fn candidate(name: &str, versions: (&str, &str), renewed: i64, asked: Option<i64
     Candidate::of(&object)
 }
 
-/// A lease that was renewed so many seconds ago, for 15 seconds.
+/// Builds a 15-second lease renewed the given number of seconds ago.
 fn lease(holder: &str, renewed: i64) -> Value {
     object! {
         "spec" => object! {
@@ -46,9 +46,9 @@ fn candidates_are_asked_before_one_is_elected() {
     check(None, &[candidate("a", OLD, 60, None), candidate("b", NEW, 1, None)], Step::Ask(vec!["a".into()]));
     check(None, &[candidate("a", OLD, 60, Some(2)), candidate("b", NEW, 1, None)], Step::Wait);
     check(None, &[candidate("a", OLD, 1, Some(2)), candidate("b", NEW, 1, None)], elects("a"));
-    // Whoever does not answer in time is not there.
+    // A candidate that does not respond in time is treated as absent.
     check(None, &[candidate("a", OLD, 60, Some(6)), candidate("b", NEW, 1, None)], elects("b"));
-    // Whoever answered once, long ago, is asked again.
+    // A candidate whose last response is old is pinged again.
     check(None, &[candidate("a", OLD, 60, Some(61))], Step::Ask(vec!["a".into()]));
     let silent = step(NOW, None, &[candidate("a", OLD, 60, Some(6))]);
     assert_eq!(silent, Err("no available candidates".to_owned()));

@@ -8,7 +8,7 @@ use crate::defaults::{each, within};
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// Writes the keys of affinity terms and of spread constraints out as expressions.
+/// Expands the label keys of affinity terms and spread constraints into selector expressions.
 pub(super) fn merge_label_keys(features: &Features, pod: &mut Value) {
     let spreads = ["MatchLabelKeysInPodTopologySpread", "MatchLabelKeysInPodTopologySpreadSelectorMerge"];
     let spreads = spreads.iter().all(|gate| features.is_on(gate));
@@ -30,7 +30,7 @@ pub(super) fn merge_label_keys(features: &Features, pod: &mut Value) {
 
 fn merge(term: &mut Value, labels: &Map) {
     if !term.get("labelSelector").is_some_and(|s| matches!(s, Value::Object(_))) {
-        return; // no selector selects nothing, and stays so
+        return; // a nil selector matches nothing, and stays nil
     }
     let mut expressions = Vec::new();
     for (list, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {

@@ -6,7 +6,7 @@ use crate::defaults::{each, part};
 
 const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// Writes annotated profiles into the containers that have none of their own, and where the pod's says something else.
+/// Copies annotated profiles to containers that have none, unless the pod-level profile is the same.
 pub(super) fn sync(pod: &mut Value) {
     let Some(annotations) = pod.at(&["metadata", "annotations"]).and_then(Value::as_object).cloned() else { return };
     if !annotations.keys().any(|k| k.starts_with(PREFIX)) || pod.str_at(&["spec", "os", "name"]) == Some("windows") {
@@ -26,7 +26,7 @@ pub(super) fn sync(pod: &mut Value) {
     }
 }
 
-/// The field's value for an annotation's.
+/// Converts an annotation value to the equivalent field value.
 pub(super) fn profile(text: &str) -> Option<Value> {
     match text.strip_prefix("localhost/") {
         Some("") => None,

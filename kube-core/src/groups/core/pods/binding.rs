@@ -17,9 +17,9 @@ use crate::{
     subresources::create_only::{CreateOnlyRequest, done, plainly},
 };
 
-/// Serves both: below a pod, and as a collection where the document names the pod.
+/// The handler for both the pod subresource and the collection, where the body names the pod.
 pub(crate) struct Binding {
-    /// The row that requests come through.
+    /// The row that receives the requests.
     pub(crate) row: Resource,
     pub(crate) pods: Arc<Registry>,
 }
@@ -44,7 +44,7 @@ impl Binding {
             plainly(&validate(&posted.document))?;
             return Err(Status::bad_request("Name parameter required."));
         }
-        // Below a pod, what a binding says of the pod's identity is what it asks for.
+        // On the subresource, the binding's identity fields are preconditions on the pod.
         if !below_pod {
             posted.wipe();
         }
@@ -76,7 +76,8 @@ fn validate(binding: &Value) -> Vec<FieldError> {
     errors
 }
 
-/// Puts a pod on the binding's node, with the labels and annotations that come with it. Answers why it may not be there.
+/// Assigns a pod to the binding's node and copies its labels and annotations. Fails with the reason if the pod cannot
+/// be bound.
 fn assign(pod: &mut Value, binding: &Value, features: &Features) -> Result<(), String> {
     let name = Meta::of(pod).name();
     if Meta::of(pod).is_terminating() {

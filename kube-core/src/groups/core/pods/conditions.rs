@@ -2,7 +2,7 @@
 
 use apimachinery::{Value, array};
 
-/// Puts a condition among those of an object's status. It keeps the time of its last transition while its status stays.
+/// Sets a status condition, keeping its last transition time if its status is unchanged.
 pub(super) fn put(object: &mut Value, mut condition: Value) {
     let conditions = object.at_mut(&["status", "conditions"]);
     if conditions.as_array().is_none() {
@@ -22,7 +22,7 @@ pub(super) fn put(object: &mut Value, mut condition: Value) {
     }
 }
 
-/// The condition of a type.
+/// Returns the condition of the given type.
 pub(super) fn get<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     let conditions = object.at(&["status", "conditions"]).and_then(Value::as_array)?;
     conditions.iter().find(|c| c.str_at(&["type"]) == Some(kind))

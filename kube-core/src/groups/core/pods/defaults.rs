@@ -5,11 +5,11 @@ use apimachinery::{Value, array, object};
 use super::{image, volumes};
 use crate::defaults::{each, fill, is_empty, number, part, pointer, round, text, within};
 
-/// A pod: what its spec gets as a template gets it, and what only a pod itself gets.
+/// Applies defaults to a pod: those shared with templates and the pod-only ones.
 pub(crate) fn pod(pod: &mut Value) {
     drop_forgotten_annotations(pod);
     let spec = part(pod, "spec");
-    // Requests follow limits only here, so that a template's limits can change without its requests.
+    // Requests default to limits only on pods, so a template's limits can change independently of its requests.
     for list in ["containers", "initContainers"] {
         each(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
     }
@@ -21,20 +21,20 @@ pub(crate) fn pod(pod: &mut Value) {
         }
     }
     pod_spec(spec);
-    // Not in a template, whose authors are warned.
+    // Templates get a warning instead.
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
         spec.set(&["terminationGracePeriodSeconds"], 1);
     }
     addresses(part(pod, "status"), "podIP", "podIPs");
 }
 
-/// A template's pod, in every kind that has one.
+/// Applies defaults to the pod template of any kind.
 pub(crate) fn template(template: &mut Value) {
     drop_forgotten_annotations(template);
     within(template, "spec", pod_spec);
 }
 
-/// Annotations that once were init containers: kubelets of old would act on them.
+/// Legacy init container annotations, which old kubelets would act on.
 const FORGOTTEN: [&str; 4] = [
     "pod.alpha.kubernetes.io/init-container-statuses",
     "pod.alpha.kubernetes.io/init-containers",
@@ -56,7 +56,7 @@ fn drop_forgotten_annotations(object: &mut Value) {
     }
 }
 
-/// On the host's network, a port that a container opens is the host's.
+/// Defaults the host port to the container port, for host networking.
 fn host_port(port: &mut Value) {
     if let Some(number) = port.get("containerPort").and_then(Value::as_i64).filter(|p| *p != 0) {
         crate::defaults::number(port, "hostPort", number);
@@ -78,7 +78,7 @@ fn pod_spec(spec: &mut Value) {
     within(spec, "resources", amounts);
 }
 
-/// Two names of one member: the old one still counts where the new one is not set, and both are written.
+/// Syncs the two service account fields. The legacy one applies if the new one is unset, and both are written.
 pub(crate) fn service_account(spec: &mut Value) {
     let name = |spec: &Value, key: &str| spec.str_at(&[key]).filter(|s| !s.is_empty()).map(apimachinery::Str::from);
     let (new, old) = (name(spec, "serviceAccountName"), name(spec, "serviceAccount"));
@@ -93,7 +93,7 @@ pub(crate) fn service_account(spec: &mut Value) {
     }
 }
 
-/// A single address and the list that begins with it. The single one wins, as older clients only set that.
+/// Syncs the singular address with the first list item. The singular field wins, because older clients set only that.
 fn addresses(status: &mut Value, single: &str, list: &str) {
     let one = status.str_at(&[single]).filter(|s| !s.is_empty()).map(apimachinery::Str::from);
     let first = status.get(list).and_then(Value::as_array).and_then(|l| l.first()).and_then(|v| v.str_at(&["ip"]));

@@ -11,11 +11,11 @@ use crate::{
 
 const EPHEMERAL: [&str; 2] = ["spec", "ephemeralContainers"];
 
-/// The rules of the subresource.
+/// The rules for the ephemeral containers subresource.
 pub(super) const EPHEMERAL_CONTAINERS: SubresourceRules =
     SubresourceRules { name: "ephemeralcontainers", update, validate };
 
-/// Only the ephemeral containers may change.
+/// Discards all changes except those to ephemeral containers.
 fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let containers = new.at(&EPHEMERAL).cloned();
     restore(new, old, &["spec"]);
@@ -27,7 +27,7 @@ fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     }
 }
 
-/// They may be added, and stay what they are then.
+/// Validates that ephemeral containers are only added, never changed.
 fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     if old.at("metadata").at("annotations").key("kubernetes.io/config.mirror").is_set() {
         *errors = Errors::default();

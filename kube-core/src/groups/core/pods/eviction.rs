@@ -19,13 +19,13 @@ use storage::cache::ReadAt;
 use super::conditions;
 use crate::subresources::create_only::{CreateOnlyRequest, done};
 
-/// The option to delete what cannot be read: an eviction has to read its pod.
+/// The option for deleting corrupt objects. An eviction must be able to read its pod.
 const IGNORE_READ_ERROR: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
-/// How many evictions a budget may have that its controller has not seen yet.
+/// The maximum number of evictions per budget not yet observed by its controller.
 const MAX_DISRUPTED_PODS: usize = 2000;
-/// How often an eviction looks at a pod or budget anew that somebody else has changed meanwhile.
+/// The maximum number of attempts when a pod or budget is modified concurrently.
 const MAX_ATTEMPTS: usize = 20;
-/// How long it waits before it looks again: what changes an object so fast changes it again at once.
+/// The delay between attempts, since a rapidly changing object would conflict again immediately.
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// Serves evictions.
@@ -64,14 +64,14 @@ impl Eviction {
         let namespace = &posted.request.info.namespace;
         let options = match delete_options(posted, self.pods.settings()) {
             Ok(options) => options,
-            // Only the deletion minds what the options are: there must be something to delete.
+            // The options only matter to the deletion, so a missing pod is reported first.
             Err(invalid) => return Err(self.pods.get_value(namespace, &name).await.err().unwrap_or(invalid)),
         };
         self.evict(namespace, &name, &options).await
     }
 }
 
-/// Has the options of a deletion that do not say so ask for the dry run that the request asks for.
+/// Propagates the request's dry run to delete options that do not specify one.
 fn propagate_dry_run(posted: &mut CreateOnlyRequest) -> Result<(), Status> {
     let asked = match posted.options.dry_run {
         true => vec![Value::from("All")],
@@ -91,7 +91,7 @@ fn propagate_dry_run(posted: &mut CreateOnlyRequest) -> Result<(), Status> {
     Ok(())
 }
 
-/// The options of the deletion: the document's, or else the request's dry run.
+/// Returns the delete options from the body, falling back to the request's dry run.
 fn delete_options(posted: &CreateOnlyRequest, settings: &RegistrySettings) -> Result<DeleteOptions, Status> {
     let body = posted.document.get("deleteOptions").cloned().unwrap_or_else(Value::object);
     let mut options = DeleteOptions::read(&posted.request.query, Some(body), settings.deletes_unreadable)?;
@@ -99,7 +99,7 @@ fn delete_options(posted: &CreateOnlyRequest, settings: &RegistrySettings) -> Re
     Ok(options)
 }
 
-/// A step that found an object changed, and should be done again.
+/// The result of an attempt, which is retried if an object has changed.
 enum Attempt {
     Done,
     Again(Status),
@@ -123,7 +123,7 @@ impl Eviction {
     async fn evict_once(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<Attempt, Status> {
         let pod = self.pods.get_value(namespace, name).await?;
         if is_free(&pod) {
-            // A pending pod that starts meanwhile is covered by its budget after all.
+            // A pending pod that starts in the meantime becomes subject to its budget.
             let options = if is_over(&pod) { options.clone() } else { pinned_to(&pod, options) };
             return match self.remove(namespace, name, &options).await {
                 Ok(_) => Ok(Attempt::Done),
@@ -160,7 +160,7 @@ impl Eviction {
         }
     }
 
-    /// Deletes a pod that may go, with a note in its status that this is why.
+    /// Deletes an evictable pod after recording the reason in its status.
     async fn remove(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<(), Status> {
         let mut options = options.clone();
         if !options.dry_run {
@@ -183,7 +183,7 @@ impl Eviction {
         self.pods.delete_admitted(namespace, name, &options).await.map(|_| ())
     }
 
-    /// The budgets that cover a pod. One without a selector, or with one that cannot be read, covers nothing.
+    /// Returns the budgets that match a pod. A missing or invalid selector matches nothing.
     async fn budgets_of(&self, namespace: &str, pod: &Value) -> Result<Vec<Value>, Status> {
         let read = self.budgets.cache().read(ReadAt::Latest).await;
         let snapshot = read.map_err(|e| registry::read_error(&e))?;
@@ -201,7 +201,7 @@ impl Eviction {
         Ok(covering)
     }
 
-    /// Takes one of the disruptions that a budget allows.
+    /// Consumes one of a budget's allowed disruptions.
     async fn disrupt(&self, namespace: &str, budget: &str, pod: &str, dry_run: bool) -> Result<(), Status> {
         if dry_run {
             return take_disruption(&mut self.budgets.get_value(namespace, budget).await?, pod);
@@ -215,7 +215,7 @@ impl Eviction {
     }
 }
 
-/// Whether budgets have no say: the pod does nothing yet, or nothing any more.
+/// Returns whether the pod is exempt from budgets because it is not yet or no longer running.
 fn is_free(pod: &Value) -> bool {
     is_over(pod) || phase(pod) == "Pending"
 }
@@ -233,7 +233,7 @@ fn is_ready(pod: &Value) -> bool {
     conditions.iter().any(|c| c.str_at(&["type"]) == Some("Ready") && c.str_at(&["status"]) == Some("True"))
 }
 
-/// Whether a budget lets pods go that are not ready: always, or while there are enough others.
+/// Returns whether a budget allows evicting unready pods, either always or because enough others are healthy.
 fn spares_unready(budget: &Value) -> bool {
     let (healthy, wanted) = (number(budget, "currentHealthy"), number(budget, "desiredHealthy"));
     budget.str_at(&["spec", "unhealthyPodEvictionPolicy"]) == Some("AlwaysAllow") || (healthy >= wanted && wanted > 0)
@@ -243,7 +243,7 @@ fn number(budget: &Value, member: &str) -> i64 {
     budget.at(&["status", member]).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// The options, for this state of the pod alone; a state that the client has named itself stays.
+/// Returns the options with the pod's resourceVersion as a precondition, unless the client set one.
 fn pinned_to(pod: &Value, options: &DeleteOptions) -> DeleteOptions {
     let mut options = options.clone();
     options.resource_version.get_or_insert_with(|| Meta::of(pod).resource_version().into());
@@ -262,7 +262,7 @@ fn still_processed(budget: &str) -> Status {
     refusal(format!("The disruption budget {budget} is still being processed by the server."), 10)
 }
 
-/// Counts one more disruption in a budget's status, if there is one left.
+/// Records a disruption in a budget's status, if one is still allowed.
 fn take_disruption(budget: &mut Value, pod: &str) -> Result<(), Status> {
     let meta = Meta::of(budget);
     let (name, generation) = (Str::from(meta.name()), meta.generation());
@@ -298,7 +298,8 @@ fn take_disruption(budget: &mut Value, pod: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Why a budget allows nothing: its controller cannot tell, too few pods are healthy, or what the controller says else.
+/// Explains why a budget allows no disruptions: a controller failure, too few healthy pods, or another reason from the
+/// controller.
 fn why_none(budget: &Value) -> String {
     let name = Meta::of(budget).name();
     let (wanted, healthy) = (number(budget, "desiredHealthy"), number(budget, "currentHealthy"));

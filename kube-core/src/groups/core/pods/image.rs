@@ -1,12 +1,12 @@
 //! Minimal image reference parsing: the tag determines the default pull policy.
 
-/// `Always` for images without a tag or with the tag `latest`, else `IfNotPresent`. A reference that does not parse has no
-/// tag that is known to be the latest.
+/// Returns `Always` for untagged or `latest` images, otherwise `IfNotPresent`. An unparsable reference does not count
+/// as latest.
 pub(crate) fn pull_policy(image: &str) -> &'static str {
     if is_latest(image).unwrap_or(false) { "Always" } else { "IfNotPresent" }
 }
 
-/// Whether the reference means the latest image; `None` if it is not a reference.
+/// Returns whether the reference resolves to the latest tag, or `None` if it is invalid.
 fn is_latest(image: &str) -> Option<bool> {
     let (rest, digest) = match image.split_once('@') {
         Some((rest, digest)) => (rest, Some(digest)),
@@ -34,7 +34,7 @@ fn is_tag(tag: &str) -> bool {
     (1..=128).contains(&tag.len()) && tag.starts_with(word) && tag.chars().all(|c| word(c) || c == '.' || c == '-')
 }
 
-/// `algorithm:hex`, with at least 32 digits.
+/// Returns whether this is `algorithm:hex` with at least 32 digits.
 fn is_digest(digest: &str) -> bool {
     let Some((algorithm, hex)) = digest.split_once(':') else { return false };
     let part =
@@ -42,7 +42,7 @@ fn is_digest(digest: &str) -> bool {
     algorithm.split(['+', '.', '_', '-']).all(part) && hex.len() >= 32 && hex.chars().all(|c| c.is_ascii_hexdigit())
 }
 
-/// An optional registry host and lower-case path components.
+/// Returns whether this is an optional registry host followed by lowercase path components.
 fn is_name(name: &str) -> bool {
     if name.len() > 255 {
         return false;
@@ -68,7 +68,7 @@ fn is_domain(host: &str) -> bool {
     host.split('.').all(label) && port.is_none_or(|p| !p.is_empty() && p.chars().all(|c| c.is_ascii_digit()))
 }
 
-/// Lower-case letters and digits, joined by one dot, one or two underscores, or dashes.
+/// Returns whether this is lowercase letters and digits, separated by one dot, one or two underscores, or dashes.
 fn is_component(component: &str) -> bool {
     let alnum = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     if !component.starts_with(alnum) || !component.ends_with(alnum) {

@@ -15,35 +15,35 @@ use crate::{
 
 const GATE: &str = "ImageVolume";
 
-/// Of pods.
+/// The image volume rules for pods.
 pub(crate) const OF_PODS: FeatureRules = FeatureRules {
     gate: GATE,
     default: |pod| within(pod, "spec", policies),
     take: |new, old| take(new, old, &["spec"]),
 };
 
-/// Of what has a template at `spec.template`.
+/// The image volume rules for kinds with a template at `spec.template`.
 pub(crate) const OF_CONTROLLERS: FeatureRules = FeatureRules {
     gate: GATE,
     default: |controller| within(controller, "spec", |spec| within(spec, "template", |t| within(t, "spec", policies))),
     take: |new, old| take(new, old, &["spec", "template", "spec"]),
 };
 
-/// Of templates.
+/// The image volume rules for pod templates.
 pub(crate) const OF_TEMPLATES: FeatureRules = FeatureRules {
     gate: GATE,
     default: |template| within(template, "template", |t| within(t, "spec", policies)),
     take: |new, old| take(new, old, &["template", "spec"]),
 };
 
-/// Of cron jobs.
+/// The image volume rules for cron jobs.
 pub(crate) const OF_CRON_JOBS: FeatureRules = FeatureRules {
     gate: GATE,
     default: |job| within(job, "spec", |spec| within(spec, "jobTemplate", OF_CONTROLLERS.default)),
     take: |new, old| take(new, old, &["spec", "jobTemplate", "spec", "template", "spec"]),
 };
 
-/// When the images are pulled.
+/// Defaults the pull policies of image volumes.
 fn policies(spec: &mut Value) {
     each(spec, "volumes", |volume| {
         within(volume, "image", |source| {
@@ -59,7 +59,7 @@ fn is_image(volume: &Value) -> bool {
     volume.get("image").is_some_and(|source| !source.is_null())
 }
 
-/// Takes the volumes from the pod's spec at a path, and what mounts them, unless the old object has any.
+/// Drops image volumes and their mounts from the pod spec at a path, unless the old object has any.
 fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     let volumes = |object: &Value| -> HashSet<Str> {
         let of_images = object.at(path).map(|spec| list(spec, "volumes")).unwrap_or_default().iter();
@@ -76,7 +76,7 @@ fn take(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     }
 }
 
-/// Keeps of a list what passes, and nothing where nothing is left.
+/// Filters a list, removing it if it becomes empty.
 fn retain(holder: &mut Value, member: &str, keep: impl Fn(&Value) -> bool) {
     let Some(items) = holder.get(member).and_then(Value::as_array).filter(|items| !items.iter().all(&keep)) else {
         return;

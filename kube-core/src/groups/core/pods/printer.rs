@@ -26,7 +26,7 @@ const HEADINGS: &[Heading] = &[
     text("Readiness Gates", Doc::Of("core.v1.PodSpec", "readinessGates")).wide(),
 ];
 
-/// The pods' table.
+/// Returns the table for pods.
 pub(crate) const fn table() -> Table {
     Table::new(HEADINGS, cells).conditions(conditions)
 }
@@ -68,7 +68,7 @@ fn cells(pod: &Value, now: i64) -> Vec<Value> {
     ]
 }
 
-/// What the statuses of a pod's containers come to.
+/// A summary of a pod's container statuses.
 struct State<'a> {
     reason: String,
     ready: usize,
@@ -76,7 +76,7 @@ struct State<'a> {
     restarts: Restarts<'a>,
 }
 
-/// How often containers were restarted, and when the last of them ended.
+/// The restart count and the most recent termination time.
 #[derive(Clone, Copy, Default)]
 struct Restarts<'a> {
     count: i64,
@@ -106,7 +106,7 @@ fn state(pod: &Value) -> State<'_> {
     let mut of_sidecars = Restarts::default();
     let initializing = initialize(pod, &mut state, &mut of_sidecars);
     if !initializing || holds(pod, "Initialized") {
-        state.restarts = of_sidecars; // of the restarts before, only those of sidecars still count
+        state.restarts = of_sidecars; // of the init restarts, only those of sidecars still count
         run(pod, &mut state);
     }
     if is_deleting(pod) {
@@ -123,7 +123,7 @@ fn is_sidecar(container: &Value) -> bool {
     container.str_at(&["restartPolicy"]) == Some("Always")
 }
 
-/// Looks at the init containers up to the one that is not done; says whether there is one.
+/// Processes init containers up to the first unfinished one and returns whether there is one.
 fn initialize<'a>(pod: &'a Value, state: &mut State<'a>, of_sidecars: &mut Restarts<'a>) -> bool {
     let specs = items(pod, &["spec", "initContainers"]);
     let sidecars: HashSet<Option<&str>> =
@@ -151,7 +151,7 @@ fn initialize<'a>(pod: &'a Value, state: &mut State<'a>, of_sidecars: &mut Resta
     false
 }
 
-/// Looks at the containers proper, last first, so that the first one's reason stands.
+/// Processes regular containers in reverse, so that the first one's reason wins.
 fn run<'a>(pod: &'a Value, state: &mut State<'a>) {
     let mut is_running = false;
     for container in items(pod, &["status", "containerStatuses"]).iter().rev() {
@@ -172,7 +172,7 @@ fn run<'a>(pod: &'a Value, state: &mut State<'a>) {
     }
 }
 
-/// Why a container ended.
+/// Returns a container's termination reason.
 fn ended(end: &Value) -> String {
     match end.str_at(&["reason"]).filter(|r| !r.is_empty()) {
         Some(reason) => reason.to_owned(),
@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// Ready, Status and Restarts of a pod, a thousand seconds after the epoch.
+    /// Checks a pod's Ready, Status and Restarts cells at 1000 seconds after the epoch.
     fn check(pod: &str, ready: &str, status: &str, restarts: &str) {
         let pod = json::decode(pod.as_bytes()).expect(pod);
         let cells = cells(&pod, 1000);
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(shown, [ready, status, restarts], "{}", String::from_utf8_lossy(&json::encode(&pod)));
     }
 
-    /// A pod of two containers.
+    /// Builds a pod with two containers.
     fn pod(rest: &str) -> String {
         format!(
             r#"{{"metadata":{{"name":"p"}},"spec":{{"containers":[{{"name":"a"}},{{"name":"b"}}]}},"status":{{{rest}}}}}"#
@@ -230,7 +230,7 @@ mod tests {
         ] {
             let container = format!(r#"{{"name":"a","restartCount":0,"state":{{{state}}}}}"#);
             check(&statuses("Running", &[&container], ""), "0/2", status, "0");
-            // The first container's reason stands.
+            // The first container's reason wins.
             let other = r#"{"name":"b","restartCount":0,"state":{"waiting":{"reason":"ErrImagePull"}}}"#;
             let expect = if status == "Running" { "ErrImagePull" } else { status };
             check(&statuses("Running", &[&container, other], ""), "0/2", expect, "0");
@@ -268,7 +268,7 @@ mod tests {
         check(&pod(r#""phase":"Running","reason":"NodeLost""#), "0/2", "NodeLost", "0");
     }
 
-    /// A pod of one container, an init container and a sidecar, with their statuses.
+    /// Builds a pod with one container, an init container, a sidecar and the given statuses.
     fn with_init(statuses: &str, rest: &str) -> String {
         format!(
             r#"{{"spec":{{"containers":[{{"name":"a"}}],"initContainers":[{{"name":"i"}},{{"name":"s","restartPolicy":"Always"}}]}},
@@ -297,7 +297,7 @@ mod tests {
         let waiting =
             r#","containerStatuses":[{"name":"a","restartCount":4,"state":{"waiting":{"reason":"PodInitializing"}}}]"#;
         check(&with_init(&format!("{done},{started}"), waiting), "1/2", "PodInitializing", "5");
-        // A sidecar that starts again does not hide a pod that was initialized.
+        // A restarting sidecar does not mask the status of an initialized pod.
         let initialized = format!(r#"{waiting},"conditions":[{{"type":"Initialized","status":"True"}}]"#);
         check(&with_init(&format!("{done},{starting}"), &initialized), "0/2", "PodInitializing", "5");
     }

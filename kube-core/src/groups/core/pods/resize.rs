@@ -13,24 +13,24 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// The rules of the subresource.
+/// The rules for the resize subresource.
 pub(super) const RESIZE: SubresourceRules = SubresourceRules { name: "resize", update, validate };
 
-/// Where the resources of the whole pod are.
+/// The path of the pod-level resources.
 const POD_LEVEL: [&str; 2] = ["spec", "resources"];
 
 /// The members of a container that a resize may change.
 const RESIZED: [&str; 2] = ["resources", "resizePolicy"];
 
-/// The feature by which containers that go first are resized too, though they are no sidecars.
+/// The gate that allows resizing non-sidecar init containers.
 const INIT_CONTAINERS: &str = "InPlacePodVerticalScalingInitContainers";
 
 const NO_POD_LEVEL: &str = "resize of pods with pod-level resources is forbidden when \
                             InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
 const RESTARTING_INIT: &str = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
 
-/// Only the resources of the containers and of the whole pod may change. Where the containers are others, everything is left as it came, for the
-/// validation to refuse.
+/// Keeps only changes to container and pod-level resources. If the containers differ, leaves the object for validation
+/// to reject.
 fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     let lists = ["containers", "initContainers"].map(|list| (list, ["spec", list]));
     if lists.iter().any(|(_, path)| items(new, path).len() != items(old, path).len()) {
@@ -59,7 +59,7 @@ fn items<'a>(pod: &'a Value, path: &[&str]) -> &'a [Value] {
     pod.at(path).and_then(Value::as_array).unwrap_or_default()
 }
 
-/// The old containers with the resources of the new ones; the new ones as they are if they are in another order.
+/// Returns the old containers with the new resources, or the new containers unchanged if their order differs.
 fn with_resources_of(new: &[Value], old: &[Value]) -> Vec<Value> {
     if new.iter().zip(old).any(|(new, old)| new.get("name") != old.get("name")) {
         return new.to_vec();
@@ -72,7 +72,7 @@ fn with_resources_of(new: &[Value], old: &[Value]) -> Vec<Value> {
     new.iter().zip(old).map(merged).collect()
 }
 
-/// Why a pod cannot be resized at all.
+/// Returns why a pod cannot be resized at all, if so.
 fn refusal(old: &Value) -> Option<&'static str> {
     if old.at(&["metadata", "annotations", "kubernetes.io/config.mirror"]).is_some() {
         return Some("static pods cannot be resized");
@@ -115,13 +115,13 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
     only_cpu_and_memory(&spec, &old_spec, errors);
 }
 
-/// A kubelet that can resize tells the resources of running containers.
+/// Returns whether the kubelet supports resizing, which it shows by reporting running containers' resources.
 fn node_resizes(pod: &Value) -> bool {
     let running = items(pod, &["status", "containerStatuses"]).iter().find(|s| s.at(&["state", "running"]).is_some());
     running.is_none_or(|status| status.get("resources").is_some())
 }
 
-/// What the whole pod asks for or is limited to may change in cpu and memory, and does not go.
+/// Validates that pod-level requests and limits change only in CPU and memory and are not removed.
 fn pod_level(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (new, old) = (spec.at("resources"), old.at("resources"));
     if !old.is_set() {
@@ -164,7 +164,7 @@ fn same_containers(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What a container asks for or is limited to may change, and does not go.
+/// Validates that container requests and limits, which may change, are not removed.
 fn nothing_removed(new: &Field<'_>, old: &Field<'_>, sidecars_only: bool, errors: &mut Errors) {
     let amounts = |container: &Value, list: &str| -> Map {
         container.at(&["resources", list]).and_then(Value::as_object).cloned().unwrap_or_default()
@@ -212,7 +212,7 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The new container with the old one's cpu, memory and policy of resizing.
+/// Returns the new container with the old CPU, memory and resize policy.
 fn without_resize(new: &Value, old: &Value) -> Value {
     let mut container = new.clone();
     for list in ["requests", "limits"] {

@@ -4,22 +4,22 @@ use std::collections::BTreeMap;
 
 use apimachinery::{Map, Str, Value, meta::quantity::Quantity};
 
-/// Amounts by resource name.
+/// Quantities by resource name.
 pub(crate) type Amounts = BTreeMap<Str, Quantity>;
 
-/// The amounts in `container.resources.requests` or `.limits`.
+/// Returns the quantities in `container.resources.requests` or `.limits`.
 fn amounts(holder: &Value, list: &str) -> Amounts {
     amounts_in(holder.at(&["resources", list]))
 }
 
-/// The amounts of a list of resources. What is not a quantity is left out: validation refuses it.
+/// Parses a resource list, skipping invalid quantities, which validation rejects.
 pub(crate) fn amounts_in(list: Option<&Value>) -> Amounts {
     let list = list.and_then(Value::as_object);
     let parsed = |(name, value): &(Str, Value)| Some((name.clone(), Quantity::from_value(value).ok()?));
     list.into_iter().flatten().filter_map(parsed).collect()
 }
 
-/// Adds each amount.
+/// Adds the quantities per resource.
 pub(crate) fn add(to: &mut Amounts, more: &Amounts) {
     for (name, quantity) in more {
         match to.get_mut(name) {
@@ -31,7 +31,7 @@ pub(crate) fn add(to: &mut Amounts, more: &Amounts) {
     }
 }
 
-/// Raises each amount to the greater one.
+/// Takes the maximum per resource.
 pub(crate) fn raise(to: &mut Amounts, more: &Amounts) {
     for (name, quantity) in more {
         match to.get(name) {
@@ -51,28 +51,28 @@ pub(super) fn is_sidecar(container: &Value) -> bool {
     container.str_at(&["restartPolicy"]) == Some("Always")
 }
 
-/// What the containers of a pod ask for at once at the worst moment: all containers and sidecars running, or one of the init
-/// containers beside the sidecars before it.
+/// Returns the peak requests of a pod's containers: either all containers and sidecars, or one init container plus the
+/// sidecars before it.
 pub(crate) fn container_requests(spec: &Value) -> Amounts {
     aggregate(spec, &|container| amounts(container, "requests"))
 }
 
-/// What the containers of a pod may use at once at the worst moment.
+/// Returns the peak combined limits of a pod's containers.
 pub(crate) fn container_limits(spec: &Value) -> Amounts {
     aggregate(spec, &|container| amounts(container, "limits"))
 }
 
-/// What a pod asks for: its containers together, or what it says itself.
+/// Returns a pod's requests: the container total, overridden by pod-level values.
 pub(crate) fn pod_requests(spec: &Value) -> Amounts {
     pod_amounts(spec, "requests", &|container| amounts(container, "requests"))
 }
 
-/// What a pod may use: its containers together, or what it says itself.
+/// Returns a pod's limits: the container total, overridden by pod-level values.
 pub(crate) fn pod_limits(spec: &Value) -> Amounts {
     pod_amounts(spec, "limits", &|container| amounts(container, "limits"))
 }
 
-/// The requests or limits (`kind`) of a pod whose containers have those that `of_container` says.
+/// Returns a pod's requests or limits (`kind`), using `of_container` for each container's values.
 pub(crate) fn pod_amounts(spec: &Value, kind: &str, of_container: &dyn Fn(&Value) -> Amounts) -> Amounts {
     let mut sum = aggregate(spec, of_container);
     sum.extend(amounts(spec, kind).into_iter().filter(|(name, _)| is_pod_level(name)));
@@ -107,12 +107,12 @@ fn restricted(all: &Amounts, named: &Amounts) -> Amounts {
     named.keys().filter_map(|name| Some((name.clone(), all.get(name)?.clone()))).collect()
 }
 
-/// Resources that may be asked for at the level of the pod.
+/// Returns whether a resource may be specified at the pod level.
 pub(crate) fn is_pod_level(name: &str) -> bool {
     name == "cpu" || name == "memory" || name.starts_with("hugepages-")
 }
 
-/// Pod-level limits imply pod-level requests: what the containers ask for, or else the limit.
+/// Defaults pod-level requests when pod-level limits are set: to the containers' requests, or else to the limit.
 pub(super) fn default_pod_requests(spec: &mut Value) {
     let Some(limits) = spec.at(&["resources", "limits"]).and_then(Value::as_object).filter(|l| !l.is_empty()) else {
         return;
@@ -134,7 +134,7 @@ pub(super) fn default_pod_requests(spec: &mut Value) {
     }
 }
 
-/// The class by which a node chooses whom to starve first: `BestEffort`, `Burstable` or `Guaranteed`.
+/// Returns the QoS class, which determines the pods a node starves first: `BestEffort`, `Burstable` or `Guaranteed`.
 pub(crate) fn qos_class(spec: &Value) -> &'static str {
     let counted = |amounts: Amounts| -> Amounts {
         amounts.into_iter().filter(|(name, q)| matches!(name.as_str(), "cpu" | "memory") && q.sign() > 0).collect()

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{defaults::is_empty, strategy::Rules};
 
-/// The rules of pods.
+/// The rules for pods.
 pub(crate) const RULES: Rules = Rules {
     defaults: defaults::pod,
     features: &[image_volumes::OF_PODS],
@@ -50,7 +50,7 @@ fn create(cx: &WriteContext<'_>, pod: &mut Value) {
     }
 }
 
-/// A pod with scheduling gates says so in its conditions from the start.
+/// Returns the initial condition for a pod with scheduling gates.
 fn gated(pod: &Value) -> Option<Value> {
     if is_empty(pod.at(&["spec", "schedulingGates"])) {
         return None;
@@ -70,7 +70,7 @@ fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     if let Some(spec) = new.get_mut("spec") {
         defaults::service_account(spec);
     }
-    // Gates may go, and what they let the client narrow follows the labels anew.
+    // A gated pod's gates may be removed and its constraints narrowed, so merge the label keys again.
     if !is_empty(old.at(&["spec", "schedulingGates"])) && new.get("spec") != old.get("spec") {
         affinity::merge_label_keys(cx.features, new);
     }
@@ -84,7 +84,7 @@ fn status_update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     }
 }
 
-/// Seconds until a deleted pod must be gone. A pod that no node runs goes at once.
+/// Returns the deletion grace period in seconds. A pod not running on a node is deleted immediately.
 fn grace(pod: &Value, asked: Option<i64>) -> Option<i64> {
     let phase = pod.str_at(&["status", "phase"]).unwrap_or_default();
     let unscheduled = pod.str_at(&["spec", "nodeName"]).is_none_or(str::is_empty);

@@ -6,18 +6,18 @@ use registry::features::Features;
 use super::{validate_template, warnings::controller as template_warnings};
 use crate::validation::{Errors, Field, MISMATCH, selects};
 
-/// The template of pods. `old` is the one that it replaces.
+/// Validates a pod template. `old` is the one it replaces.
 pub(crate) fn template(template: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     validate_template(template, old.map(Field::value), errors);
 }
 
-/// The template of a controller that keeps pods running: they restart always, and without a deadline.
+/// Validates the template of a controller that keeps pods running: they must always restart and have no deadline.
 pub(crate) fn lasting_template(template: &Field<'_>, old: Option<&Field<'_>>, controller: &str, errors: &mut Errors) {
     self::template(template, old, errors);
     runs_on(template, controller, errors);
 }
 
-/// Its pods restart always, and have no deadline.
+/// Validates that the template's pods always restart and have no deadline.
 pub(crate) fn runs_on(template: &Field<'_>, controller: &str, errors: &mut Errors) {
     let spec = template.at("spec");
     spec.at("restartPolicy").one_of(&["Always"], errors);
@@ -27,7 +27,7 @@ pub(crate) fn runs_on(template: &Field<'_>, controller: &str, errors: &mut Error
     }
 }
 
-/// The label selector finds the template's labels. Answers whether the selector can be read at all.
+/// Validates that the selector matches the template's labels. Returns whether the selector could be parsed.
 pub(crate) fn is_selected(template: &Field<'_>, selector: &Field<'_>, errors: &mut Errors) -> bool {
     let metadata = template.at("metadata");
     let labels = metadata.at("labels");
@@ -38,14 +38,14 @@ pub(crate) fn is_selected(template: &Field<'_>, selector: &Field<'_>, errors: &m
     found.is_some()
 }
 
-/// What authors should know about a controller whose name and template its pods get.
+/// Returns warnings about a controller's name and template, which its pods inherit.
 pub(crate) fn warnings(features: &Features, controller: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = named_after(controller, old);
     warnings.extend(template_warnings(features, controller, old));
     warnings
 }
 
-/// What authors should know about a new controller that gives its name to its pods.
+/// Returns warnings about a new controller's name, which its pods inherit.
 pub(crate) fn named_after(controller: &Value, old: Option<&Value>) -> Vec<String> {
     let messages = names::dns1123_label(controller.str_at(&["metadata", "name"]).unwrap_or_default());
     if old.is_some() || messages.is_empty() {

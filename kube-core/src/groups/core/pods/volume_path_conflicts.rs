@@ -6,10 +6,10 @@ use apimachinery::{Value, meta::go_text::quote};
 
 use super::validation::scope::{has, list, name, text};
 
-/// Of what stands in a path's way so much is named: more than all warnings of an answer have room for.
+/// The cap on conflicts collected for a path. It exceeds what fits in a response's warnings.
 const NAMED: usize = 200;
 
-/// Notes what overlaps in a volume.
+/// Reports overlapping paths in a volume.
 pub(super) fn in_volume(volume: &Value, mut note: impl FnMut(String)) {
     let shown = quote(name(volume));
     let sources = [
@@ -48,10 +48,10 @@ fn in_projection(projected: &Value, volume: &str, note: &mut impl FnMut(String))
     }
 }
 
-/// The paths of a source of a projected volume, each with what it is called after.
+/// The paths of a projected volume source, each with a label for its origin.
 type Projected<'a> = Vec<(&'a str, String)>;
 
-/// The paths of a source; `None` if it is no source at all.
+/// Returns a source's paths, or `None` if the source is empty.
 fn projection(source: &Value) -> Option<Projected<'_>> {
     if source.as_object().is_none_or(|members| members.iter().all(|(_, v)| v.is_null())) {
         return None;
@@ -81,28 +81,28 @@ fn projection(source: &Value) -> Option<Projected<'_>> {
     Some(named.into_iter().filter(|(path, _)| !path.is_empty()).collect())
 }
 
-/// The files of a volume so far, as a tree of their paths' steps.
+/// A trie of the volume's files seen so far, keyed by path component.
 #[derive(Default)]
 struct Files<'a> {
-    /// What a step below a node leads to. The root is 0.
+    /// The child for each node and path component. The root is 0.
     steps: HashMap<(usize, &'a str), usize>,
     /// The files that end at a node, and those that end there or below.
     ends: HashMap<usize, Vec<usize>>,
     below: HashMap<usize, Vec<usize>>,
-    /// Each file: its path, and what has it.
+    /// Each file's path and source.
     files: Vec<(&'a str, &'a str)>,
     known: HashSet<(&'a str, &'a str)>,
 }
 
 impl<'a> Files<'a> {
-    /// Adds a file that `of` has, and notes with which earlier ones it collides, in their order.
+    /// Adds a file from the source `of` and reports the earlier files it conflicts with, in order.
     fn add(&mut self, path: &'a str, of: &'a str, mut note: impl FnMut(String)) {
         let path = path.trim_end_matches('/');
         if path.is_empty() {
             return;
         }
-        // A file that comes again collides as before, but for those that came in between: once it is known, it is looked
-        // up and not added again.
+        // A repeated file has the same conflicts as before, plus any with files added since, so it is looked up but not
+        // reinserted.
         let is_new = self.known.insert((path, of));
         let file = self.files.len();
         let mut found: Vec<usize> = Vec::new();

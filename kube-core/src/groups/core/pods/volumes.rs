@@ -10,7 +10,7 @@ use crate::{
 /// The mode of files that are written into a volume: 0644.
 const FILE_MODE: i64 = 0o644;
 
-/// A volume of a pod. One that says nothing but its name is an empty folder.
+/// Applies defaults to a pod volume. One with only a name becomes an `emptyDir`.
 pub(super) fn volume(volume: &mut Value) {
     if volume.as_object().is_some_and(|v| v.iter().all(|(k, v)| k == "name" || v.is_null())) {
         volume.make_object().insert("emptyDir", object! {});
@@ -38,7 +38,7 @@ fn downward_items(source: &mut Value) {
     each(source, "items", |item| within(item, "fieldRef", |field| text(field, "apiVersion", "v1")));
 }
 
-/// Sources that pods' volumes and persistent volumes share.
+/// Applies defaults to the sources shared by pod volumes and persistent volumes.
 pub(crate) fn source(volume: &mut Value) {
     within(volume, "hostPath", |v| pointer(v, "type", ""));
     within(volume, "iscsi", |v| text(v, "iscsiInterface", "default"));

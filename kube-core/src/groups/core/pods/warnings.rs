@@ -15,7 +15,7 @@ use super::{
 };
 use crate::validation::{Field, Seen};
 
-/// Warnings for whoever says which addresses a pod has.
+/// Returns warnings about the IP addresses in a pod's status.
 pub(super) fn status_addresses(pod: &Value) -> Vec<String> {
     let mut out = Vec::new();
     for list in ["podIPs", "hostIPs"] {
@@ -31,12 +31,12 @@ const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const NULL_SELECTOR: &str = "a null labelSelector results in matching no pod";
 
-/// How many warnings there are at most. No client is shown as many.
+/// Maximum number of warnings. No client is shown this many.
 const MAX_WARNINGS: usize = 200;
-/// With how many others of its kind a port is compared at most.
+/// Maximum number of similar ports that a port is compared with.
 const MAX_COMPARED: usize = 200;
 
-/// What was noticed so far, each thing once: a client hears of it once, too.
+/// The warnings collected so far, deduplicated because a client receives each only once.
 #[derive(Default)]
 struct Notes {
     texts: Vec<String>,
@@ -61,7 +61,7 @@ impl Notes {
     }
 }
 
-/// About a pod. Updates of pods bring none: they are no work of humans.
+/// Returns warnings for a pod. Updates get none because they do not come from humans.
 pub(super) fn pod(features: &Features, pod: &Value, old: Option<&Value>) -> Vec<String> {
     if old.is_some() {
         return Vec::new();
@@ -71,7 +71,7 @@ pub(super) fn pod(features: &Features, pod: &Value, old: Option<&Value>) -> Vec<
     out
 }
 
-/// A name is a hostname, too.
+/// Warns if the name, which is also used as a hostname, is not a DNS label.
 fn hostname(name: &str) -> Option<String> {
     let problems = names::dns1123_label(name);
     (!problems.is_empty()).then(|| {
@@ -83,17 +83,17 @@ fn hostname(name: &str) -> Option<String> {
     })
 }
 
-/// About a template, at its place in the object that holds it.
+/// Returns warnings for a pod template, using its path in the containing object.
 fn template(features: &Features, template: &Field<'_>) -> Vec<String> {
     about(features, template, true)
 }
 
-/// About the template of a controller, at `spec.template`: of a new one, or of one that changed.
+/// Returns warnings for the `spec.template` of a new or changed controller.
 pub(crate) fn controller(features: &Features, controller: &Value, old: Option<&Value>) -> Vec<String> {
     within(features, controller, old, &["spec", "template"])
 }
 
-/// About the template at a path of its holder, unless this is an update that does not count as one.
+/// Returns warnings for the template at `path`, except on updates that leave the generation unchanged.
 pub(crate) fn within(features: &Features, holder: &Value, old: Option<&Value>, path: &[&str]) -> Vec<String> {
     fn walk(features: &Features, field: &Field<'_>, path: &[&str]) -> Vec<String> {
         match path {
@@ -119,7 +119,7 @@ fn about(features: &Features, object: &Field<'_>, is_template: bool) -> Vec<Stri
     fractions(&spec.at("overhead"), &mut notes);
     profiles(&spec, &annotations, is_template, &mut notes);
     ports(&spec, &mut notes);
-    // That of a pod has become 1 by now.
+    // In a pod, a negative value has already been replaced with 1.
     if is_template && spec.at("terminationGracePeriodSeconds").int_or_zero() < 0 {
         let what = "must be >= 0; negative values are invalid and will be treated as 1";
         notes.add(&spec.at("terminationGracePeriodSeconds"), what);
@@ -129,7 +129,7 @@ fn about(features: &Features, object: &Field<'_>, is_template: bool) -> Vec<Stri
     notes.texts
 }
 
-/// Labels of nodes that have newer names.
+/// Returns the deprecation message for a renamed node label.
 pub(crate) fn renamed(label: &str) -> Option<&'static str> {
     Some(match label {
         "beta.kubernetes.io/arch" => r#"deprecated since v1.14; use "kubernetes.io/arch" instead"#,
@@ -168,14 +168,14 @@ fn node_labels(spec: &Field<'_>, notes: &mut Notes) {
     });
 }
 
-/// Warnings about a selector of nodes that stands elsewhere (a volume's).
+/// Returns warnings for a node selector outside a pod (in a volume).
 pub(crate) fn of_node_selector(selector: &Field<'_>) -> Vec<String> {
     let mut notes = Notes::default();
     selector.at("nodeSelectorTerms").each(|term| node_term(&term, &mut notes));
     notes.texts
 }
 
-/// Of requirements of labels and of fields alike.
+/// Warns about deprecated node labels in a term's `matchExpressions`.
 fn node_term(term: &Field<'_>, notes: &mut Notes) {
     term.at("matchExpressions").each(|requirement| {
         let key = requirement.at("key");
@@ -202,7 +202,7 @@ fn old_annotations(annotations: &Field<'_>, notes: &mut Notes) {
     }
 }
 
-/// Sources that are on their way out, as upstream calls them.
+/// Deprecated volume sources, with their upstream names.
 const OLD_SOURCES: [(&str, &str, &str); 9] = [
     ("photonPersistentDisk", "photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     ("gitRepo", "gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
@@ -215,7 +215,7 @@ const OLD_SOURCES: [(&str, &str, &str); 9] = [
     ("rbd", "rbd", "deprecated in v1.28, non-functional in v1.31+"),
 ];
 
-/// What upstream calls a source that is on its way out, and what it says of it.
+/// Returns upstream's name and message for a deprecated volume source.
 pub(crate) fn old_source(member: &str) -> Option<(&'static str, &'static str)> {
     OLD_SOURCES.into_iter().find(|(known, ..)| *known == member).map(|(_, shown, what)| (shown, what))
 }
@@ -253,7 +253,7 @@ fn twice(spec: &Field<'_>, notes: &mut Notes) {
     });
 }
 
-/// Memory comes in bytes.
+/// Warns about fractional byte quantities.
 fn fractions(amounts: &Field<'_>, notes: &mut Notes) {
     for resource in ["memory", "ephemeral-storage"] {
         fraction(amounts, resource, notes);
@@ -262,7 +262,7 @@ fn fractions(amounts: &Field<'_>, notes: &mut Notes) {
 
 fn fraction(amounts: &Field<'_>, resource: &str, notes: &mut Notes) {
     let amount = amounts.key(resource);
-    // Only what is finer than one has one of these suffixes in its canonical form.
+    // Only fractional quantities have one of these suffixes in canonical form.
     if amount.text().ends_with(['m', 'u', 'n'])
         && let Ok(quantity) = Quantity::from_value(amount.value())
         && quantity.milli_value() % 1000 != 0
@@ -277,10 +277,10 @@ const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 const USE_SECCOMP: &str = r#"non-functional in v1.27+; use the "seccompProfile" field instead"#;
 
-/// What to write instead of an annotation.
+/// The warning that names the field replacing the AppArmor annotation.
 pub(super) const USE_APP_ARMOR: &str = r#"deprecated since v1.30; use the "appArmorProfile" field instead"#;
 
-/// Annotations that have no field beside them, and what is odd about each container.
+/// Warns about profile annotations without a corresponding field, and about each container's questionable settings.
 fn profiles(spec: &Field<'_>, annotations: &Field<'_>, is_template: bool, notes: &mut Notes) {
     let has_own = |holder: &Value, profile| holder.at(&["securityContext", profile]).is_some_and(|v| !v.is_null());
     if annotations.key(SECCOMP_POD).is_set() && !has_own(spec.value(), "seccompProfile") {
@@ -295,7 +295,7 @@ fn profiles(spec: &Field<'_>, annotations: &Field<'_>, is_template: bool, notes:
             if annotations.key(&key).is_set() && !has_own(value, "seccompProfile") {
                 notes.add(&annotations.key(&key), USE_SECCOMP);
             }
-            // A pod's author is told when the annotation is read.
+            // Pods get this warning when the annotation is read.
             let key = format!("{APP_ARMOR}{}", name(value));
             let armored = pod_has_armor || has_own(value, "appArmorProfile");
             if is_template && !armored && annotations.key(&key).is_set() {
@@ -320,7 +320,7 @@ fn variables(variables: &Field<'_>, notes: &mut Notes) {
         if seen.insert(name(value)) {
             return;
         }
-        // To build upon the value before is fine.
+        // Referencing the previous value is fine.
         let reference = format!("$({})", name(value));
         let own = text(value, "value");
         if has(value, "valueFrom") || own == reference || !own.contains(&reference) {
@@ -331,7 +331,7 @@ fn variables(variables: &Field<'_>, notes: &mut Notes) {
     });
 }
 
-/// A port of a container, and where it stands.
+/// A container port and its field path.
 struct Port<'a> {
     place: String,
     host: i64,
@@ -385,7 +385,7 @@ fn conflict(host: i64, address: &str, other: &Port<'_>) -> Option<&'static str> 
     }
 }
 
-/// A port as Go prints a struct.
+/// Formats a port as Go prints a struct.
 fn shown(port: &Value) -> String {
     let number = |member| port.get(member).and_then(Value::as_i64).unwrap_or_default();
     format!(
@@ -421,8 +421,8 @@ fn addresses(spec: &Field<'_>, notes: &mut Notes) {
     spec.at("hostAliases").each(|alias| check(&alias.at("ip")));
 }
 
-/// Warnings about annotations, given to authors of pods whether or not these are accepted: those for which fields are filled
-/// in, or which cannot be read.
+/// Returns warnings for AppArmor annotations that are copied to fields or cannot be parsed. They are sent even if the
+/// pod is rejected.
 pub(super) fn annotated_armor(pod: &Value) -> Vec<String> {
     let Some(annotations) = pod.at(&["metadata", "annotations"]).and_then(Value::as_object) else { return Vec::new() };
     let armored = annotations.iter().any(|(key, _)| key.starts_with(APP_ARMOR));

@@ -10,7 +10,7 @@ use crate::{
     strategy::restore,
 };
 
-/// A new service with a cluster IP and no list of them has a list of one.
+/// Initializes a new service's empty `clusterIPs` from its `clusterIP`.
 pub(super) fn on_create(new: &mut Value) {
     let service = Service(new);
     if !service.cluster_ip().is_empty() && service.cluster_ips().is_empty() {
@@ -19,7 +19,7 @@ pub(super) fn on_create(new: &mut Value) {
     }
 }
 
-/// An update that leaves out what the server chose keeps it, as far as it still applies.
+/// Preserves server-assigned values that an update omits, if they still apply.
 pub(super) fn on_update(new: &mut Value, old: &Value) {
     let before = Service(old);
     if !before.is_external_name() && !Service(new).is_external_name() {
@@ -39,13 +39,13 @@ pub(super) fn on_update(new: &mut Value, old: &Value) {
     agree(new, old);
 }
 
-/// Ports without node ports get the ones that the ports of the same name had, unless others ask for these.
+/// Restores omitted node ports from the old ports of the same name, unless another port requests them.
 fn keep_node_ports(new: &mut Value, old: Service<'_>) {
     let asked: BTreeSet<i64> = Service(new).node_ports().into_iter().collect();
     let lacks = Service(new).ports().iter().any(|port| node_port(port) == 0);
     let Some(ports) = new.at_mut(&["spec", "ports"]).as_array_mut().filter(|_| lacks) else { return };
     let name = |port: &Value| port.str_at(&["name"]).unwrap_or_default().to_owned();
-    // Of ports with one name the last counts.
+    // If ports share a name, the last one wins.
     let by_name: HashMap<String, i64> = old.ports().iter().map(|port| (name(port), node_port(port))).collect();
     let had: BTreeSet<i64> = old.node_ports().into_iter().collect();
     for port in ports.iter_mut().filter(|port| node_port(port) == 0) {
@@ -56,7 +56,7 @@ fn keep_node_ports(new: &mut Value, old: Service<'_>) {
     }
 }
 
-/// The cluster IP and the list that begins with it agree, when a client changes only one of them.
+/// Keeps `clusterIP` and `clusterIPs` consistent when a client changes only one of them.
 fn agree(new: &mut Value, old: &Value) {
     let before = Service(old);
     if !before.cluster_ips().is_empty()
@@ -78,7 +78,7 @@ fn agree(new: &mut Value, old: &Value) {
     }
 }
 
-/// What a new type has no use for goes, if the client left it as it was.
+/// Drops fields that the new service type does not use, unless the client changed them.
 pub(super) fn drop_by_type(new: &mut Value, old: &Value) {
     let before = Service(old);
     let same = |new: &Value, member: &str| {

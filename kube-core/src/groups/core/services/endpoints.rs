@@ -12,12 +12,12 @@ use crate::validation::{Errors, Field};
 
 const LISTS: [&str; 2] = ["addresses", "notReadyAddresses"];
 
-/// What is wrong with new endpoints.
+/// Validates new endpoints.
 pub(super) fn create(_cx: &WriteContext<'_>, endpoints: &Field<'_>, errors: &mut Errors) {
     subsets(&endpoints.at("subsets"), &HashSet::new(), errors);
 }
 
-/// What is wrong with an update. Subsets that stay as they are were let pass before.
+/// Validates an update. Unchanged subsets were already accepted and are skipped.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (now, before) = (new.at("subsets"), old.at("subsets"));
     if !now.same(&before) {
@@ -67,7 +67,7 @@ fn port(port: &Field<'_>, needs_name: bool, errors: &mut Errors) {
     }
 }
 
-/// Warnings for the author of endpoints, unless that is the controller, which writes no odd ones.
+/// Returns warnings for endpoints, except those written by the controller, which are well-formed.
 pub(super) fn warnings(_features: &Features, endpoints: &Value, _old: Option<&Value>) -> Vec<String> {
     let manager = endpoints.str_at(&["metadata", "labels", "endpoints.kubernetes.io/managed-by"]);
     if manager == Some("endpoint-controller") {

@@ -15,12 +15,12 @@ const SINGLE: &str = "SingleStack";
 const REQUIRE: &str = "RequireDualStack";
 const PREFER: &str = "PreferDualStack";
 
-/// A list of texts as a value.
+/// Converts a list of strings to a value.
 pub(super) fn list<'a>(texts: impl IntoIterator<Item = &'a str>) -> Value {
     Value::from(texts.into_iter().map(Value::from).collect::<Vec<_>>())
 }
 
-/// Fills in policy and families of a new state. `configured` are the families of the cluster, the preferred one first.
+/// Fills in the IP family policy and families of `new`. `configured` lists the cluster's families, preferred first.
 pub(super) fn init(new: &mut Value, old: Option<&Value>, configured: &[Family]) -> Result<(), Vec<FieldError>> {
     let service = Service(new);
     if service.is_external_name() || old.is_some_and(|old| keeps_preferred(service, Service(old))) {
@@ -52,7 +52,8 @@ fn fail_on(errors: Errors) -> Result<(), Vec<FieldError>> {
     if errors.is_empty() { Ok(()) } else { Err(errors) }
 }
 
-/// Whether a service that prefers two families stays as it is: a cluster that gains or loses a family does not change it.
+/// Returns whether a service that prefers dual stack stays unchanged. Adding or removing a cluster IP family does not
+/// affect it.
 pub(super) fn keeps_preferred(new: Service<'_>, old: Service<'_>) -> bool {
     let gets_address = matches!(new.kind(), "ClusterIP" | "NodePort" | "LoadBalancer");
     new.policy() == Some(PREFER)
@@ -63,7 +64,7 @@ pub(super) fn keeps_preferred(new: Service<'_>, old: Service<'_>) -> bool {
         && new.families() == old.families()
 }
 
-/// A policy is inherited; a new service is of one family, unless it has neither address nor pods of its own.
+/// Defaults the policy to the old one. A new service is single-stack unless it is headless and has no selector.
 fn init_policy(new: &mut Value, old: Option<Service<'_>>) {
     let service = Service(new);
     if service.policy().is_some() {
@@ -74,13 +75,14 @@ fn init_policy(new: &mut Value, old: Option<Service<'_>>) {
     new.set(&["spec", "ipFamilyPolicy"], policy);
 }
 
-/// The policy, and where it stands in errors.
+/// Reports the IP family policy as invalid.
 fn invalid_policy(service: Service<'_>, why: &str, errors: &mut Errors) {
     let policy = service.spec("ipFamilyPolicy").cloned().unwrap_or_default();
     errors.push(FieldError::invalid("spec.ipFamilyPolicy", policy, why));
 }
 
-/// One family from now on: the second one goes, if only the policy says so. Otherwise the policy must say so.
+/// Handles a downgrade to single stack: drops the second family if only the policy changed, and otherwise requires the
+/// policy to agree.
 fn shrink(new: &mut Value, old: Service<'_>, errors: &mut Errors) {
     let service = Service(new);
     if service.policy() == Some(SINGLE) {
@@ -119,7 +121,7 @@ fn check_policy(service: Service<'_>, errors: &mut Errors) {
     }
 }
 
-/// Addresses that were asked for say their families.
+/// Infers IP families from the requested addresses.
 fn infer_from_addresses(new: &mut Value, configured: &[Family], errors: &mut Errors) {
     let service = Service(new);
     let mut families = service.families();
@@ -160,7 +162,8 @@ fn check_configured(service: Service<'_>, configured: &[Family]) -> Errors {
     errors
 }
 
-/// The cluster's preferred family if none is named, and the other one where the policy wants two and they can be had.
+/// Defaults to the cluster's preferred family, and adds the other if the policy asks for dual stack and it is
+/// available.
 fn complete(new: &mut Value, configured: &[Family], can_have_two: bool) {
     let service = Service(new);
     let mut families = service.families();

@@ -17,11 +17,11 @@ use crate::{
     strategy::Rules,
 };
 
-/// The rules of services.
+/// Rules for services.
 pub(super) const SERVICES: Rules =
     STRICTLY_NAMED.names(names::name_is_dns_label).unless("RelaxedServiceNameValidation", &STRICTLY_NAMED);
 
-/// Those of services whose names are DNS labels as they once were.
+/// Rules for services with the older, strict DNS label names.
 const STRICTLY_NAMED: Rules = Rules {
     defaults: service,
     update,
@@ -36,7 +36,7 @@ const STRICTLY_NAMED: Rules = Rules {
         .names(names::name_is_dns1035_label)
 };
 
-/// The rules of endpoints.
+/// Rules for endpoints.
 pub(super) const ENDPOINTS: Rules = Rules::PLAIN
     .create_on_update()
     .defaults(endpoint_defaults)
@@ -44,7 +44,7 @@ pub(super) const ENDPOINTS: Rules = Rules::PLAIN
     .validate_update(endpoints::update)
     .warn(endpoints::warnings);
 
-/// Three hours, in which a client stays with a pod.
+/// Default session affinity timeout: three hours.
 const AFFINITY_SECONDS: i64 = 3 * 60 * 60;
 
 fn service(service: &mut Value) {
@@ -94,7 +94,7 @@ fn update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     dependent_fields::drop_by_type(new, old);
 }
 
-/// Traffic goes to the port of the same number, unless told otherwise.
+/// Defaults a port. The target port defaults to the port number.
 fn port(port: &mut Value) {
     text(port, "protocol", "TCP");
     let target = port.get("targetPort");

@@ -22,17 +22,17 @@ use crate::allocators::{
     service::{NONE, Service, family_called, node_port},
 };
 
-/// The pools of services.
+/// The address and port pools for services.
 pub(crate) struct Pools(pub(crate) Arc<Network>);
 
-/// What one write of a service changes in the pools.
+/// The pool changes made by one service write.
 struct Taken {
     network: Arc<Network>,
     owner: Owner,
     dry_run: bool,
     addresses: Vec<IpAddr>,
     ports: Vec<i64>,
-    /// What is given back once the service is written.
+    /// Addresses to release once the service is written.
     old_addresses: Vec<IpAddr>,
     old_ports: Vec<i64>,
 }
@@ -79,7 +79,7 @@ impl Reserve for Pools {
         }
         let ports: Vec<i64> = Service(service).held_ports().into_iter().collect();
         self.0.ports.release(&ports).await;
-        // A later service of the same name shall not begin with the endpoints of this one.
+        // A later service with the same name must not inherit these endpoints.
         match self.0.endpoints.delete_as_server(&owner.namespace, &owner.name).await {
             Ok(_) => {}
             Err(status) if status.is_not_found() => {}
@@ -116,7 +116,7 @@ fn invalid(service: &Value, errors: Vec<FieldError>) -> Status {
     Status::invalid(&GroupKind::new("", "Service"), name, errors)
 }
 
-/// Addresses.
+/// Cluster IP allocation.
 impl Taken {
     async fn addresses(&mut self, new: &mut Value, old: Option<&Value>) -> Result<(), Status> {
         let Some(old) = old.map(Service) else { return self.take_all(new).await };
@@ -151,7 +151,7 @@ impl Taken {
         self.take_from(new, 0).await
     }
 
-    /// An address of each family from this one on: the one that is asked for, or any.
+    /// Allocates an address for each family from index `first` on: the requested one, or any.
     async fn take_from(&mut self, new: &mut Value, first: usize) -> Result<(), Status> {
         let service = Service(new);
         let families: Vec<Family> = service.families().into_iter().filter_map(family_called).collect();
@@ -191,7 +191,7 @@ impl Taken {
     }
 }
 
-/// Ports of nodes.
+/// Node port allocation.
 impl Taken {
     async fn ports(&mut self, new: &mut Value, old: Option<&Value>) -> Result<(), Status> {
         let involved = |service: Service<'_>| service.has_node_ports() || service.needs_health_check();
@@ -239,13 +239,13 @@ fn set_node_port(service: &mut Value, index: usize, port: i64) {
     }
 }
 
-/// Node ports of a new service. Ports of the same number, of different protocols, share one.
+/// Allocates a new service's node ports. Ports with the same number and different protocols share one.
 fn create_ports(service: &mut Value, ports: &mut PortChange) -> Result<(), Status> {
     if Service(service).has_node_ports() {
         let mut shared: HashMap<i64, i64> = HashMap::new();
         let all = Service(service).ports().to_vec();
         let number = |port: &Value| port.get("port").and_then(Value::as_i64).unwrap_or(0);
-        // A later port of the same number may ask for a certain one: the first that does.
+        // A later port with the same number may request a specific node port; the first such request wins.
         let mut wanted: HashMap<i64, i64> = HashMap::new();
         for port in all.iter().filter(|port| node_port(port) != 0) {
             wanted.entry(number(port)).or_insert(node_port(port));

@@ -24,17 +24,17 @@ const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ran
 const NOT_FOR_EXTERNAL: &str = "may not be set for ExternalName services";
 const ONLY_BALANCED: &str = "may only be used when `type` is 'LoadBalancer'";
 const UNCHANGED: &str = "may not change once set";
-/// Where kubelets listen.
+/// The port that kubelets listen on.
 const KUBELET_PORT: i64 = 10250;
-/// Seconds that a client may stay with a pod.
+/// Maximum session affinity timeout, in seconds.
 const MAX_AFFINITY_SECONDS: i64 = 86400;
 
-/// What is wrong with a new service.
+/// Validates a new service.
 pub(super) fn create(_cx: &WriteContext<'_>, service: &Field<'_>, errors: &mut Errors) {
     whole(service, None, errors);
 }
 
-/// What is wrong with an update.
+/// Validates an update.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     changed_addresses(new, old, errors);
     changed_families(new, old, errors);
@@ -48,7 +48,7 @@ pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
     whole(new, Some(old), errors);
 }
 
-/// What is wrong with an update of the status.
+/// Validates a status update.
 pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
     balancer_status(&status.at("loadBalancer"), &before.at("loadBalancer"), new.value(), errors);
@@ -100,7 +100,7 @@ fn whole(service: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
 }
 
-/// Two names of one annotation say the same.
+/// Checks that both names of the topology annotation have the same value.
 fn topology(service: &Field<'_>, errors: &mut Errors) {
     let metadata = service.at("metadata");
     let annotations = metadata.at("annotations");
@@ -170,7 +170,7 @@ fn ports(ports: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// The number or the name of a port.
+/// Validates a port number or name.
 fn port_or_name(port: &Field<'_>, errors: &mut Errors) {
     if port.value().as_str().is_some() {
         port.check(names::port_name, errors);
@@ -200,7 +200,7 @@ fn affinity(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Cluster IPs and the families and policy that go with them. The rest is checked where families are filled in.
+/// Validates cluster IPs with their families and policy. The rest is checked when families are filled in.
 pub(super) fn cluster_ips(service: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let view = Service(service.value());
     if view.is_external_name() {
@@ -246,7 +246,7 @@ pub(super) fn cluster_ips(service: &Field<'_>, old: Option<&Field<'_>>, errors: 
     }
 }
 
-/// Each cluster IP for itself. Answers whether all are addresses.
+/// Validates each cluster IP individually. Returns whether all are valid.
 fn well_formed(ips: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) -> bool {
     let old_ips: HashSet<&str> =
         old.map(|old| Service(old.value()).cluster_ips()).unwrap_or_default().into_iter().collect();
@@ -292,7 +292,7 @@ fn node_ports(ports: &Field<'_>, service: Service<'_>, errors: &mut Errors) {
     });
 }
 
-/// Ports are unique by protocol and number. The error shows these two among the members of a whole port.
+/// Checks that ports are unique by protocol and number. The error shows these two within a full port struct.
 fn repeated_ports(ports: &Field<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
     ports.each_item(|port, value| {
@@ -313,7 +313,7 @@ fn source_ranges(service: &Field<'_>, view: Service<'_>, old: &[String], errors:
     let ranges = spec.at("loadBalancerSourceRanges");
     let old: HashSet<&str> = old.iter().map(String::as_str).collect();
     if !ranges.is_empty() {
-        // Upstream's path has the member's name in Go.
+        // Upstream's path uses the Go field name.
         let shown = spec.at("LoadBalancerSourceRanges");
         let shown = shown.with(ranges.value());
         if !view.is_balanced() {
@@ -386,7 +386,7 @@ fn internal_traffic(spec: &Field<'_>, service: Service<'_>, errors: &mut Errors)
     }
 }
 
-/// The policy must say that a second address or family is given up.
+/// Requires a single-stack policy when a secondary address or family is released.
 fn must_be_single(spec: &Field<'_>, what: &str, errors: &mut Errors) {
     let policy = spec.at("ipFamilyPolicy");
     if policy.text() != "SingleStack" {
@@ -444,7 +444,7 @@ fn changed_families(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What a balancer says of itself.
+/// Validates a load balancer status.
 fn balancer_status(status: &Field<'_>, old: &Field<'_>, service: &Value, errors: &mut Errors) {
     let ingress = status.at("ingress");
     if !Service(service).is_balanced() && !ingress.is_empty() {

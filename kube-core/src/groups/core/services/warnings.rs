@@ -6,7 +6,7 @@ use registry::features::Features;
 use super::validation::{HINTS, MODE};
 use crate::allocators::service::{NONE, Service};
 
-/// Warnings for whoever says where a balancer is.
+/// Returns warnings about the addresses in a load balancer status.
 pub(crate) fn balancer_warnings(object: &Value) -> Vec<String> {
     let points = object.at(&["status", "loadBalancer", "ingress"]).and_then(Value::as_array).unwrap_or_default();
     let warning = |(i, point): (usize, &Value)| {
@@ -15,7 +15,7 @@ pub(crate) fn balancer_warnings(object: &Value) -> Vec<String> {
     points.iter().enumerate().filter_map(warning).collect()
 }
 
-/// Warnings for the author of a service.
+/// Returns warnings for a service.
 pub(super) fn warnings(_features: &Features, service: &Value, _old: Option<&Value>) -> Vec<String> {
     let view = Service(service);
     let mut out = Vec::new();

@@ -16,19 +16,19 @@ use super::{Coverage, Rbac, RoleRef, Rule, rule::Texts};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// How many parts of rules are looked at before a role counts as more than anybody holds: a bound on what a request costs.
+/// Maximum number of rule parts examined before a role is treated as an escalation. Bounds the cost of a request.
 const MAX_PARTS: usize = 100_000;
 
-/// How many rules that are not held a refusal names.
+/// Maximum number of missing rules listed in a rejection.
 const MAX_NAMED: usize = 1_000;
 
 /// A refusal names no further rules once it has this many bytes. Every part of a rule repeats its strings.
 const MAX_NAMED_BYTES: usize = 1 << 20;
 
-/// The check.
+/// The privilege escalation check.
 pub(crate) struct NoEscalation {
     pub(crate) rbac: Arc<Rbac>,
-    /// Who may `escalate` and `bind` is asked here.
+    /// The authorizer for the `escalate` and `bind` verbs.
     pub(crate) authorizer: Arc<dyn Authorizer>,
 }
 
@@ -88,7 +88,7 @@ impl NoEscalation {
         }
     }
 
-    /// Whether the user may do this with a role.
+    /// Returns whether the user may use this verb on a role.
     async fn may(&self, a: &Attributes<'_>, verb: &str, namespace: &str, resource: &str, name: &str) -> bool {
         let info = RequestInfo {
             namespace: namespace.into(),
@@ -99,7 +99,7 @@ impl NoEscalation {
         decision.is_allowed()
     }
 
-    /// What of these rules the user does not hold, in upstream's words; none if it holds them all.
+    /// Describes the rules that the user lacks, in upstream's format; `None` if the user holds them all.
     fn missing(&self, a: &Attributes<'_>, rules: &[Rule]) -> Option<String> {
         let held = self.rbac.held(a.user, a.namespace);
         let missing = uncovered(&held.rules, rules)?;
@@ -118,7 +118,7 @@ impl NoEscalation {
     }
 }
 
-/// The parts of rules that are not held; none if all are.
+/// Returns the rule parts that `held` does not cover; `None` if it covers all.
 fn uncovered(held: &[Rule], rules: &[Rule]) -> Option<Vec<Rule>> {
     let held = Coverage::new(held);
     let mut missing = Vec::new();
@@ -145,7 +145,7 @@ fn uncovered(held: &[Rule], rules: &[Rule]) -> Option<Vec<Rule>> {
     (!missing.is_empty()).then_some(missing)
 }
 
-/// Rules about the same resources become one with all their verbs.
+/// Merges rules for the same resources into one with all their verbs.
 fn merge_verbs(rules: Vec<Rule>) -> Vec<Rule> {
     let mut merged: Vec<Rule> = Vec::new();
     for rule in rules {
@@ -161,7 +161,7 @@ fn merge_verbs(rules: Vec<Rule>) -> Vec<Rule> {
     merged
 }
 
-/// Full authority, which an aggregated role needs.
+/// Returns rules that grant everything, which an aggregated role requires.
 fn everything() -> [Rule; 2] {
     let all = || vec!["*".into()];
     [
@@ -170,13 +170,13 @@ fn everything() -> [Rule; 2] {
     ]
 }
 
-/// Whether an update takes away owners or finalizers and does nothing else: what the garbage collector does.
+/// Returns whether an update changes only owner references or finalizers, as the garbage collector does.
 fn changes_owners_only(new: &Value, old: &Value) -> bool {
     let unlike = |member: &str| new.at(&["metadata", member]) != old.at(&["metadata", member]);
     (unlike("ownerReferences") || unlike("finalizers")) && same_but_for_owners(new, old)
 }
 
-/// Whether objects differ in nothing but what the garbage collector writes.
+/// Returns whether the objects differ only in fields that the garbage collector writes.
 pub(crate) fn same_but_for_owners(new: &Value, old: &Value) -> bool {
     let rest = |object: &Value| {
         let mut object = object.clone();
@@ -220,7 +220,7 @@ mod tests {
             &[r#"{APIGroups:[""], Resources:["pods"], Verbs:["delete" "patch"]}"#],
         );
         check(&[rule(&["*"], &["*"], &["*"])], std::slice::from_ref(&pods), &[]);
-        // Two rules together hold what none of them does alone.
+        // Two rules together cover what neither covers alone.
         let both = [rule(&["get"], &[""], &["pods"]), rule(&["list"], &[""], &["pods"])];
         check(&both, &[pods], &[]);
     }

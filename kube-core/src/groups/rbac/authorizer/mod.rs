@@ -1,7 +1,7 @@
 //! The RBAC authorizer, which evaluates roles and bindings.
 //!
-//! It reads the same caches as every request, so that a binding counts for the next request after the one that made it. The
-//! index over them is mended by the first request that finds another state.
+//! Reads the same caches as every request, so a binding takes effect on the first request after its creation. The first
+//! request that sees a new cache state updates the index.
 
 mod coverage;
 mod escalation;
@@ -22,26 +22,26 @@ pub(crate) use rule::Rule;
 
 /// The authorizer of `--authorization-mode=RBAC`.
 pub struct Rbac {
-    /// Of cluster roles, cluster role bindings, roles and role bindings.
+    /// Listers for cluster roles, cluster role bindings, roles and role bindings.
     sources: [Arc<Lister>; 4],
     policy: ArcSwapOption<Policy>,
-    /// Held while an index is made or mended, so that it is done once.
+    /// Held while the index is built or updated, to avoid duplicate work.
     making: Mutex<()>,
 }
 
-/// Rules that apply to somebody, and what could not be resolved.
+/// The rules that apply to a user, and any resolution errors.
 pub(crate) struct Held {
     pub(crate) rules: Vec<Rule>,
     pub(crate) errors: Vec<String>,
 }
 
 impl Rbac {
-    /// Reads the roles and bindings of a server.
+    /// Creates an authorizer over a server's roles and bindings.
     pub fn new(listers: &Listers) -> Self {
         Rbac { sources: super::sources(listers), policy: ArcSwapOption::empty(), making: Mutex::default() }
     }
 
-    /// The index of the latest state.
+    /// Returns the index for the latest state.
     fn policy(&self) -> Arc<Policy> {
         let sources = &self.sources;
         let states: States = sources.each_ref().map(|registry| registry.cache().latest());
@@ -62,7 +62,7 @@ impl Rbac {
         policy
     }
 
-    /// All rules that apply to a user in a namespace.
+    /// Returns all rules that apply to a user in a namespace.
     pub(crate) fn held(&self, user: &User, namespace: &str) -> Held {
         let mut held = Held { rules: Vec::new(), errors: Vec::new() };
         let policy = self.policy();
@@ -75,7 +75,7 @@ impl Rbac {
         held
     }
 
-    /// The rules of a role, if there is one.
+    /// Returns a role's rules, if the role exists.
     pub(crate) fn role(&self, role: &RoleRef) -> Option<Vec<Rule>> {
         self.policy().role(role).map(<[Rule]>::to_vec)
     }

@@ -14,10 +14,10 @@ use storage::cache::{CacheEntry, Snapshot};
 
 use super::rule::{Asked, Role, Rule};
 
-/// What a binding grants to one of its subjects.
+/// A role granted by a binding to one of its subjects.
 #[derive(Clone)]
 pub(crate) struct Grant {
-    /// The binding's key: a subject's grants are in the order of these.
+    /// The binding's key, by which a subject's grants are sorted.
     binding: Arc<str>,
     role: RoleId,
     /// The start of the reason if it is too long to copy for every subject, and otherwise empty.
@@ -45,7 +45,7 @@ impl Grant {
         Grant { binding, role, shared_reason, own_reason }
     }
 
-    /// Why it allows something, in upstream's words.
+    /// The reason for an allow decision, in upstream's format.
     pub(crate) fn reason(&self) -> Str {
         match self.shared_reason.is_empty() {
             true => self.own_reason.clone(),
@@ -54,7 +54,7 @@ impl Grant {
     }
 }
 
-/// Names a role: a Role of a namespace, or a ClusterRole where the namespace is `None`.
+/// A reference to a Role, or to a ClusterRole if the namespace is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct RoleRef {
     pub(crate) namespace: Option<Str>,
@@ -62,37 +62,37 @@ pub(crate) struct RoleRef {
 }
 
 impl RoleRef {
-    /// The role that a binding names. `namespace`: the binding's.
+    /// Returns the role that a binding in `namespace` references.
     pub(crate) fn of_binding(binding: &Value, namespace: &str) -> Self {
         let name = Str::from(binding.str_at(&["roleRef", "name"]).unwrap_or_default());
         let of_namespace = binding.str_at(&["roleRef", "kind"]) == Some("Role");
         RoleRef { namespace: of_namespace.then(|| namespace.into()), name }
     }
 
-    /// What a missing role is reported as.
+    /// Returns the error message for a missing role.
     fn missing(&self) -> String {
         let kind = if self.namespace.is_some() { "role" } else { "clusterrole" };
         format!("{kind}.rbac.authorization.k8s.io {:?} not found", self.name.as_str())
     }
 }
 
-/// A role's place.
+/// A role's slot index.
 type RoleId = usize;
 
-/// A role that there is, or that a binding names.
+/// A role that exists or is referenced by a binding.
 #[derive(Clone)]
 struct Known {
     name: Arc<RoleRef>,
     role: Option<Arc<Role>>,
 }
 
-/// The roles, at places that grants know: to follow a grant costs no search.
+/// Roles, in slots that grants reference by index, so resolving a grant needs no search.
 #[derive(Clone, Default)]
 struct Roles {
     places: HashMap<Arc<RoleRef>, RoleId>,
     /// Chunks are shared between indexes. A persistent vector would be too, but a lookup in it costs more than the check.
     chunks: Vec<Arc<Vec<Known>>>,
-    /// How many there are; the other places are of roles that are only named.
+    /// Number of existing roles. The other slots hold roles that are only referenced.
     present: usize,
 }
 
@@ -128,14 +128,14 @@ impl Roles {
     }
 }
 
-/// What bindings of one place grant, by subject.
+/// The grants of the bindings in one scope, by subject.
 #[derive(Clone, Default)]
 struct Grants {
     users: HashMap<Str, Arc<Vec<Grant>>>,
     groups: HashMap<Str, Arc<Vec<Grant>>>,
 }
 
-/// Who a grant is for.
+/// The subject of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Subject {
     User(Str),
@@ -157,7 +157,7 @@ impl Grants {
         grants.insert(at, grant);
     }
 
-    /// Takes away what a binding grants to a subject.
+    /// Removes a binding's grants to a subject.
     fn remove(&mut self, subject: Subject, binding: &str) {
         let (map, name) = self.of(subject);
         let Some(grants) = map.get_mut(&name) else { return };
@@ -171,7 +171,7 @@ impl Grants {
         self.users.is_empty() && self.groups.is_empty()
     }
 
-    /// The grants of a user: its own first, then those of its groups.
+    /// Returns a user's direct grants, then those of the user's groups.
     fn held_by<'a, 'u>(&'a self, user: &'u User) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
         let own = find(&self.users, &user.name);
         let mut seen: BTreeSet<&'u Str> = BTreeSet::new();
@@ -184,10 +184,10 @@ fn find<'a>(map: &'a HashMap<Str, Arc<Vec<Grant>>>, name: &str) -> &'a [Grant] {
     map.get(name).map_or(&[], |grants| grants.as_slice())
 }
 
-/// The states of the four resources that an index is made of: cluster roles, their bindings, roles, their bindings.
+/// Snapshots of the four indexed resources: cluster roles, cluster role bindings, roles and role bindings.
 pub(crate) type States = [Snapshot; 4];
 
-/// An index, and what it was made of.
+/// An index and the snapshots it was built from.
 #[derive(Clone)]
 pub(crate) struct Policy {
     states: States,
@@ -196,16 +196,16 @@ pub(crate) struct Policy {
     namespaced: HashMap<Str, Grants>,
 }
 
-/// Places of roles that are gone are kept until there are so many more than roles.
+/// Slots of deleted roles are kept until they outnumber existing roles by this much.
 const SPARE_PLACES: usize = 1024;
 
 impl Policy {
-    /// Whether the index shows these states.
+    /// Returns whether the index reflects these snapshots.
     pub(crate) fn shows(&self, states: &States) -> bool {
         self.states.iter().zip(states).all(|(own, other)| own.shares(other))
     }
 
-    /// Indexes states. What cannot be decoded grants nothing.
+    /// Indexes the snapshots. Objects that cannot be decoded grant nothing.
     pub(crate) fn new(registries: &[Arc<Lister>; 4], states: States) -> Self {
         let mut policy = Policy {
             states: states.clone(),
@@ -221,7 +221,7 @@ impl Policy {
         policy
     }
 
-    /// The index of other states.
+    /// Returns the index updated to the given snapshots.
     pub(crate) fn mended(&self, registries: &[Arc<Lister>; 4], states: States) -> Self {
         let mut policy = self.clone();
         for (at, registry) in registries.iter().enumerate() {
@@ -233,7 +233,7 @@ impl Policy {
         Policy { states, ..policy }
     }
 
-    /// Takes in that an object is another one now.
+    /// Applies a change to one object.
     fn change(&mut self, registry: &Lister, old: Option<&CacheEntry>, new: Option<&CacheEntry>) {
         let read = |entry: Option<&CacheEntry>| {
             let object = entry?.object()?;
@@ -287,7 +287,7 @@ impl Policy {
         }
     }
 
-    /// What the user has been granted in a namespace: what holds everywhere comes first.
+    /// Returns the user's grants in a namespace, cluster-wide grants first.
     fn grants<'a, 'u>(&'a self, user: &'u User, namespace: &str) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
         let local = self.namespaced.get(namespace).filter(|_| !namespace.is_empty());
         self.cluster.held_by(user).chain(local.into_iter().flat_map(move |grants| grants.held_by(user)))
@@ -308,7 +308,7 @@ impl Policy {
         found
     }
 
-    /// The rules of the role that a grant names, or what is missing.
+    /// Returns the granted role's rules, or an error if the role is missing.
     fn rules(&self, grant: &Grant) -> Result<&[Rule], String> {
         match self.roles.at(grant.role) {
             Known { role: Some(role), .. } => Ok(role.rules()),
@@ -316,12 +316,12 @@ impl Policy {
         }
     }
 
-    /// The rules of a role, if there is one.
+    /// Returns a role's rules, if the role exists.
     pub(crate) fn role(&self, role: &RoleRef) -> Option<&[Rule]> {
         self.roles.get(role).map(Role::rules)
     }
 
-    /// The grants of a user that allow what is asked, and what is missing of those before the first.
+    /// Returns the user's first grant that allows the request or, if none does, the errors for missing roles.
     pub(crate) fn decide(&self, user: &User, info: &RequestInfo) -> Result<&Grant, Vec<String>> {
         let namespace = if info.is_resource { info.namespace.as_str() } else { "" };
         let asked = Asked::new(info);
@@ -353,7 +353,8 @@ fn subjects_of<'a>(binding: &'a Value, namespace: &'a str) -> impl Iterator<Item
         .filter(move |(subject, _)| seen.insert(subject.clone()))
 }
 
-/// A subject of a binding, and how reasons show it. A service account is the user that its tokens name.
+/// Returns a binding subject and its description for decision reasons. A service account maps to the username of its
+/// tokens.
 fn subject_of(subject: &Value, namespace: &str) -> Option<(Subject, String)> {
     let kind = subject.str_at(&["kind"])?;
     let name = subject.str_at(&["name"]).unwrap_or_default();

@@ -4,7 +4,7 @@ use std::fmt;
 
 use apimachinery::{Str, Value, request::RequestInfo};
 
-/// Everything: any verb, group, resource or path.
+/// The wildcard for any verb, group, resource or path.
 pub(super) const ALL: &str = "*";
 
 /// A rule: verbs on resources, or verbs on paths.
@@ -18,7 +18,7 @@ pub(crate) struct Rule {
 }
 
 impl Rule {
-    /// The rules of a role.
+    /// Returns a role's rules.
     pub(crate) fn all_of(role: &Value) -> Vec<Rule> {
         role.get("rules").and_then(Value::as_array).unwrap_or_default().iter().map(Rule::new).collect()
     }
@@ -37,7 +37,7 @@ impl Rule {
         }
     }
 
-    /// Whether it allows what is asked.
+    /// Returns whether the rule allows the request.
     pub(crate) fn allows(&self, info: &RequestInfo) -> bool {
         if !info.is_resource {
             return has(&self.verbs, &info.method) && self.paths.iter().any(|p| path_matches(p, &info.path));
@@ -48,7 +48,7 @@ impl Rule {
             && (self.names.is_empty() || self.names.contains(&info.name))
     }
 
-    /// `pods`, `pods/log`, `*/log` (a subresource of anything) or `*`.
+    /// Returns whether a resource matches: `pods`, `pods/log`, `*/log` (a subresource of any resource) or `*`.
     fn allows_resource(&self, resource: &str, subresource: &str) -> bool {
         self.resources.iter().any(|r| match r.split_once('/') {
             _ if r == ALL => true,
@@ -57,13 +57,13 @@ impl Rule {
         })
     }
 
-    /// How many [`Rule::parts`] it has.
+    /// Returns the number of [`Rule::parts`].
     pub(crate) fn count(&self) -> usize {
         let resources = self.groups.len().saturating_mul(self.resources.len()).saturating_mul(self.names.len().max(1));
         self.verbs.len().saturating_mul(resources.saturating_add(self.paths.len()))
     }
 
-    /// Its parts with one verb, group, resource and name, or one verb and path, each.
+    /// Splits the rule into parts, each with one verb, group, resource and name, or one verb and path.
     pub(crate) fn parts(&self) -> Vec<Rule> {
         let one = |text: &Str| vec![text.clone()];
         let mut parts = Vec::new();
@@ -95,7 +95,7 @@ impl Rule {
         lists.into_iter().flatten().map(|text| text.len() + 3).sum()
     }
 
-    /// Whether both say the same of the same resources, so that their verbs can stand together.
+    /// Returns whether both rules target the same resources, so their verbs can be merged.
     pub(crate) fn differs_in_verbs_only(&self, other: &Rule) -> bool {
         !self.resources.is_empty()
             && (&self.groups, &self.resources, &self.names) == (&other.groups, &other.resources, &other.names)
@@ -103,7 +103,8 @@ impl Rule {
 }
 
 impl fmt::Display for Rule {
-    /// As refusals show it: `{APIGroups:["apps"], Resources:["deployments"], Verbs:["get" "list"]}`.
+    /// Formats the rule for rejection messages: `{APIGroups:["apps"], Resources:["deployments"], Verbs:["get"
+    /// "list"]}`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let lists = [
             ("APIGroups", &self.groups),
@@ -124,7 +125,8 @@ impl fmt::Display for Rule {
     }
 }
 
-/// A role's rules, and which questions none of them is about: most grants of a user are about something else.
+/// A role's rules, with a filter that rules out unrelated requests. Most of a user's grants are unrelated to any given
+/// request.
 #[derive(Debug)]
 pub(crate) struct Role {
     rules: Vec<Rule>,
@@ -133,7 +135,7 @@ pub(crate) struct Role {
     paths: bool,
 }
 
-/// A question, and the bits that a role must have to answer it.
+/// A request and the filter bits that a role needs to match it.
 pub(crate) struct Asked<'a> {
     info: &'a RequestInfo,
     verb: u16,
@@ -152,7 +154,7 @@ impl Role {
         &self.rules
     }
 
-    /// Whether one of its rules allows what is asked.
+    /// Returns whether any rule allows the request.
     pub(crate) fn allows(&self, asked: &Asked<'_>) -> bool {
         self.may_allow(asked) && self.rules.iter().any(|rule| rule.allows(asked.info))
     }
@@ -172,7 +174,7 @@ impl<'a> Asked<'a> {
     }
 }
 
-/// The bit of a verb, or those of all.
+/// Returns a verb's bit, or all bits for the wildcard.
 fn verb_bits(verb: &str) -> u16 {
     const VERBS: [&str; 8] = ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"];
     if verb == ALL {
@@ -181,7 +183,7 @@ fn verb_bits(verb: &str) -> u16 {
     1 << VERBS.iter().position(|known| *known == verb).unwrap_or(VERBS.len())
 }
 
-/// The bit of a rule's resource, or those of all.
+/// Returns the bit for a rule's resource, or all bits for the wildcard.
 fn resource_bits(resource: &str) -> u64 {
     match resource.split('/').next().unwrap_or(resource) {
         ALL => u64::MAX,
@@ -189,7 +191,7 @@ fn resource_bits(resource: &str) -> u64 {
     }
 }
 
-/// One of 64 bits by the hash (FNV-1a) of a text.
+/// Selects one of 64 bits by a string's FNV-1a hash.
 fn hash_bit(text: &str) -> u64 {
     let hash = text
         .bytes()
@@ -197,7 +199,7 @@ fn hash_bit(text: &str) -> u64 {
     1 << (hash >> 58)
 }
 
-/// Texts as Go shows them: `["a" "b"]`.
+/// Strings formatted as in Go: `["a" "b"]`.
 pub(crate) struct Texts<'a>(pub(crate) &'a [Str]);
 
 impl fmt::Display for Texts<'_> {
@@ -211,7 +213,7 @@ fn has(list: &[Str], wanted: &str) -> bool {
     list.iter().any(|item| item == ALL || item == wanted)
 }
 
-/// A path, or one that ends in `*` and stands for all that start so.
+/// Returns whether a path matches exactly, or by prefix if the pattern ends in `*`.
 pub(super) fn path_matches(pattern: &str, path: &str) -> bool {
     pattern == path || pattern.strip_suffix('*').is_some_and(|start| path.starts_with(start))
 }

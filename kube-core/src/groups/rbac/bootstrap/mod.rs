@@ -1,8 +1,8 @@
 //! The bootstrap roles and bindings.
 //!
-//! `policy.json` holds what v1.36 defines: an array with one object a role or binding, without what all have in common (see
-//! [`object_of`]). An entry, a rule or a path with a `gate` is there with that feature alone. What an administrator added to one
-//! of them stays; what is missing is put back at every start, unless the annotation says that it should be left alone.
+//! `policy.json` holds the v1.36 defaults: an array with one object per role or binding, without the common fields (see
+//! [`object_of`]). An entry, rule or path with a `gate` applies only if that feature is enabled. Additions by an
+//! administrator are kept; anything missing is restored at every startup, unless the annotation opts out.
 
 use std::sync::Arc;
 
@@ -15,14 +15,14 @@ use super::authorizer::{Coverage, Rule};
 
 const POLICY: &[u8] = include_bytes!("policy.json");
 
-/// Whether a start may mend the object: `true` or `false`.
+/// Annotation that controls whether the object is reconciled at startup: `true` or `false`.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
-/// How many are written at once, so that they share commits.
+/// Number of objects written concurrently, so that they share commits.
 const AT_ONCE: usize = 64;
 
-/// Makes the roles and bindings where they are missing. `sources` are the registries of cluster roles, cluster role bindings,
-/// roles and role bindings.
+/// Creates missing roles and bindings. `sources` are the registries for cluster roles, cluster role bindings, roles and
+/// role bindings.
 pub(crate) fn bootstrap_roles(sources: [Arc<Registry>; 4]) -> Task {
     Task::new("rbac/bootstrap-roles", move |cx| {
         let sources = sources.clone();
@@ -52,12 +52,12 @@ async fn ensure_all(sources: &[Arc<Registry>; 4]) -> TaskResult {
     Ok(())
 }
 
-/// Whether an entry, a rule or a path is there with these features.
+/// Returns whether an entry, rule or path applies with these features.
 fn is_wanted(part: &Value, features: &Features) -> bool {
     part.str_at(&["gate"]).is_none_or(|gate| features.is_on(gate))
 }
 
-/// What all nodes may do alike: the rules of the role that was made for them.
+/// Returns the permissions common to all nodes: the rules of the `system:node` role.
 pub(crate) fn node_rules(features: &Features) -> Vec<Rule> {
     let policy = json::decode(POLICY).expect("the policy is JSON: a test reads it");
     let is_theirs =
@@ -66,7 +66,7 @@ pub(crate) fn node_rules(features: &Features) -> Vec<Rule> {
     role.map(|role| Rule::all_of(&object_of(role, features))).unwrap_or_default()
 }
 
-/// The object that an entry of the policy stands for.
+/// Builds the object for a policy entry.
 fn object_of(entry: &Value, features: &Features) -> Value {
     let mut labels = entry.get("labels").cloned().unwrap_or_else(Value::object);
     labels.make_object().insert("kubernetes.io/bootstrapping", "rbac-defaults");
@@ -91,7 +91,7 @@ fn object_of(entry: &Value, features: &Features) -> Value {
     made
 }
 
-/// The rule that one of an entry stands for.
+/// Builds the API rule for a rule in a policy entry.
 fn rule_of(rule: &Value, features: &Features) -> Value {
     const PATHS: &str = "nonResourceURLs";
     let mut rule = rule.clone();
@@ -112,12 +112,12 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
     let Some(found) = found else {
         return match registry.create_as_server(wanted).await {
             Err(status) if !status.is_already_exists() => Err(status),
-            _ => Ok(()), // made, or another server was faster
+            _ => Ok(()), // created, or another server won the race
         };
     };
     let old = registry.decode(found.bytes())?;
     if old.get("roleRef") != wanted.get("roleRef") {
-        // What a binding binds never changes: it is made anew.
+        // A binding's role reference is immutable, so recreate the binding.
         registry.delete_as_server(&namespace, &name).await?;
         return registry.create_as_server(wanted).await.map(|_| ());
     }
@@ -128,7 +128,7 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
     registry.edit(&namespace, &name, "", edit).await.map(|_| ())
 }
 
-/// The object with what it lacks; none if it lacks nothing or is to be left alone.
+/// Returns the object with missing parts added; `None` if it is complete or has opted out.
 fn mended(current: &Value, wanted: &Value) -> Option<Value> {
     if current.str_at(&["metadata", "annotations", AUTOUPDATE]) == Some("false") {
         return None;
@@ -148,7 +148,7 @@ fn mended(current: &Value, wanted: &Value) -> Option<Value> {
     (mended != *current).then_some(mended)
 }
 
-/// Adds the wanted items of a list that are not there yet.
+/// Appends the wanted items that the list lacks.
 fn append(object: &mut Value, wanted: &Value, path: &[&str], has: impl Fn(&[Value], &Value) -> bool) {
     let own = object.at(path).and_then(Value::as_array).unwrap_or_default();
     let items = wanted.at(path).and_then(Value::as_array).unwrap_or_default();

@@ -8,12 +8,12 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// How long the name of an attribute or a capacity is shown at most.
+/// Maximum displayed length of an attribute or capacity name.
 const MAX_SHOWN: usize = names::MAX_DOMAIN + 1 + names::MAX_ID;
 const MAX_TEXT: usize = 64;
 const FORMS: [&str; 8] = ["bool", "int", "string", "version", "bools", "ints", "strings", "versions"];
 
-/// Every entry of a map by name: the name, told at the map, and the entry by a rule. Long names are shortened.
+/// Validates each map key, reporting at the map's path, and each value with `rule`. Long keys are truncated.
 pub(super) fn entries(map: &Field<'_>, mut rule: impl FnMut(&Field<'_>, &mut Errors), errors: &mut Errors) {
     for (key, value) in map.value().as_object().into_iter().flatten() {
         names::qualified(map, key, errors);
@@ -32,7 +32,7 @@ fn shortened(key: &str) -> String {
     format!("{}...{}", String::from_utf8_lossy(head), String::from_utf8_lossy(tail))
 }
 
-/// How many values the attributes of a device have together.
+/// Returns the total number of values in a device's attributes.
 pub(super) fn count(attributes: &Field<'_>) -> usize {
     let values = |attribute: &Value| {
         let items = |form: &&str| attribute.get(form).and_then(Value::as_array).map_or(0, <[Value]>::len);
@@ -41,7 +41,7 @@ pub(super) fn count(attributes: &Field<'_>) -> usize {
     attributes.value().as_object().into_iter().flatten().map(|(_, attribute)| values(attribute)).sum()
 }
 
-/// An attribute: one value in one form.
+/// Validates an attribute, which must have one value of one type.
 pub(super) fn attribute(attribute: &Field<'_>, errors: &mut Errors) {
     text(&attribute.at("string"), errors);
     version(&attribute.at("version"), errors);

@@ -12,7 +12,7 @@ use crate::validation::{Errors, Field};
 
 const MAX_VALUES: usize = 10;
 
-/// A device's capacity, unless it is the old one.
+/// Validates a device's capacity, unless it is unchanged.
 pub(super) fn capacity(device: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     let capacity = device.at("capacity");
     let before = old.map(|old| old.get("capacity").unwrap_or(&Value::Null));
@@ -111,7 +111,7 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
     }
 }
 
-/// From the least amount the step leads to these amounts.
+/// Checks that each quantity is a whole number of steps from the minimum.
 fn steps(step: &Field<'_>, least: &Quantity, amounts: &[Option<Quantity>], most: &Quantity, errors: &mut Errors) {
     let size = step.quantity();
     if size.sign() <= 0 {

@@ -13,12 +13,12 @@ use crate::{
 
 const IMMUTABLE: &str = "field is immutable";
 
-/// What is wrong with a claim.
+/// Validates a claim.
 pub(in crate::groups::resource) fn claim(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Errors) {
     requests::devices(&claim.at("spec").at("devices"), errors);
 }
 
-/// What is wrong with an update of a claim: what is asked for never changes.
+/// Validates a claim update. The spec is immutable.
 pub(in crate::groups::resource) fn claim_update(
     _cx: &WriteContext<'_>,
     new: &Field<'_>,
@@ -31,14 +31,14 @@ pub(in crate::groups::resource) fn claim_update(
     }
 }
 
-/// What is wrong with a template.
+/// Validates a template.
 pub(in crate::groups::resource) fn template(_cx: &WriteContext<'_>, template: &Field<'_>, errors: &mut Errors) {
     let spec = template.at("spec");
     template_metadata(&spec.at("metadata"), errors);
     requests::devices(&spec.at("spec").at("devices"), errors);
 }
 
-/// What is wrong with an update of a template: it never changes.
+/// Validates a template update. The spec is immutable.
 pub(in crate::groups::resource) fn template_update(
     _cx: &WriteContext<'_>,
     new: &Field<'_>,

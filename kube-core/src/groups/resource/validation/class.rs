@@ -5,12 +5,12 @@ use registry::resource::WriteContext;
 use super::{config, list, requests};
 use crate::validation::{Errors, Field, is_extended_resource};
 
-/// What is wrong with a class.
+/// Validates a class.
 pub(in crate::groups::resource) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
     spec(&class.at("spec"), None, errors);
 }
 
-/// What is wrong with an update of a class.
+/// Validates a class update.
 pub(in crate::groups::resource) fn class_update(
     _cx: &WriteContext<'_>,
     new: &Field<'_>,

@@ -5,11 +5,11 @@ use apimachinery::{Value, codec::json, meta::field_error::FieldError};
 use super::names;
 use crate::validation::{Errors, Field};
 
-/// How many configurations there may be.
+/// Maximum number of configurations.
 pub(super) const MAX_ITEMS: usize = 32;
 const MAX_PARAMETERS: usize = 10 * 1024;
 
-/// A configuration. One that is stored already may be longer than new ones.
+/// Validates a configuration. One that is already stored may exceed the size limit.
 pub(super) fn opaque(config: &Field<'_>, stored: bool, errors: &mut Errors) {
     let opaque = config.at("opaque");
     if !opaque.is_set() {
@@ -19,7 +19,7 @@ pub(super) fn opaque(config: &Field<'_>, stored: bool, errors: &mut Errors) {
     document(&opaque.at("parameters"), stored, MAX_PARAMETERS, errors);
 }
 
-/// A document of at most `most` bytes.
+/// Validates a JSON object of at most `most` bytes.
 pub(super) fn document(document: &Field<'_>, stored: bool, most: usize, errors: &mut Errors) {
     match document.value() {
         Value::Null => document.required("", errors),

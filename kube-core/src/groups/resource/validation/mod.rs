@@ -23,7 +23,8 @@ pub(super) use taints::{taint_rule, taint_rule_status};
 
 use crate::validation::{Errors, Field, Seen};
 
-/// A list of at most `most` items, each by a rule. A longer one is not looked into. Answers whether it was.
+/// Validates each item of a list of at most `most` items; those of a longer list are skipped. Returns whether the items
+/// were validated.
 fn list(list: &Field<'_>, most: usize, mut rule: impl FnMut(Field<'_>, &mut Errors), errors: &mut Errors) -> bool {
     if list.len() > most {
         errors.push(FieldError::too_many(list, list.len(), most));
@@ -33,14 +34,14 @@ fn list(list: &Field<'_>, most: usize, mut rule: impl FnMut(Field<'_>, &mut Erro
     true
 }
 
-/// The same of a list whose items have names of their own, at the member `key`.
+/// Like `list`, but also requires a unique name in each item's `key` member.
 fn named(field: &Field<'_>, most: usize, key: &str, rule: impl FnMut(Field<'_>, &mut Errors), errors: &mut Errors) {
     if list(field, most, rule, errors) {
         unique(field, |item| item.get(key).and_then(Value::as_str).unwrap_or_default(), errors);
     }
 }
 
-/// The same of a list of texts that are each there once.
+/// Like `list`, for unique strings.
 fn texts(field: &Field<'_>, most: usize, rule: impl FnMut(Field<'_>, &mut Errors), errors: &mut Errors) {
     if list(field, most, rule, errors) {
         unique(field, |item| item.as_str().unwrap_or_default(), errors);

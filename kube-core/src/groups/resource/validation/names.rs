@@ -7,18 +7,18 @@ use crate::{
     validation::{Errors, Field},
 };
 
-/// How long a domain may be.
+/// Maximum domain length.
 pub(super) const MAX_DOMAIN: usize = 63;
-/// How long an identifier may be.
+/// Maximum identifier length.
 pub(super) const MAX_ID: usize = 32;
 const MAX_POOL: usize = 253;
 
-/// The name of a driver: one of storage would do.
+/// Validates a driver name by the rules for CSI driver names.
 pub(super) fn driver(driver: &Field<'_>, errors: &mut Errors) {
     csi_driver(driver, errors);
 }
 
-/// The name of a pool: subdomains between slashes.
+/// Validates a pool name: subdomains separated by slashes.
 pub(super) fn pool(pool: &Field<'_>, errors: &mut Errors) {
     if !pool.is_given(errors) {
         return;
@@ -33,12 +33,12 @@ pub(super) fn pool(pool: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The name of a device, a request, or a set of counters.
+/// Validates the name of a device, request or counter set.
 pub(super) fn label(name: &Field<'_>, errors: &mut Errors) {
     name.check(names::dns1123_label, errors);
 }
 
-/// The name of an attribute or a capacity. Its faults are told at `place`.
+/// Validates an attribute or capacity name, reporting errors at `place`.
 pub(super) fn qualified(place: &Field<'_>, name: &str, errors: &mut Errors) {
     let parts: Vec<&str> = name.split('/').collect();
     match parts[..] {
@@ -56,11 +56,11 @@ pub(super) fn qualified(place: &Field<'_>, name: &str, errors: &mut Errors) {
                 identifier(place, id, errors);
             }
         }
-        _ => {} // upstream looks at names of one slash at most, and takes all others
+        _ => {} // upstream checks names with at most one slash and accepts the rest
     }
 }
 
-/// The name of an attribute, with its domain.
+/// Validates an attribute name that must include a domain.
 pub(super) fn fully_qualified(name: &Field<'_>, errors: &mut Errors) {
     qualified(name, name.text(), errors);
     if !name.text().contains('/') {
@@ -77,7 +77,7 @@ fn identifier(place: &Field<'_>, id: &str, errors: &mut Errors) {
     }
 }
 
-/// A share of a device.
+/// Validates a device share ID.
 pub(super) fn share(id: &Field<'_>, errors: &mut Errors) {
     let text = id.text();
     if let Some(why) = not_a_uuid(text) {
@@ -89,7 +89,7 @@ pub(super) fn share(id: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Why a text is not a UUID in one of the forms that are read: plain, without dashes, in braces, as a URN.
+/// Returns why a string is not a UUID in a recognized form: plain, without dashes, in braces, or as a URN.
 fn not_a_uuid(text: &str) -> Option<String> {
     const FORMAT: &str = "invalid UUID format";
     let bytes = text.as_bytes();

@@ -7,20 +7,20 @@ use apimachinery::Value;
 use super::{config, list, named, names, selector, taints, texts};
 use crate::validation::{Errors, Field};
 
-/// How many requests, or references to them, there may be.
+/// Maximum number of requests or request references.
 pub(super) const MAX_ITEMS: usize = 32;
 const MAX_ALTERNATIVES: usize = 8;
 const MAX_CONSTRAINTS: usize = 32;
 const MAX_SELECTORS: usize = 32;
 
-/// How devices are picked.
+/// Device allocation modes.
 const MODES: &[&str] = &["All", "ExactCount"];
 
-/// The names of a claim's requests, each with those of its alternatives.
+/// A claim's request names, each with its subrequest names.
 pub(super) struct Requests<'a>(HashMap<&'a str, HashSet<&'a str>>);
 
 impl<'a> Requests<'a> {
-    /// Of the devices that a claim is for.
+    /// Collects the names from a claim's `devices`.
     pub(super) fn of(devices: &Field<'a>) -> Self {
         let name = |named: &'a Value| named.get("name").and_then(Value::as_str).unwrap_or_default();
         let requests = devices.value().get("requests").and_then(Value::as_array).unwrap_or_default();
@@ -30,7 +30,7 @@ impl<'a> Requests<'a> {
         Requests(requests.iter().map(|request| (name(request), alternatives(request))).collect())
     }
 
-    /// A reference: a request, or a request and one of its alternatives.
+    /// Validates a reference to a request or to one of its subrequests.
     pub(super) fn reference(&self, name: &Field<'_>, errors: &mut Errors) {
         let unknown =
             "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
@@ -48,13 +48,13 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// The references that something has.
+    /// Validates the request references in `holder`.
     pub(super) fn references(&self, holder: &Field<'_>, errors: &mut Errors) {
         texts(&holder.at("requests"), MAX_ITEMS, |name, errors| self.reference(&name, errors), errors);
     }
 }
 
-/// What a claim is for.
+/// Validates a claim's `devices`.
 pub(super) fn devices(devices: &Field<'_>, errors: &mut Errors) {
     let requests = Requests::of(devices);
     named(&devices.at("requests"), MAX_ITEMS, "name", |item, errors| request(&item, errors), errors);
@@ -87,7 +87,7 @@ fn request(request: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Which devices, and how many.
+/// Validates the device selection and count.
 fn choice(choice: &Field<'_>, errors: &mut Errors) {
     choice.at("deviceClassName").check_given(apimachinery::meta::names::dns1123_subdomain, errors);
     selectors(&choice.at("selectors"), false, errors);
@@ -104,7 +104,7 @@ fn choice(choice: &Field<'_>, errors: &mut Errors) {
     choice.at("tolerations").each(|toleration| taints::toleration(&toleration, errors));
 }
 
-/// Expressions that devices have to meet.
+/// Validates device selector expressions.
 pub(super) fn selectors(selectors: &Field<'_>, stored: bool, errors: &mut Errors) {
     let selector = |selector: Field<'_>, errors: &mut Errors| {
         let cel = selector.at("cel");

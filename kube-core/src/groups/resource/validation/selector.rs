@@ -8,10 +8,10 @@ use cel::{Decl, Env, Type};
 use crate::validation::{Errors, Field};
 
 const MAX_EXPRESSION: usize = 10 * 1024;
-/// What evaluating an expression may cost at most.
+/// Maximum cost of evaluating an expression.
 const MAX_COST: u64 = 1_000_000;
 
-/// What expressions know of a device. What an attribute or a capacity is shows when an expression is evaluated.
+/// The device schema that expressions see. Attribute and capacity types are known only at evaluation time.
 const DEVICE: &str = r#"{"type":"object","properties":{
     "driver":{"type":"string","maxLength":63},
     "attributes":{"type":"object","maxProperties":32,"additionalProperties":{

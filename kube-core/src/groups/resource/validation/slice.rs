@@ -15,7 +15,7 @@ use crate::{
 };
 
 const MAX_DEVICES: usize = 128;
-/// Where devices have taints or consume counters.
+/// Maximum number of devices when they have taints or consume counters.
 const MAX_ELABORATE_DEVICES: usize = 64;
 const MAX_ATTRIBUTES: usize = 32;
 const MAX_VALUES: usize = 48;
@@ -23,7 +23,7 @@ const MAX_COUNTER_SETS: usize = 8;
 const MAX_CONSUMPTIONS: usize = 2;
 const MAX_COUNTERS: usize = 32;
 
-/// Says of uppercase letters in the driver's name that they are unwanted.
+/// Warns about uppercase letters in the driver name.
 pub(in crate::groups::resource) fn slice_warnings(slice: &Value) -> Vec<String> {
     let driver = slice.str_at(&["spec", "driver"]).unwrap_or_default();
     let warned = driver.chars().any(char::is_uppercase);
@@ -34,12 +34,12 @@ pub(in crate::groups::resource) fn slice_warnings(slice: &Value) -> Vec<String> 
     warned.then(text).into_iter().collect()
 }
 
-/// What is wrong with a slice.
+/// Validates a slice.
 pub(in crate::groups::resource) fn slice(_cx: &WriteContext<'_>, slice: &Field<'_>, errors: &mut Errors) {
     spec(&slice.at("spec"), None, errors);
 }
 
-/// What is wrong with an update of a slice.
+/// Validates a slice update.
 pub(in crate::groups::resource) fn slice_update(
     _cx: &WriteContext<'_>,
     new: &Field<'_>,
@@ -81,7 +81,7 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
 
 fn by_name(spec: &Value) -> HashMap<&str, &Value> {
     let devices = spec.get("devices").and_then(Value::as_array).unwrap_or_default();
-    // Of devices of one name the first counts.
+    // If devices share a name, the first one wins.
     devices.iter().rev().map(|d| (d.str_at(&["name"]).unwrap_or_default(), d)).collect()
 }
 
@@ -96,7 +96,7 @@ fn pool(pool: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What is set of the ways to say which nodes have the devices.
+/// Validates the node selection fields and returns those that are set.
 fn selection(holder: &Field<'_>, empty_name: &str, flags: &[&'static str], errors: &mut Errors) -> Vec<&'static str> {
     let mut set = Vec::new();
     let name = holder.at("nodeName");
@@ -111,7 +111,7 @@ fn selection(holder: &Field<'_>, empty_name: &str, flags: &[&'static str], error
         set.push("nodeSelector");
         node_selector(&selector, &|| false, errors);
         let terms = selector.at("nodeSelectorTerms");
-        // Those of devices may have several.
+        // Per-device selectors may have several terms.
         if flags.len() > 1 && terms.len() != 1 {
             let value = shown("[]NodeSelectorTerm", terms.value());
             terms.invalid_as(value, "must have exactly one node selector term", errors);
@@ -185,7 +185,7 @@ fn device_nodes(device: &Field<'_>, by_device: bool, errors: &mut Errors) {
     }
 }
 
-/// Counters under a name, which stands at the member `name`.
+/// Validates a counter set whose name is in the member `name`.
 fn counter_set(set: &Field<'_>, name: &str, errors: &mut Errors) {
     let name = set.at(name);
     if name.is_given(errors) {

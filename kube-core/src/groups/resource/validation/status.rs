@@ -26,10 +26,10 @@ const MAX_RESULTS: usize = 32;
 const MAX_CONDITIONS: usize = 8;
 const MAX_ADDRESSES: usize = 16;
 const MAX_REPORT: usize = 10 * 1024;
-/// Members of a report on a network device, and how long they may be.
+/// String members of a network device status, with their maximum lengths.
 const NETWORK_TEXTS: [(&str, usize); 2] = [("interfaceName", 256), ("hardwareAddress", 128)];
 
-/// What is wrong with an update of a claim's status.
+/// Validates a claim status update.
 pub(in crate::groups::resource) fn claim_status(
     _cx: &WriteContext<'_>,
     new: &Field<'_>,
@@ -61,7 +61,7 @@ fn consumer(consumer: Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Who uses a claim uses what is allocated, and nobody begins to once it goes.
+/// Checks that a reserved claim is allocated and gains no consumers while being deleted.
 fn reservations(claim: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = claim.at("status");
     let reserved = status.at("reservedFor");
@@ -76,7 +76,7 @@ fn reservations(claim: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether all of these were there before.
+/// Returns whether every item of `new` is in `old`.
 fn within(new: &[Value], old: &[Value]) -> bool {
     let before: Seen<Content<'_>> = old.iter().map(Content).collect();
     new.iter().all(|item| before.contains(Content(item)))
@@ -104,7 +104,7 @@ fn results(devices: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {
     list(&devices.at("config"), 2 * config::MAX_ITEMS, configuration, errors);
 }
 
-/// What drivers report of the devices that are allocated.
+/// Validates the statuses that drivers report for allocated devices.
 fn reports(claim: &Field<'_>, errors: &mut Errors) {
     let allocated: HashSet<DeviceId<'_>> = DeviceId::allocated(claim.value()).collect();
     let status = claim.at("status");
@@ -149,7 +149,7 @@ fn report(report: &Field<'_>, allocated: &HashSet<DeviceId<'_>>, errors: &mut Er
     texts(&network.at("ips"), MAX_ADDRESSES, |address, errors| interface_address(&address, errors), errors);
 }
 
-/// An address of an interface, with the length of its network's prefix.
+/// Validates an interface address with its prefix length.
 fn interface_address(address: &Field<'_>, errors: &mut Errors) {
     let text = address.text();
     let Some(cidr) = ip::Cidr::parse_sloppy(text) else {

@@ -13,7 +13,7 @@ const MAX_TAINTS: usize = 16;
 const MAX_CONDITIONS: usize = 4;
 const MAX_RULE_CONDITIONS: usize = 8;
 
-/// What a request tolerates.
+/// Validates a request's toleration.
 pub(super) fn toleration(toleration: &Field<'_>, errors: &mut Errors) {
     toleration.at("key").check_some(names::qualified_name, errors);
     let (operator, value) = (toleration.at("operator"), toleration.at("value"));
@@ -29,7 +29,7 @@ pub(super) fn toleration(toleration: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// A device's taints, unless they are the old ones.
+/// Validates a device's taints, unless they are unchanged.
 pub(super) fn taints(taints: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     if old.is_some_and(|old| taints.value().semantic_eq(old.get("taints").unwrap_or(&Value::Null))) {
         return;
@@ -37,7 +37,7 @@ pub(super) fn taints(taints: &Field<'_>, old: Option<&Value>, errors: &mut Error
     list(taints, MAX_TAINTS, |taint, errors| self::taint(&taint, None, errors), errors);
 }
 
-/// A taint; an effect that was there before is let be.
+/// Validates a taint. An unchanged effect is not checked.
 fn taint(taint: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     taint.at("key").check(names::qualified_name, errors);
     taint.at("value").check_some(names::label_value, errors);
@@ -47,7 +47,7 @@ fn taint(taint: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     }
 }
 
-/// A rule that gives devices a taint.
+/// Validates a device taint rule.
 pub(in crate::groups::resource) fn taint_rule(rule: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = rule.at("spec");
     let selector = spec.at("deviceSelector");
@@ -66,7 +66,7 @@ pub(in crate::groups::resource) fn taint_rule(rule: &Field<'_>, old: Option<&Fie
     taint(&spec.at("taint"), old_taint.as_ref(), errors);
 }
 
-/// What has become of a rule.
+/// Validates the status of a device taint rule.
 pub(in crate::groups::resource) fn taint_rule_status(rule: &Field<'_>, errors: &mut Errors) {
     let status = rule.at("status");
     let conditions = status.at("conditions");
@@ -76,7 +76,7 @@ pub(in crate::groups::resource) fn taint_rule_status(rule: &Field<'_>, errors: &
     }
 }
 
-/// The conditions that binding waits for, and those that make it fail.
+/// Validates binding conditions and binding failure conditions.
 pub(super) fn binding_conditions(holder: &Field<'_>, errors: &mut Errors) {
     let (good, bad) = (holder.at("bindingConditions"), holder.at("bindingFailureConditions"));
     for conditions in [&good, &bad] {

@@ -1,4 +1,4 @@
-//! Tables: an object of the group's kinds, and what is wrong with it.
+//! Table-driven tests: objects of the group's kinds and their expected validation errors.
 
 use apimachinery::{Value, codec::json};
 use auth::User;

@@ -13,7 +13,7 @@ use http_body_util::BodyExt as _;
 
 use super::{html::Rewriter, url::Place};
 
-/// How a body is compressed.
+/// A body's content encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coding {
     Plain,
@@ -22,7 +22,7 @@ pub(super) enum Coding {
 }
 
 impl Coding {
-    /// The coding of this name; `None`: nobody here can read it.
+    /// Returns the encoding with this name; `None` if unsupported.
     pub(super) fn named(name: &str) -> Option<Self> {
         match name {
             "" => Some(Coding::Plain),
@@ -32,13 +32,13 @@ impl Coding {
         }
     }
 
-    /// How much is read at once: what is compressed becomes a thousand times as much at most.
+    /// Returns the read size. Compressed data expands at most a thousandfold.
     fn step(self) -> usize {
         if self == Coding::Plain { 16 * 1024 } else { 1024 }
     }
 }
 
-/// The body with its URLs rewritten.
+/// Returns the body with its URLs rewritten.
 pub(super) fn rewritten(body: Body, coding: Coding, place: Place) -> Body {
     let work = Work {
         body,
@@ -68,7 +68,7 @@ struct Work {
 }
 
 impl Work {
-    /// The next bytes; `None` at the end.
+    /// Returns the next bytes; `None` at the end.
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         while !self.is_done {
             if self.left.is_empty() {

@@ -2,35 +2,36 @@
 
 use super::tag::Tag;
 
-/// A tag that is longer goes through as it is.
+/// Maximum tag length in bytes. Longer tags pass through unchanged.
 const MAX_TAG: usize = 64 * 1024;
 
-/// Elements whose content is text, up to their end tag.
+/// Elements whose content is raw text up to their end tag.
 const RAW: [&[u8]; 10] =
     [b"iframe", b"noembed", b"noframes", b"noscript", b"plaintext", b"script", b"style", b"textarea", b"title", b"xmp"];
 
-/// Where in a document the next byte is.
+/// The tokenizer state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum At {
     #[default]
     Text,
-    /// Behind `<`.
+    /// After `<`.
     Less,
-    /// Behind `</`.
+    /// After `</`.
     LessSlash,
-    /// Behind `<!` and so many hyphens.
+    /// After `<!` and this many hyphens.
     LessBang(u8),
-    /// In what goes on to the next `>`: a doctype, an instruction, what is meant to be a comment.
+    /// In a construct that ends at the next `>`: a doctype, processing instruction or malformed comment.
     Bogus,
-    /// In a comment: the hyphens before this byte, whether only they were there, and whether an exclamation mark followed.
+    /// In a comment: the number of preceding hyphens, whether they are its only content, and whether an exclamation
+    /// mark followed.
     Comment { hyphens: u8, is_start: bool, has_bang: bool },
     /// In a tag.
     Tag(InTag),
-    /// In the text of an element whose end tag is waited for.
+    /// In raw text, waiting for the element's end tag.
     Raw,
 }
 
-/// Where in a tag the next byte is.
+/// The tokenizer state within a tag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum InTag {
     Name,
@@ -46,18 +47,18 @@ enum InTag {
 pub(super) struct Rewriter<F> {
     rewrite: F,
     at: At,
-    /// The tag that is being read, as it is written; empty where it goes through.
+    /// Raw bytes of the current tag; empty if it is passed through.
     raw_tag: Vec<u8>,
     tag: Tag,
-    /// It is a start tag that is not too long.
+    /// Whether the current tag is a start tag within the length limit.
     is_kept: bool,
-    /// The last byte of the tag belongs to a value that is not quoted.
+    /// Whether the tag's last byte belongs to an unquoted value.
     ends_in_value: bool,
     script: RawText,
 }
 
 impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
-    /// A rewriter of these URLs; what stays as it is is `None`.
+    /// Creates a rewriter. `rewrite` returns `None` to leave a URL unchanged.
     pub(super) fn new(rewrite: F) -> Self {
         Self {
             rewrite,
@@ -70,14 +71,14 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// Appends what the next bytes of the document become.
+    /// Rewrites the next bytes of the document, appending to `out`.
     pub(super) fn push(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
         for byte in bytes {
             self.byte(*byte, out);
         }
     }
 
-    /// Appends what is left at the end of the document.
+    /// Appends any remaining bytes at the end of the document.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
         out.append(&mut self.raw_tag);
     }
@@ -107,7 +108,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         self.at = self.passed(byte);
     }
 
-    /// Where the byte behind one is that goes through.
+    /// Returns the state after a byte that is passed through.
     fn passed(&mut self, byte: u8) -> At {
         match (self.at, byte) {
             (At::Less, b'/') => At::LessSlash,
@@ -134,7 +135,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// A byte of a start tag.
+    /// Consumes a byte of a start tag.
     fn kept(&mut self, within: InTag, byte: u8, out: &mut Vec<u8>) {
         self.raw_tag.push(byte);
         let next = in_tag(within, byte);
@@ -155,7 +156,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// Notes what a byte is part of.
+    /// Adds a byte to the part of the tag that it belongs to.
     fn note(&mut self, within: InTag, next: Option<InTag>, byte: u8) {
         match (within, next) {
             (InTag::Name, Some(InTag::Name)) => self.tag.name.push(byte),
@@ -176,7 +177,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
         }
     }
 
-    /// The end of a start tag.
+    /// Finishes a start tag.
     fn end(&mut self, out: &mut Vec<u8>) {
         let mut tag = std::mem::take(&mut self.tag);
         tag.closes_itself = self.raw_tag.ends_with(b"/>") && !self.ends_in_value;
@@ -192,7 +193,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
     }
 }
 
-/// Where a tag goes on behind a byte; `None` at its end.
+/// Returns the tag state after a byte; `None` at the end of the tag.
 fn in_tag(within: InTag, byte: u8) -> Option<InTag> {
     let is_space = matches!(byte, b' ' | b'\n' | b'\r' | b'\t' | 0x0c);
     Some(match (within, byte) {
@@ -219,7 +220,7 @@ fn in_tag(within: InTag, byte: u8) -> Option<InTag> {
     })
 }
 
-/// Where a comment goes on behind a byte.
+/// Returns the state after a byte in a comment.
 fn comment(hyphens: u8, is_start: bool, has_bang: bool, byte: u8) -> At {
     let within = |hyphens, is_start, has_bang| At::Comment { hyphens, is_start, has_bang };
     match byte {
@@ -231,14 +232,14 @@ fn comment(hyphens: u8, is_start: bool, has_bang: bool, byte: u8) -> At {
     }
 }
 
-/// The text of an element that is no HTML.
+/// The state within an element whose content is not HTML.
 #[derive(Default)]
 struct RawText {
-    /// The element.
+    /// The element name.
     name: Vec<u8>,
-    /// The last bytes, in lower case.
+    /// The most recent bytes, lowercased.
     last: Vec<u8>,
-    /// In a script: within `<!--`, and within `<script` there.
+    /// Whether a script is inside `<!--`, and inside a nested `<script`.
     is_escaped: bool,
     is_doubly_escaped: bool,
 }
@@ -248,7 +249,7 @@ impl RawText {
         RawText { name, ..RawText::default() }
     }
 
-    /// Whether this byte is the one behind the name in the end tag.
+    /// Returns whether this byte directly follows the name in the end tag.
     fn ends_at(&mut self, byte: u8) -> bool {
         if self.name == b"plaintext" {
             return false;

@@ -11,10 +11,10 @@ use generic_server::response::Response;
 use http::{HeaderValue, header};
 pub(super) use url::{Place, cleaned};
 
-/// Rewrites an answer: where it sends on to, or else the links in its HTML.
+/// Rewrites a response's redirect location, or else the links in its HTML.
 ///
 /// # Errors
-/// It sends on to what is no URL.
+/// The response redirects to an invalid URL.
 pub(super) fn rewritten(mut answer: Response, place: Place) -> Result<Response, Status> {
     let location = text_of(&answer, header::LOCATION);
     if !location.is_empty() {

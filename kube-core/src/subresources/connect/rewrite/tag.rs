@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-/// A start tag as it is read.
+/// A parsed start tag.
 #[derive(Default)]
 pub(super) struct Tag {
     pub(super) name: Vec<u8>,
@@ -10,7 +10,7 @@ pub(super) struct Tag {
     pub(super) closes_itself: bool,
 }
 
-/// The attributes of each element that are URLs.
+/// The URL attributes of each element.
 const URLS: &[(&str, &[&str])] = &[
     ("a", &["href"]),
     ("applet", &["codebase"]),
@@ -40,7 +40,7 @@ const URLS: &[(&str, &[&str])] = &[
 ];
 
 impl Tag {
-    /// Writes the tag: names in lower case, each attribute once, values in quotation marks.
+    /// Writes the tag with lowercase names, deduplicated attributes and quoted values.
     pub(super) fn write(&self, rewrite: &impl Fn(&str) -> Option<String>, out: &mut Vec<u8>) {
         let name = self.name.to_ascii_lowercase();
         let urls = URLS.iter().find(|(element, _)| element.as_bytes() == name).map_or(&[][..], |(_, urls)| urls);
@@ -68,17 +68,17 @@ impl Tag {
     }
 }
 
-/// Entities that are undone. Others stay as they are, which means the same.
+/// Entities that are decoded. Others are left as is, which preserves their meaning.
 const ENTITIES: [(&[u8], &[u8]); 5] =
     [(b"amp;", b"&"), (b"lt;", b"<"), (b"gt;", b">"), (b"quot;", b"\""), (b"apos;", b"'")];
 
-/// A part of a value: bytes that stand for themselves or for something else, or an entity that is left as it is.
+/// Part of a value: literal or decoded bytes, or an entity left as is.
 enum Part<'a> {
     Text(Vec<u8>),
     Entity(&'a [u8]),
 }
 
-/// Takes the next part of a value off.
+/// Consumes the next part of a value.
 fn next<'a>(rest: &mut &'a [u8]) -> Option<Part<'a>> {
     let (first, behind) = rest.split_first()?;
     let whole = *rest;
@@ -115,7 +115,7 @@ fn unescape(mut value: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Writes a value that stays what it is.
+/// Writes a value without rewriting it.
 fn copy(mut value: &[u8], out: &mut Vec<u8>) {
     while let Some(part) = next(&mut value) {
         match part {
@@ -125,7 +125,7 @@ fn copy(mut value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// What an entity means that follows an ampersand, and how long it is.
+/// Decodes the entity after an ampersand, returning its value and length.
 fn entity(rest: &[u8]) -> Option<(Vec<u8>, usize)> {
     if let Some((name, text)) = ENTITIES.iter().find(|(name, _)| rest.starts_with(name)) {
         return Some((text.to_vec(), name.len()));

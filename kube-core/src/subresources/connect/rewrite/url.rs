@@ -2,19 +2,19 @@
 
 use apimachinery::meta::go_url::{GoUrl, escape_path, unescape};
 
-/// Where something is served, and below which of this server's paths.
+/// A backend's location and its proxy path on this server.
 #[derive(Clone, Debug)]
 pub(in crate::subresources::connect) struct Place {
-    /// The path up to `proxy`, as the client has written it.
+    /// The path up to `proxy`, as the client sent it.
     pub(in crate::subresources::connect) base: String,
-    /// Host and port of who serves it.
+    /// The backend's host and port.
     pub(in crate::subresources::connect) authority: String,
-    /// The host that the client has asked.
+    /// The host that the client requested.
     pub(in crate::subresources::connect) host: String,
 }
 
 impl Place {
-    /// A URL below this server's path; `None` if it stays as it is: it leads elsewhere, is relative, or is none.
+    /// Rewrites a URL to be under the proxy path; `None` if it is external, relative or invalid and stays unchanged.
     pub(super) fn rewrite(&self, text: &str) -> Option<String> {
         let url = GoUrl::parse(text).ok()?;
         let is_elsewhere = !url.host.is_empty() && url.host != self.authority && url.host != self.host;
@@ -46,12 +46,12 @@ fn scheme(url: &GoUrl<'_>) -> String {
     if url.scheme.is_empty() { String::new() } else { format!("{}:", url.scheme) }
 }
 
-/// A path below another one, as it is handed on: without empty steps and dots, and with the escapes that it needs.
+/// Cleans a subpath for forwarding: removes empty and dot segments, and escapes as needed.
 pub(in crate::subresources::connect) fn cleaned(path: &str) -> String {
     escape_path(&joined(b"", &unescape(path)))
 }
 
-/// Two absolute paths as one without empty steps and dots, with the slash at the end that the second one has.
+/// Joins two absolute paths, removing empty and dot segments and keeping the second path's trailing slash.
 fn joined(base: &[u8], path: &[u8]) -> Vec<u8> {
     let mut steps: Vec<&[u8]> = Vec::new();
     for step in base.split(|b| *b == b'/').chain(path.split(|b| *b == b'/')) {

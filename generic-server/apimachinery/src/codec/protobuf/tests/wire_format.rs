@@ -1,4 +1,4 @@
-//! Messages as no encoder of ours writes them: fields that come twice, in pieces, of the wrong kind, cut off.
+//! Tests messages that our encoder never produces: duplicate, split, mistyped and truncated fields.
 
 use super::{packed, show};
 use crate::{
@@ -15,14 +15,14 @@ fn definition(name: &str) -> TypeId {
     builtin::by_name(&format!("io.k8s.{name}")).expect(name)
 }
 
-/// A field of bytes that holds these parts.
+/// Builds a length-delimited field from these parts.
 fn m(number: u32, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = Vec::new();
     put_bytes(&mut out, key(number, wire::BYTES), &parts.concat());
     out
 }
 
-/// A field that holds a number.
+/// Builds a varint field.
 fn v(number: u32, value: u64) -> Vec<u8> {
     let mut out = Vec::new();
     put_varint(&mut out, key(number, wire::VARINT).into());
@@ -59,7 +59,7 @@ fn messages_that_come_twice_are_merged() {
         r#"{"name":"c","resources":{},"securityContext":{"privileged":true,"runAsUser":0,
             "seLinuxOptions":{"user":"u","level":"l"}}}"#,
     );
-    // An item of a list and the value of a map begin anew; so do times.
+    // List items, map values and times are not merged.
     check(
         "api.core.v1.PodSpec",
         &[&m(2, &[&m(1, &[b"a"])]), &m(2, &[&m(2, &[b"i"])])],
@@ -67,7 +67,7 @@ fn messages_that_come_twice_are_merged() {
     );
     check(meta, &[&m(8, &[&v(1, 5)]), &m(8, &[])], "{}");
     check(meta, &[&m(8, &[&v(1, 5)]), &m(8, &[&v(1, 7)])], r#"{"creationTimestamp":"1970-01-01T00:00:07Z"}"#);
-    // Of texts the last counts.
+    // For strings, the last one wins.
     check(meta, &[&m(1, &[b"a"]), &m(1, &[b"b"])], r#"{"name":"b"}"#);
     check(meta, &[&m(1, &[b"a"]), &m(1, &[])], "{}");
 }
@@ -106,7 +106,7 @@ fn messages_behind_other_json_are_merged_too() {
 
 #[test]
 fn embedded_messages_that_come_twice_are_merged() {
-    // A volume whose embedded source comes twice, with emptyDir (2), then with hostPath (1) and emptyDir; its name twice.
+    // A volume whose name and embedded source both occur twice: emptyDir (2), then hostPath (1) and emptyDir.
     check(
         "api.core.v1.Volume",
         &[b"\x0a\x01a\x12\x02\x12\x00\x12\x07\x0a\x03\x0a\x01/\x12\x00\x0a\x01b"],
@@ -123,7 +123,8 @@ fn embedded_messages_that_come_twice_are_merged() {
 fn entries_of_maps_are_read_by_their_numbers_alone() {
     let secret = "api.core.v1.Secret";
     let data = |parts: &[&[u8]]| m(2, parts);
-    // The value twice: the last. No value: empty. A number of 0 or below is passed over. The key's wire type is not looked at.
+    // The last value wins, and a missing one is empty. Field numbers of 0 or below are skipped. The key's
+    // wire type is ignored.
     check(
         secret,
         &[
@@ -164,7 +165,7 @@ fn unknown_fields_of_every_kind_are_passed_over() {
         &m(999, &[b"text"]),
         b"\xb9\x3e12345678",                         // eight bytes
         b"\xbd\x3e1234",                             // four
-        b"\xbb\x3e\x08\x01\x1b\x10\x01\x1c\xbc\x3e", // a group with a group in it
+        b"\xbb\x3e\x08\x01\x1b\x10\x01\x1c\xbc\x3e", // nested groups
     ];
     for field in unknown {
         check("api.core.v1.LocalObjectReference", &[field, &m(1, &[b"n"]), field], r#"{"name":"n"}"#);
@@ -179,7 +180,7 @@ fn numbers_are_cut_as_in_go() {
     check(port, &[b"\x18\x81\x80\x80\x80\x80\x80\x80\x80\x80\x7f"], r#"{"containerPort":1}"#);
     check("api.core.v1.SecurityContext", &[&v(2, 256)], r#"{"privileged":true}"#);
     check("api.core.v1.SecurityContext", &[&v(4, u64::MAX)], r#"{"runAsUser":-1}"#);
-    // A field's number has 32 bits.
+    // Field numbers are 32 bits wide.
     check("api.core.v1.LocalObjectReference", &[b"\x8a\x80\x80\x80\x80\x01\x01n"], r#"{"name":"n"}"#);
 }
 
@@ -278,7 +279,7 @@ fn nesting_and_repetition_have_an_end() {
     }
     let props = builtin::by_name("io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps");
     assert_eq!(decode_raw(props.expect("a definition"), &schema), Err(ProtoError::Depth));
-    // A list that holds a list that holds …
+    // Deeply nested lists.
     let mut list = Vec::new();
     for _ in 0..2000 {
         let inner = std::mem::take(&mut list);
@@ -298,7 +299,7 @@ fn nesting_and_repetition_have_an_end() {
 
 #[test]
 fn messages_that_come_again_and_again_take_no_square_of_time() {
-    // Each of many times that metadata comes it has one more label.
+    // Each of many occurrences of metadata adds one label.
     let mut bytes = Vec::new();
     for number in 0..100_000 {
         bytes.extend(m(1, &[&m(11, &[&m(1, &[format!("{number}").as_bytes()])])]));

@@ -10,7 +10,7 @@ use regex_syntax::hir::ClassUnicode;
 
 use crate::schema::pattern::class;
 
-/// An IPv4 address, leading zeros allowed (they do not make a number octal).
+/// Parses an IPv4 address. Leading zeros are allowed and do not mean octal.
 fn ipv4(text: &str) -> Option<Ipv4Addr> {
     let mut octets = [0; 4];
     let mut parts = text.split('.');
@@ -41,7 +41,8 @@ pub(super) fn is_cidr(text: &str) -> bool {
     !length.is_empty() && length.bytes().all(|b| b.is_ascii_digit()) && length.parse().is_ok_and(|n: u32| n <= most)
 }
 
-/// 6, 8 or 20 bytes in hexadecimal, in pairs with colons or dashes or in fours with dots.
+/// Returns whether this is 6, 8 or 20 hex bytes, as digit pairs separated by colons or dashes, or groups of four
+/// separated by dots.
 pub(super) fn is_mac(text: &str) -> bool {
     let split = |separator: char, width: usize, counts: [usize; 3]| {
         let parts: Vec<_> = text.split(separator).collect();
@@ -51,8 +52,9 @@ pub(super) fn is_mac(text: &str) -> bool {
     split(':', 2, [6, 8, 20]) || split('-', 2, [6, 8, 20]) || split('.', 4, [3, 4, 10])
 }
 
-/// Labels of letters, digits and symbols of any script. Of several labels the last has at least two of them, and no dash
-/// beside another or at its end; one alone has at most one dash, after its first character.
+/// Returns whether this is a hostname: labels of letters, digits and symbols of any script. The last of several labels
+/// needs at least two such characters and no consecutive or trailing dashes; a lone label allows one dash, after its
+/// first character.
 pub(super) fn is_hostname(text: &str) -> bool {
     if text.len() > 255 || text.split('.').any(|label| label.is_empty() || label.len() > 63) {
         return false;
@@ -93,7 +95,7 @@ fn is_label_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || found(c).is_ok()
 }
 
-/// An RFC 5322 address as Go's net/mail reads one: `a@b`, `"a b"@c`, `Name <a@b>`.
+/// Returns whether this is an RFC 5322 address as Go's net/mail parses it: `a@b`, `"a b"@c`, `Name <a@b>`.
 pub(super) fn is_email(text: &str) -> bool {
     let text = text.trim_matches([' ', '\t']);
     let Some(inner) = text.strip_suffix('>') else { return is_address(text) };

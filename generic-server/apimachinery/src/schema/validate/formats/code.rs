@@ -45,7 +45,7 @@ pub(super) fn is_isbn13(text: &str) -> bool {
     sum.is_multiple_of(10)
 }
 
-/// A number of a known card issuer, with a right check digit (Luhn).
+/// Returns whether this is a card number with a known issuer and a valid Luhn check digit.
 pub(super) fn is_credit_card(text: &str) -> bool {
     let code = without(text, |c| !c.is_ascii_digit());
     let Some(digits) = digits_of(&code) else { return false };
@@ -93,7 +93,7 @@ pub(super) fn is_rgb_color(text: &str) -> bool {
     inner.split(',').count() == 3 && inner.split(',').all(part)
 }
 
-/// Padded base64 of the standard alphabet, not empty.
+/// Returns whether this is non-empty standard padded base64.
 pub(super) fn is_base64(text: &str) -> bool {
     let body = text.strip_suffix("==").or_else(|| text.strip_suffix('=')).unwrap_or(text);
     let padding = text.len() - body.len();

@@ -6,7 +6,7 @@ pub(super) fn is_date(text: &str) -> bool {
     text.len() == 10 && Timestamp::parse(&format!("{text}T00:00:00Z"), TimeForm::Seconds).is_ok()
 }
 
-/// `date t hh:mm:ss[.fraction](z|±hh:mm)`, in either case.
+/// Returns whether this matches `date t hh:mm:ss[.fraction](z|±hh:mm)`, ignoring case.
 pub(super) fn is_date_time(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let mut parts = text.split('t');
@@ -24,7 +24,7 @@ fn is_time(time: &str) -> bool {
     is_zone(rest) || fraction(rest).is_some_and(is_zone)
 }
 
-/// What follows a fraction: any one character, and digits.
+/// Skips a fraction (any one character, then digits) and returns the rest.
 fn fraction(text: &str) -> Option<&str> {
     let mut chars = text.chars();
     chars.next().filter(|c| *c != '\n')?;
@@ -38,7 +38,7 @@ fn is_zone(text: &str) -> bool {
         || matches!(text.as_bytes(), [b'+' | b'-', a, b, b':', c, d] if [a, b, c, d].iter().all(|x| x.is_ascii_digit()))
 }
 
-/// The units beside Go's: names that a unit is, and at the end the word that it may begin with.
+/// Units accepted in addition to Go's. Names match exactly, except that each unit's last name is a prefix.
 const UNITS: [&[&str]; 8] = [
     &["ns", "nano"],
     &["us", "µs", "micro"],
@@ -50,7 +50,7 @@ const UNITS: [&[&str]; 8] = [
     &["w", "week", "wk"],
 ];
 
-/// Go's durations, and numbers with words: `3 days`.
+/// Returns whether this is a Go duration or a spelled-out one such as `3 days`.
 pub(super) fn is_duration(text: &str) -> bool {
     if GoDuration::parse(text).is_ok() {
         return true;

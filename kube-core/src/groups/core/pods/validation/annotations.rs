@@ -8,7 +8,7 @@ use super::{
 };
 use crate::validation::{Errors, Field, Seen};
 
-/// Set by a kubelet on the image of a pod that it made from a file of its own.
+/// The annotation that a kubelet sets on the mirror of a static pod.
 pub(super) const MIRROR: &str = "kubernetes.io/config.mirror";
 const TOLERATIONS: &str = "scheduler.alpha.kubernetes.io/tolerations";
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
@@ -16,7 +16,7 @@ const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// What is wrong with annotations that have a meaning. `old` are those before an update.
+/// Validates well-known annotations. `old` holds the annotations before an update.
 pub(super) fn known(annotations: &Field<'_>, old: Option<&Value>, scope: &Scope<'_>, errors: &mut Errors) {
     if annotations.is_empty() {
         return;
@@ -37,7 +37,7 @@ pub(super) fn known(annotations: &Field<'_>, old: Option<&Value>, scope: &Scope<
     app_armor(annotations, scope, errors);
 }
 
-/// A number of 32 bits, without a plus sign and without zeros before it.
+/// Returns whether this is a 32-bit integer without a plus sign or leading zeros.
 fn is_cost(text: &str) -> bool {
     (text == "0" || text.starts_with('-') || text.starts_with(|c: char| ('1'..='9').contains(&c)))
         && text.parse::<i32>().is_ok()
@@ -57,7 +57,7 @@ fn tolerations(annotations: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) 
     }
 }
 
-/// Upstream names these as members, not as keys.
+/// Validates seccomp annotations. Upstream's error paths show them as members, not keys.
 fn seccomp(annotations: &Field<'_>, errors: &mut Errors) {
     let check = |key: &str, errors: &mut Errors| {
         let profile = annotations.at(key);
@@ -94,7 +94,7 @@ fn app_armor(annotations: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// What a new pod's annotations and fields say of one profile is the same.
+/// Validates that a new pod's profile annotations and fields agree.
 pub(super) fn match_fields(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let metadata = pod.at("metadata");
     let annotations = metadata.at("annotations");
@@ -107,7 +107,7 @@ pub(super) fn match_fields(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
     }
 }
 
-/// The same of a template, of which only seccomp profiles are compared.
+/// Validates that seccomp annotations and fields agree. Templates get only this comparison.
 pub(super) fn seccomp_matches(spec: &Field<'_>, annotations: &Value, errors: &mut Errors) {
     let compare = |key: &str, holder: &Field<'_>, errors: &mut Errors| {
         let Some(annotation) = annotations.get(key).and_then(Value::as_str) else { return };
@@ -165,7 +165,7 @@ fn matches(annotation: &str, fine: &[&str], profile: &Field<'_>, what: &str, err
     }
 }
 
-/// Annotations that an update may neither change, nor add, nor take away.
+/// Validates that an update does not add, change or remove immutable annotations.
 pub(super) fn unchanged(new: &Field<'_>, old: &Value, errors: &mut Errors) {
     let old = old.as_object();
     let fixed = |key: &str| match key {

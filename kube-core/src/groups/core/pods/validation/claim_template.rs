@@ -11,14 +11,14 @@ use apimachinery::{
 
 use crate::validation::{Errors, Field, amount};
 
-/// A claim in the making.
+/// Validates a claim template.
 pub(super) fn template(template: &Field<'_>, errors: &mut Errors) {
     let metadata = template.at("metadata");
     template_metadata(&metadata, errors);
     spec(&template.at("spec"), errors);
 }
 
-/// What is in metadata besides labels and annotations, in upstream's order: its name in the API, and the one that errors show.
+/// Metadata fields other than labels and annotations, in upstream's order: the API name and the name in errors.
 const OTHERS: [(&str, &str); 13] = [
     ("name", "name"),
     ("generateName", "generateName"),
@@ -35,7 +35,7 @@ const OTHERS: [(&str, &str); 13] = [
     ("managedFields", "managedFields"),
 ];
 
-/// Of the metadata of a template only labels and annotations are used, and nothing else may be there.
+/// Validates template metadata, which may contain only labels and annotations.
 pub(crate) fn template_metadata(metadata: &Field<'_>, errors: &mut Errors) {
     let annotations = metadata.at("annotations");
     if let Some(map) = annotations.value().as_object() {
@@ -47,7 +47,7 @@ pub(crate) fn template_metadata(metadata: &Field<'_>, errors: &mut Errors) {
     }
     for (member, shown) in OTHERS {
         let value = metadata.at(member);
-        // A generation of zero is none; a grace period of zero is one.
+        // A zero generation counts as unset, but a zero grace period does not.
         let is_zero = value.int() == Some(0) && member != "deletionGracePeriodSeconds";
         if value.is_set() && value.value().as_str() != Some("") && !is_zero {
             metadata.at(shown).forbidden("cannot be set", errors);
@@ -55,13 +55,13 @@ pub(crate) fn template_metadata(metadata: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// What upstream shows in place of a value: a path, which it cannot show.
+/// Upstream's output where it reports a path, which it cannot serialize, as the value.
 const PATH: &str = "{}";
 
-/// The ways to mount storage, in order.
+/// The supported access modes, sorted.
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
-/// What a claim asks for.
+/// Validates a claim spec.
 pub(crate) fn spec(spec: &Field<'_>, errors: &mut Errors) {
     let modes = spec.at("accessModes");
     if modes.is_empty() {
@@ -87,7 +87,7 @@ pub(crate) fn spec(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The class of its volume's attributes, which it may have.
+/// Validates the optional volume attributes class name.
 pub(crate) fn attributes_class(spec: &Field<'_>, errors: &mut Errors) {
     spec.at("volumeAttributesClassName").check_some(names::dns1123_subdomain, errors);
 }

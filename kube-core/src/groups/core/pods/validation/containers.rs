@@ -12,7 +12,7 @@ use super::{
 };
 use crate::validation::{Errors, Field, Seen};
 
-/// The containers that stay.
+/// Validates regular containers.
 pub(super) fn regular(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !containers.is_given(errors) {
         return;
@@ -33,7 +33,7 @@ pub(super) fn regular(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
     });
 }
 
-/// The containers that go first, and those among them that stay beside the others.
+/// Validates init containers, including sidecars.
 pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let mut names_seen: Seen<&str> = list(scope.spec, "containers").iter().map(name).collect();
     containers.each_item(|container, value| {
@@ -44,7 +44,7 @@ pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
         } else if !name(value).is_empty() {
             names_seen.insert(name(value));
         }
-        // They run one by one: each has the node's ports for itself. Upstream counts them as if each were the first.
+        // Init containers run sequentially, so their host ports cannot conflict. Upstream reports each at index 0.
         let first = containers.index(0);
         host_ports(list(value, "ports"), &first.at("ports"), &mut Seen::default(), errors);
         if text(value, "restartPolicy") == "Always" {
@@ -60,7 +60,7 @@ pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
     });
 }
 
-/// The containers that came later. Neither a new pod nor a template may have any.
+/// Validates ephemeral containers, which new pods and templates may not have.
 pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if containers.is_empty() {
         return;
@@ -80,7 +80,7 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
         }
         for member in FORBIDDEN_IN_EPHEMERAL {
             let held = container.at(member);
-            // Go holds resources by value: those that ask for nothing are not there.
+            // Go holds resources by value, so empty resources count as unset.
             if held.is_set() && !(*member == "resources" && held.is_empty()) {
                 held.forbidden(NOT_IN_EPHEMERAL, errors);
             }
@@ -97,7 +97,7 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
 
 const NOT_IN_EPHEMERAL: &str = "cannot be set for an Ephemeral Container";
 
-/// What a container that came later may not have, in the order of Go's members.
+/// Fields forbidden in ephemeral containers, in Go's field order.
 const FORBIDDEN_IN_EPHEMERAL: &[&str] = &[
     "ports",
     "resources",
@@ -125,12 +125,12 @@ fn common(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     security::container(&container.at("securityContext"), scope, errors);
 }
 
-/// When an image is pulled.
+/// Validates an image pull policy.
 pub(super) fn pull_policy(policy: &Field<'_>, errors: &mut Errors) {
     policy.required_one_of(&["Always", "IfNotPresent", "Never"], errors);
 }
 
-/// Images that a pod runs are written without space around them; templates may have it.
+/// Validates that a pod's images have no surrounding whitespace. Templates are exempt.
 pub(super) fn images(containers: &Field<'_>, errors: &mut Errors) {
     containers.each(|container| image_text(&container, errors));
 }
@@ -167,7 +167,7 @@ fn ports(ports: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// No two containers that run together have the same port of the node.
+/// Validates that concurrently running containers do not share a host port.
 fn host_ports<'a>(
     ports: &'a [apimachinery::Value],
     place: &Field<'_>,
@@ -200,7 +200,7 @@ fn resize_policy(policies: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// When containers that go first restart to get other resources: only those that stay do, and once none did.
+/// Validates an init container's resize policy. Only sidecars may restart on resize, and originally none could.
 fn init_resize_policy(container: &Field<'_>, value: &Value, scope: &Scope<'_>, errors: &mut Errors) {
     let (policies, given) = (container.at("resizePolicy"), list(value, "resizePolicy"));
     let stays = |container: &Value| text(container, "restartPolicy") == "Always";
@@ -253,12 +253,12 @@ fn init_restart_policy(container: &Field<'_>, errors: &mut Errors) {
 
 const RULES_NEED_POLICY: &str = "must specify restartPolicy when restart rules are used";
 
-/// How many rules about restarts a container may have.
+/// The maximum number of restart rules per container.
 const MAX_RULES: usize = 20;
-/// How many exit codes a rule may name.
+/// The maximum number of exit codes per rule.
 const MAX_CODES: usize = 255;
 
-/// When a container that stays restarts.
+/// Validates a regular container's restart policy.
 fn restart_policy(container: &Field<'_>, errors: &mut Errors) {
     if errors.has("ContainerRestartRules") {
         restart_rules(container, errors);

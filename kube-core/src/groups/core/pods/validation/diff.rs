@@ -1,22 +1,22 @@
 //! Computes the unified diff of two strings, which upstream includes when it rejects an update.
 //!
-//! The lines that two texts have in common are found as Python's difflib finds them, which upstream's library follows: the
-//! longest common run of lines first, then the same before and after it.
+//! Common lines are matched as in Python's difflib, which upstream's library follows: find the longest common run, then
+//! recurse on both sides.
 
 use std::{collections::HashMap, fmt::Write};
 
-/// How many equal lines a hunk has around what differs.
+/// The number of context lines around a change.
 const CONTEXT: usize = 3;
-/// Texts of more lines than this are not compared: it would take long, and nobody would read it.
+/// The maximum input size in lines. Larger diffs would be slow and too long to read.
 const MAX_LINES: usize = 4000;
-/// So many times as many lines as there are may be looked at, and so many at least: halves of halves are found long before.
-/// Where runs are found one by one, the rest is told as one difference.
+/// The search budget as a multiple of the line count, and its minimum. Balanced splits finish well within it. If runs
+/// are found one at a time, the remainder is reported as one change.
 const LOOKS: usize = 16;
 const LEAST_LOOKS: usize = 20_000;
-/// From so many lines on, lines that are there more often than once in a hundred say nothing.
+/// The line count from which lines that make up more than 1% of the input are ignored for matching.
 const POPULAR: usize = 200;
 
-/// The hunks; nothing if the texts are too long.
+/// Returns the diff hunks, or an empty string if the inputs are too long.
 pub(crate) fn between(old: &str, new: &str) -> String {
     let (a, b): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
     if a.len().max(b.len()) > MAX_LINES {
@@ -29,7 +29,7 @@ pub(crate) fn between(old: &str, new: &str) -> String {
     out
 }
 
-/// A part of both texts: where it begins and ends in each.
+/// A segment of the diff, with its start and end in each input.
 #[derive(Clone, Copy)]
 struct Part {
     a: (usize, usize),
@@ -37,7 +37,7 @@ struct Part {
     equal: bool,
 }
 
-/// A run of lines in both texts.
+/// A run of lines common to both inputs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Run {
     a: usize,
@@ -45,7 +45,7 @@ struct Run {
     len: usize,
 }
 
-/// Where each line is in the new text, but for those that are everywhere.
+/// Maps each line of the new input to its positions, omitting very frequent lines.
 fn places<'a>(b: &[&'a str]) -> HashMap<&'a str, Vec<usize>> {
     let mut places: HashMap<&str, Vec<usize>> = HashMap::new();
     for (i, line) in b.iter().enumerate() {
@@ -57,7 +57,7 @@ fn places<'a>(b: &[&'a str]) -> HashMap<&'a str, Vec<usize>> {
     places
 }
 
-/// The longest run within bounds; of several the first. `left`: how many more lines may be looked at.
+/// Returns the first longest run within the bounds. `left` is the remaining search budget, in lines.
 fn longest(
     (a, b): (&[&str], &[&str]),
     places: &HashMap<&str, Vec<usize>>,
@@ -83,7 +83,7 @@ fn longest(
         }
         ending = next;
     }
-    // Lines that are everywhere still extend a run.
+    // Very frequent lines can still extend a run.
     while best.a > low.a && best.b > low.b && a[best.a - 1] == b[best.b - 1] {
         best = Run { a: best.a - 1, b: best.b - 1, len: best.len + 1 };
     }
@@ -93,7 +93,7 @@ fn longest(
     best
 }
 
-/// Both texts in parts that are equal and parts that differ.
+/// Splits both inputs into equal and differing parts.
 fn changes(a: &[&str], b: &[&str]) -> Vec<Part> {
     let places = places(b);
     let mut open = vec![(0, a.len(), 0, b.len())];
@@ -126,7 +126,7 @@ fn changes(a: &[&str], b: &[&str]) -> Vec<Part> {
     parts
 }
 
-/// Differences with a few equal lines around them; those that are near to each other together.
+/// Groups changes into hunks with context lines, merging nearby ones.
 fn hunks(parts: &[Part]) -> Vec<Vec<Part>> {
     let mut hunks = vec![Vec::new()];
     for (i, part) in parts.iter().enumerate() {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::validation::{Errors, Field};
 
-/// The fields that a variable may show, in order.
+/// The fields that an environment variable may expose, sorted.
 const ENV_FIELDS: &[&str] = &[
     "metadata.name",
     "metadata.namespace",
@@ -26,11 +26,11 @@ const ENV_FIELDS: &[&str] = &[
     "status.podIPs",
 ];
 
-/// The fields that a file may show, in order.
+/// The fields that a downward API file may expose, sorted.
 pub(super) const FILE_FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 
-/// The fields of a pod that have a place in the downward API at all.
+/// All pod fields known to the downward API.
 const KNOWN_FIELDS: &[&str] = &[
     "metadata.annotations",
     "metadata.labels",
@@ -49,7 +49,7 @@ const KNOWN_FIELDS: &[&str] = &[
     "spec.host",
 ];
 
-/// What a container's limits and requests can be shown of, in order.
+/// The container limits and requests that may be exposed, sorted.
 const RESOURCES: &[&str] = &[
     "limits.cpu",
     "limits.ephemeral-storage",
@@ -59,8 +59,7 @@ const RESOURCES: &[&str] = &[
     "requests.memory",
 ];
 
-/// What variables may be called: nearly anything, since there is the gate, and where names that are only allowed with it
-/// stay what they are.
+/// Returns the variable name validator: the relaxed one if the gate is on or the update keeps a name that requires it.
 fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
     let is_relaxed = |name: &str| !names::env_var_name(name).is_empty() && names::relaxed_env_var_name(name).is_empty();
     let stays = |old: &Value| names_in(scope.spec).any(|name| is_relaxed(name) && names_in(old).any(|old| old == name));
@@ -70,7 +69,7 @@ fn name_rule(scope: &Scope<'_>, errors: &Errors) -> fn(&str) -> Vec<String> {
     }
 }
 
-/// The names of a spec's variables, and the beginnings of those that objects give.
+/// Returns a spec's variable names and the prefixes of variables imported from objects.
 fn names_in(spec: &Value) -> impl Iterator<Item = &str> {
     containers(spec).flat_map(|container| {
         let prefixes = list(container, "envFrom").iter().map(|source| text(source, "prefix"));
@@ -78,7 +77,7 @@ fn names_in(spec: &Value) -> impl Iterator<Item = &str> {
     })
 }
 
-/// A container's variables.
+/// Validates a container's environment variables.
 pub(super) fn variables(variables: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let rule = name_rule(scope, errors);
     variables.each(|variable| {
@@ -135,7 +134,7 @@ fn file_key(reference: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Variables from files: each file is in a folder that containers share.
+/// Validates that each file-sourced variable refers to a directory shared between containers.
 pub(super) fn file_volumes(spec: &Field<'_>, errors: &mut Errors) {
     let is_from_file = |variable: &Value| variable.at(&["valueFrom", "fileKeyRef"]).is_some();
     if !containers(spec.value()).any(|container| list(container, "env").iter().any(is_from_file)) {
@@ -161,7 +160,7 @@ pub(super) fn file_volumes(spec: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// A field of the pod, by its path.
+/// Validates a reference to a pod field.
 pub(super) fn object_field(reference: &Field<'_>, allowed: &[&str], errors: &mut Errors) {
     let path = reference.at("fieldPath");
     if !reference.at("apiVersion").is_given(errors) || !path.is_given(errors) {
@@ -198,13 +197,13 @@ pub(super) fn object_field(reference: &Field<'_>, allowed: &[&str], errors: &mut
     }
 }
 
-/// `path['key']` in two.
+/// Splits `path['key']` into path and key.
 fn subscripted(path: &str) -> Option<(&str, &str)> {
     let (field, rest) = path.strip_suffix("']")?.split_once("['")?;
     (!field.is_empty()).then_some((field, rest))
 }
 
-/// A container's limit or request.
+/// Validates a reference to a container's limit or request.
 pub(super) fn resource_field(reference: &Field<'_>, in_volume: bool, errors: &mut Errors) {
     let resource = reference.at("resource");
     let huge = |r: &str| r.starts_with("limits.hugepages-") || r.starts_with("requests.hugepages-");
@@ -231,7 +230,7 @@ pub(super) fn resource_field(reference: &Field<'_>, in_volume: bool, errors: &mu
     }
 }
 
-/// What amounts of bytes can be counted in.
+/// The allowed divisors for byte quantities.
 const UNITS: &[&str] = &["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 const MEMORY: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei are supported with the memory resource";
 const STORAGE: &str =
@@ -239,7 +238,7 @@ const STORAGE: &str =
 const HUGE_PAGES: &str =
     "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei are supported with the hugepages resource";
 
-/// Objects whose keys become variables.
+/// Validates references to objects whose keys become variables.
 pub(super) fn from_objects(sources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let rule = name_rule(scope, errors);
     sources.each(|source| {

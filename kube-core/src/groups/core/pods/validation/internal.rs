@@ -5,36 +5,37 @@ use apimachinery::{
     meta::{BadValue, go_text},
 };
 
-/// A type a line: its name and its members in order. A member is its name in Go, `=` and its name in the API where that does
-/// not follow from the first, and its kind: nothing (text), `#` (number), `!` (boolean), `~` (amount), `*` (a pointer to one of these),
-/// `@` (written as in the API), `?` (a label selector, written so in the order of its type), or a type's name, with `*` for a pointer and `[]` for a list.
+/// Type definitions, one per line: the name, then the members in order. A member is its Go name, `=` and its API name
+/// if that cannot be derived, and its kind: nothing (string), `#` (number), `!` (boolean), `~` (quantity), `*` (a
+/// pointer to one of these), `@` (serialized as in the API), `?` (a label selector, likewise but in declaration order),
+/// or a type name, with `*` for a pointer and `[]` for a list.
 const TYPES: &str = include_str!("internal.txt");
 
-/// What an error shows of a value of a type.
+/// Formats a value of the given type for an error.
 pub(crate) fn shown(kind: &str, value: &Value) -> BadValue {
     let mut out = String::new();
     write(kind, value, &mut Compact, &mut out);
     BadValue::verbatim(out)
 }
 
-/// A value of a type, a line a member, indented by one space a level.
+/// Pretty-prints a value of the given type, with one member per line and one space per level.
 pub(crate) fn pretty(kind: &str, value: &Value) -> String {
     let mut out = String::new();
     write(kind, value, &mut Indented(0), &mut out);
     out
 }
 
-/// The spec of a pod.
+/// Pretty-prints a pod spec.
 pub(super) fn pretty_spec(spec: &Value) -> String {
     pretty("PodSpec", &upstreams_spec(spec))
 }
 
-/// What an error shows of the spec of a pod.
+/// Formats a pod spec for an error.
 pub(crate) fn shown_spec(spec: &Value) -> BadValue {
     shown("PodSpec", &upstreams_spec(spec))
 }
 
-/// What the API has in the spec of a pod itself, upstream holds in the security context.
+/// Converts a pod spec to upstream's internal layout, which keeps some top-level fields in the security context.
 fn upstreams_spec(spec: &Value) -> Value {
     let mut spec = spec.clone();
     for member in ["hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace", "hostUsers"] {
@@ -45,7 +46,7 @@ fn upstreams_spec(spec: &Value) -> Value {
     spec
 }
 
-/// The members of metadata in upstream's order, those of templates.
+/// Template metadata members, in upstream's order.
 const METADATA: [&str; 15] = [
     "name",
     "generateName",
@@ -64,7 +65,8 @@ const METADATA: [&str; 15] = [
     "managedFields",
 ];
 
-/// A template of a type's specs as upstream shows it: what is set of its metadata, by names of the API, stands beside the spec.
+/// Formats a template of the given spec type as upstream does: set metadata fields appear next to the spec, under their
+/// API names.
 pub(crate) fn shown_template(kind: &str, template: &Value) -> BadValue {
     let mut out = String::from("{");
     let metadata = template.get("metadata").unwrap_or(&Value::Null);
@@ -78,7 +80,7 @@ pub(crate) fn shown_template(kind: &str, template: &Value) -> BadValue {
     BadValue::verbatim(format!("{out}\"Spec\":{spec}}}"))
 }
 
-/// An object of these types of spec and status, indented: what is set of its metadata stands beside them.
+/// Pretty-prints an object with these spec and status types. Set metadata fields appear next to them.
 pub(crate) fn pretty_object(spec: &str, status: &str, object: &Value) -> String {
     let (mut out, mut layout) = (String::new(), Indented(0));
     let mut first = true;
@@ -102,7 +104,7 @@ pub(crate) fn pretty_object(spec: &str, status: &str, object: &Value) -> String 
     out
 }
 
-/// How members and items stand to each other.
+/// The output layout of members and items.
 trait Layout {
     fn open(&mut self, bracket: char, out: &mut String);
     fn item(&mut self, first: bool, out: &mut String);
@@ -252,13 +254,13 @@ fn write_selector(selector: &Value, layout: &mut impl Layout, out: &mut String) 
     layout.close('}', out);
 }
 
-/// The members of a type.
+/// Returns a type's members.
 fn members(name: &str) -> &'static str {
     let line = TYPES.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     line.expect("a test goes through all types that are named")
 }
 
-/// A member's name in Go, its name in the API, and its kind.
+/// Parses a member into its Go name, API name and kind.
 fn parse(member: &str) -> (&str, String, &str) {
     let (names, kind) = member.split_once(':').unwrap_or((member, ""));
     match names.split_once('=') {
@@ -267,7 +269,7 @@ fn parse(member: &str) -> (&str, String, &str) {
     }
 }
 
-/// The name in the API: all capitals that the name begins with are small, but for the last if a word begins with it.
+/// Derives the API name by lowercasing the leading capitals, except the last if it starts a word.
 fn lowered(go: &str) -> String {
     let capitals = go.chars().take_while(char::is_ascii_uppercase).count();
     let small = if capitals > 1 && capitals < go.len() { capitals - 1 } else { capitals };

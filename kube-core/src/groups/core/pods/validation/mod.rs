@@ -1,7 +1,8 @@
 //! Validates v1 Pods, and the pod templates that other kinds hold.
 //!
-//! A file a topic; `spec.rs` calls them in upstream's order. Rules that upstream made stricter over time let pass what the old
-//! object of an update had already ([`Scope::tolerates`]); whether it had is found out only where a rule would refuse.
+//! There is one file per topic, and `spec.rs` calls them in upstream's order. Rules that upstream tightened over time
+//! allow violations already present in the old object ([`Scope::tolerates`]), which is inspected only when a rule would
+//! fail.
 
 mod annotations;
 mod claim_template;
@@ -42,11 +43,11 @@ pub(crate) use self::{
 };
 use crate::validation::{Errors, Field};
 
-/// What is wrong with a template of pods. `old` is the template before an update.
+/// Validates a pod template. `old` is the template before an update.
 pub(crate) fn validate_template(template: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     let (metadata, spec) = (template.at("metadata"), template.at("spec"));
     let (labels, annotations) = (metadata.at("labels"), metadata.at("annotations"));
-    // Upstream names them on the template itself.
+    // Upstream reports these directly under the template's path.
     let (label_place, annotation_place) = (template.at("labels"), template.at("annotations"));
     if let Some(map) = labels.value().as_object() {
         errors.extend(validate_labels(map, label_place.path()));
@@ -67,19 +68,19 @@ pub(crate) fn validate_template(template: &Field<'_>, old: Option<&Value>, error
     }
 }
 
-/// What is wrong with a new pod.
+/// Validates a new pod.
 pub(super) fn validate(_cx: &WriteContext<'_>, pod: &Field<'_>, errors: &mut Errors) {
     let scope = metadata_and_spec(pod, None, errors);
     spec::only_new_pods(pod, &scope, errors);
 }
 
-/// What is wrong with an update of a pod.
+/// Validates a pod update.
 pub(super) fn validate_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let scope = metadata_and_spec(new, Some(old.value()), errors);
     update::changes(new, old.value(), &scope, errors);
 }
 
-/// What is wrong with an update of a pod's status.
+/// Validates a pod status update.
 pub(super) fn validate_status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (metadata, value) = (new.at("metadata"), new.value());
     let scope = Scope::new(spec::of(value), Some(spec::of(old.value())), value.get("metadata"));
@@ -87,7 +88,7 @@ pub(super) fn validate_status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Fie
     status::status(new, old.value(), &scope, errors);
 }
 
-/// What is wrong with a pod whose subresource is written, but for the change itself.
+/// Validates a pod written through a subresource, without checking the change itself.
 pub(crate) fn validate_pod(new: &Field<'_>, old: &Value, errors: &mut Errors) {
     let metadata = new.at("metadata");
     let meta = Meta::of(new.value());
@@ -95,7 +96,7 @@ pub(crate) fn validate_pod(new: &Field<'_>, old: &Value, errors: &mut Errors) {
     metadata_and_spec(new, Some(old), errors);
 }
 
-/// What is wrong with a pod, new or not.
+/// Validates a new or updated pod's metadata and spec.
 fn metadata_and_spec<'a>(pod: &Field<'a>, old: Option<&'a Value>, errors: &mut Errors) -> Scope<'a> {
     let (metadata, value) = (pod.at("metadata"), pod.value());
     let mut scope = Scope::new(spec::of(value), old.map(spec::of), value.get("metadata"));

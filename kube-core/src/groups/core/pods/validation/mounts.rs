@@ -6,7 +6,7 @@ use super::{
 };
 use crate::validation::{Errors, Field, Seen};
 
-/// A container's mounts and devices share their names and their paths.
+/// Validates a container's mounts, whose names and paths must not collide with its devices.
 pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let list_field = container.at("volumeMounts");
     let devices = list(container.value(), "volumeDevices");
@@ -37,7 +37,7 @@ pub(super) fn mounts(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
     });
 }
 
-/// Upstream names these on the list, not on the item.
+/// Validates subpaths. Upstream reports errors on the list, not the item.
 fn sub_paths(list: &Field<'_>, mount: &Field<'_>, errors: &mut Errors) {
     let (plain, expanded) = (mount.at("subPath"), mount.at("subPathExpr"));
     if !plain.is_empty() {
@@ -84,7 +84,7 @@ fn read_only(list: &Field<'_>, mount: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Volumes as block devices.
+/// Validates volumes used as block devices.
 pub(super) fn devices(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let field = container.at("volumeDevices");
     if field.is_empty() {

@@ -10,17 +10,17 @@ use apimachinery::{
 use super::scope::Scope;
 use crate::validation::{Errors, Field};
 
-/// What the C library's resolver takes.
+/// The limits of the libc resolver.
 const MAX_SERVERS: usize = 3;
 const MAX_SEARCHES: usize = 32;
 const MAX_SEARCH_BYTES: usize = 2048;
 
-/// An address, in its strict form unless the gate StrictIPCIDRValidation is off.
+/// Validates an IP address, strictly unless the StrictIPCIDRValidation gate is off.
 pub(super) fn address(address: &Field<'_>, errors: &mut Errors) {
     address.address_or_old(&HashSet::new(), errors);
 }
 
-/// How names are resolved.
+/// Validates the DNS configuration.
 pub(super) fn dns(config: &Field<'_>, policy: &str, scope: &Scope<'_>, errors: &mut Errors) {
     let servers = config.at("nameservers");
     if policy == "None" {
@@ -75,7 +75,7 @@ fn searches(searches: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// Lines of the pod's hosts file.
+/// Validates the entries for the pod's hosts file.
 pub(super) fn host_aliases(aliases: &Field<'_>, errors: &mut Errors) {
     aliases.each(|alias| {
         address(&alias.at("ip"), errors);
@@ -83,7 +83,7 @@ pub(super) fn host_aliases(aliases: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// On the node's network, a container's port is the node's.
+/// Validates that host and container ports match when host networking is used.
 pub(super) fn host_network(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !scope.shares("hostNetwork") {
         return;
@@ -99,10 +99,10 @@ pub(super) fn host_network(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     });
 }
 
-/// The longest name that Linux gives a host.
+/// The maximum hostname length on Linux.
 const MAX_HOST_NAME: usize = 64;
 
-/// A host name that overrides all others.
+/// Validates the hostname override.
 pub(super) fn host_name(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let name = spec.at("hostnameOverride");
     if !name.is_set() {

@@ -2,7 +2,7 @@
 
 use crate::validation::{Errors, Field};
 
-/// A relative path that never climbs.
+/// Validates that a path is relative and has no `..` component.
 pub(super) fn descending(path: &Field<'_>, errors: &mut Errors) {
     if path.text().starts_with('/') {
         path.invalid("must be a relative path", errors);
@@ -10,19 +10,19 @@ pub(super) fn descending(path: &Field<'_>, errors: &mut Errors) {
     no_backsteps(path, errors);
 }
 
-/// A path that never climbs.
+/// Validates that a path has no `..` component.
 pub(super) fn no_backsteps(path: &Field<'_>, errors: &mut Errors) {
     if climbs(path.text()) {
         path.invalid("must not contain '..'", errors);
     }
 }
 
-/// Whether a path goes up somewhere.
+/// Returns whether a path has a `..` component.
 pub(super) fn climbs(path: &str) -> bool {
     path.split('/').any(|step| step == "..")
 }
 
-/// A relative path that never climbs, and whose first step no volume plugin uses for itself.
+/// Validates that a path is relative, has no `..` component, and does not start with a name reserved by volume plugins.
 pub(super) fn local(path: &Field<'_>, errors: &mut Errors) {
     descending(path, errors);
     if is_reserved(path.text()) {
@@ -34,7 +34,7 @@ fn is_reserved(path: &str) -> bool {
     path.starts_with("..") && !path.starts_with("../")
 }
 
-/// Whether [`local`] finds nothing.
+/// Returns whether the path passes [`local`].
 pub(super) fn is_local(path: &str) -> bool {
     !path.starts_with('/') && !climbs(path) && !is_reserved(path)
 }

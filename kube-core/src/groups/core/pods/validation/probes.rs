@@ -5,7 +5,7 @@ use apimachinery::{Value, meta::names};
 use super::scope::{Scope, containers};
 use crate::validation::{Errors, Field};
 
-/// A container's probes, in upstream's order.
+/// Validates a container's probes, in upstream's order.
 pub(super) fn all(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     liveness_or_startup(&container.at("livenessProbe"), scope, errors);
     readiness(&container.at("readinessProbe"), scope, errors);
@@ -45,7 +45,7 @@ fn common(probe: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
 }
 
-/// What runs beside a container's life.
+/// Validates a container's lifecycle hooks.
 pub(super) fn lifecycle(lifecycle: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !lifecycle.is_set() {
         return;
@@ -102,7 +102,7 @@ fn http_get(action: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// A port's number or name.
+/// Validates a port number or name.
 fn port(port: &Field<'_>, errors: &mut Errors) {
     match port.value() {
         Value::String(_) => port.check(names::port_name, errors),
@@ -126,7 +126,7 @@ fn sleep(action: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether a hook of a spec sleeps for no time.
+/// Returns whether any hook in a spec has a zero-second sleep.
 fn sleeps_not_at_all(spec: &Value) -> bool {
     let sleep = |container: &Value, hook: &str| {
         let sleep = container.at(&["lifecycle", hook, "sleep"]).filter(|sleep| !sleep.is_null())?;
@@ -135,7 +135,7 @@ fn sleeps_not_at_all(spec: &Value) -> bool {
     containers(spec).any(|container| ["preStop", "postStart"].iter().any(|hook| sleep(container, hook) == Some(0)))
 }
 
-/// The signals of Linux, in the order of their names.
+/// Linux signals, sorted by name.
 const LINUX_SIGNALS: &[&str] = &[
     "SIGABRT",
     "SIGALRM",

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::validation::{Errors, Field};
 
-/// Fields of the pod as files.
+/// Validates a downward API volume.
 pub(super) fn downward(source: &Field<'_>, errors: &mut Errors) {
     sources::mode(&source.at("defaultMode"), errors);
     for file in list(source.value(), "items") {
@@ -22,7 +22,7 @@ pub(super) fn downward(source: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Upstream names the faults of each file on the list's holder.
+/// Validates a downward API file. Upstream reports errors on the list's parent.
 fn downward_file(file: &Field<'_>, errors: &mut Errors) {
     file.at("path").is_given(errors);
     paths::local(&file.at("path"), errors);
@@ -41,7 +41,7 @@ fn downward_file(file: &Field<'_>, errors: &mut Errors) {
     sources::mode(&file.at("mode"), errors);
 }
 
-/// Several sources in one volume, whose files have different paths.
+/// Validates a projected volume, whose sources must use distinct paths.
 pub(super) fn projected(volume: &Field<'_>, errors: &mut Errors) {
     sources::mode(&volume.at("defaultMode"), errors);
     let mut taken = HashSet::new();
@@ -95,7 +95,7 @@ pub(super) fn projected(volume: &Field<'_>, errors: &mut Errors) {
 const CONFLICT: &str = "conflicting duplicate paths";
 const CERTIFICATE_PATHS: [&str; 3] = ["credentialBundlePath", "keyPath", "certificateChainPath"];
 
-/// Notes a path; `shown` is what the error shows if it is taken.
+/// Records a path. `shown` is the error value if it is already in use.
 fn take<'a>(volume: &Field<'_>, path: &'a str, shown: &str, taken: &mut HashSet<&'a str>, errors: &mut Errors) {
     if !path.is_empty() && !taken.insert(path) {
         volume.invalid_as(shown, CONFLICT, errors);
@@ -118,7 +118,7 @@ fn keys<'a>(
     }
 }
 
-/// Seconds that a token is good for.
+/// The bounds on a token's lifetime, in seconds.
 const MIN_TOKEN: i64 = 10 * 60;
 const MAX_TOKEN: i64 = 1 << 32;
 
@@ -130,7 +130,7 @@ fn token(volume: &Field<'_>, token: &Field<'_>, errors: &mut Errors) {
     if seconds.int_or_zero() > MAX_TOKEN {
         seconds.invalid("may not specify a duration larger than 2^32 seconds", errors);
     }
-    // Upstream names the path on the volume.
+    // Upstream reports the path error on the volume.
     let path = token.at("path");
     let place = volume.at("path");
     let path = place.with(path.value());
@@ -139,7 +139,7 @@ fn token(volume: &Field<'_>, token: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether a token goes to a path that older versions let pass.
+/// Returns whether a token has an invalid path that older versions accepted.
 pub(super) fn has_odd_token_path(spec: &Value) -> bool {
     let sources = list(spec, "volumes").iter().filter_map(|v| v.get("projected")).flat_map(|p| list(p, "sources"));
     let mut paths = sources.filter_map(|source| source.get("serviceAccountToken")).map(|token| text(token, "path"));
@@ -177,7 +177,7 @@ fn trust_bundle(bundle: &Field<'_>, errors: &mut Errors) {
     paths::local(&bundle.at("path"), errors);
 }
 
-/// Seconds that a certificate may be good for: others' signers, and Kubernetes' own.
+/// The bounds on a certificate's lifetime in seconds, for third-party and Kubernetes signers.
 const MIN_CERTIFICATE: i64 = 3600;
 const MAX_CERTIFICATE: i64 = 91 * 24 * 60 * 60;
 const MAX_KUBERNETES_CERTIFICATE: i64 = 24 * 60 * 60;

@@ -13,12 +13,12 @@ use crate::{
     },
 };
 
-/// A container's resources.
+/// Validates a container's resources.
 pub(super) fn of_container(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     requirements(resources, container_resource_name, scope, errors);
 }
 
-/// What a pod takes beside its containers. It is judged as if it were limits.
+/// Validates pod overhead, using the rules for limits.
 pub(super) fn overhead(overhead: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let limits = overhead.at("limits");
     Requirements { limits: limits.with(overhead.value()), requests: overhead.at("requests").with(&Value::Null) }.check(
@@ -29,13 +29,13 @@ pub(super) fn overhead(overhead: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     );
 }
 
-/// What pods of a class take beside their containers.
+/// Validates a runtime class's pod overhead.
 pub(crate) fn class_overhead(overhead: &Field<'_>, fixed: &Value, errors: &mut Errors) {
     let place = overhead.with(fixed);
     self::overhead(&place, &Scope::new(&Value::Null, None, None), errors);
 }
 
-/// The resources of all of a pod's containers together.
+/// Validates pod-level resources.
 pub(super) fn of_pod(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !resources.is_set() {
         return;
@@ -123,7 +123,7 @@ fn is_whole_pages(name: &str, quantity: &Quantity) -> bool {
     size.is_some_and(|size| size.sign() > 0 && size.milli_value() % 1000 == 0 && quantity.value() % size.value() == 0)
 }
 
-/// Whether a spec asks for parts of huge pages.
+/// Returns whether a spec requests a fractional number of huge pages.
 fn has_broken_pages(spec: &Value) -> bool {
     let broken = |list: Option<&Value>| {
         list.and_then(Value::as_object).into_iter().flatten().any(|(name, v)| {
@@ -170,7 +170,7 @@ fn unknown_claim(claim: &Field<'_>, name: &str, known: &[&str]) -> FieldError {
     error
 }
 
-/// All containers together ask for no more than the pod, and no container may use more than the pod.
+/// Validates that total container requests and each container's limits do not exceed the pod's.
 fn consistency(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let at_most = |sum: &Quantity, list: &Field<'_>, name: &str, what: &str, errors: &mut Errors| {
         let Some(own) = list.value().get(name).and_then(|v| Quantity::from_value(v).ok()) else { return };

@@ -17,7 +17,7 @@ use crate::validation::{Errors, Field, Seen, not_an_int64};
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 
-/// What draws a pod to nodes and to other pods, and away from them.
+/// Validates node affinity, pod affinity and pod anti-affinity.
 pub(super) fn affinity(affinity: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let node = affinity.at("nodeAffinity");
     let required = node.at(REQUIRED);
@@ -27,7 +27,7 @@ pub(super) fn affinity(affinity: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     }
     node.at(PREFERRED).each(|term| {
         weight(&term.at("weight"), errors);
-        // Values have always been free here.
+        // Values have never been restricted here.
         node_selector_term(&term.at("preference"), &|| true, errors);
     });
     for side in ["podAffinity", "podAntiAffinity"] {
@@ -46,7 +46,7 @@ fn weight(weight: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Terms of which a node must match one. `any_values` says whether odd values are let pass.
+/// Validates a node selector, whose terms are alternatives. `any_values` returns whether invalid values are tolerated.
 pub(crate) fn node_selector(selector: &Field<'_>, any_values: &dyn Fn() -> bool, errors: &mut Errors) {
     let terms = selector.at("nodeSelectorTerms");
     if terms.is_empty() {
@@ -125,7 +125,7 @@ fn pod_term(term: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     key.check(names::qualified_name, errors);
 }
 
-/// A label selector. `any_values` says whether odd values are let pass.
+/// Validates a label selector. `any_values` returns whether invalid values are tolerated.
 fn selector(selector: &Field<'_>, any_values: &dyn Fn() -> bool, errors: &mut Errors) {
     let found = validate_label_selector(selector.value(), LabelSelectorRules::default(), selector.path());
     if found.is_empty() {
@@ -147,7 +147,7 @@ fn has_odd_pod_values(spec: &Value) -> bool {
     })
 }
 
-/// Keys of the pod's own labels, in the term or constraint that they narrow.
+/// Validates the pod label keys that narrow a term or constraint.
 fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
     let selector = holder.value().get("labelSelector").filter(|s| !s.is_null());
     for member in ["matchLabelKeys", "mismatchLabelKeys"] {
@@ -162,7 +162,7 @@ fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
         return;
     }
     if let Some(selector) = selector {
-        // The keys have been written out as expressions by now: a second use of one is the client's own.
+        // The keys have already been expanded into expressions, so a second use must come from the client.
         let places: HashMap<&str, usize> = keys.iter().filter_map(Value::as_str).zip(0..).collect();
         let own = selector.get("matchLabels").and_then(Value::as_object);
         let mut used: Seen<&str> = own.into_iter().flatten().map(|(key, _)| key.as_str()).collect();
@@ -185,7 +185,7 @@ fn label_keys(holder: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// What a pod stands. `compares`: the operators that compare numbers are there.
+/// Validates tolerations. `compares` enables the numeric comparison operators.
 pub(crate) fn tolerations(tolerations: &Field<'_>, compares: bool, errors: &mut Errors) {
     tolerations.each(|toleration| {
         let (key, operator) = (toleration.at("key"), toleration.at("operator"));
@@ -219,7 +219,7 @@ pub(crate) fn tolerations(tolerations: &Field<'_>, compares: bool, errors: &mut 
     });
 }
 
-/// A number to compare a taint's with: 64 bits, as people write it.
+/// Validates that a value for comparison with a taint is a canonical 64-bit decimal integer.
 fn compared_number(value: &Field<'_>, errors: &mut Errors) {
     let text = value.text();
     let digits = text.strip_prefix('-').unwrap_or(text);
@@ -235,13 +235,13 @@ fn compared_number(value: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Whether tolerations may compare numbers: the feature is on, or some did before.
+/// Returns whether tolerations may compare numbers: the gate is on, or the old spec already did.
 pub(super) fn may_compare(scope: &Scope<'_>, errors: &Errors) -> bool {
     let compares = |old: &Value| list(old, "tolerations").iter().any(|t| matches!(text(t, "operator"), "Lt" | "Gt"));
     errors.has("TaintTolerationComparisonOperators") || scope.tolerates(compares)
 }
 
-/// What must be gone before a pod is scheduled.
+/// Validates scheduling gates.
 pub(super) fn gates(gates: &Field<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
     gates.each_item(|gate, value| {
@@ -255,7 +255,7 @@ pub(super) fn gates(gates: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// How pods of one kind spread.
+/// Validates topology spread constraints.
 pub(super) fn spread(constraints: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if constraints.is_empty() {
         return;
@@ -269,7 +269,7 @@ pub(super) fn spread(constraints: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
             key.required("can not be empty", errors);
         }
         action.one_of(&["DoNotSchedule", "ScheduleAnyway"], errors);
-        // Each pair once; upstream names all but the last.
+        // Pairs must be unique. Upstream reports every duplicate but the last.
         if last.get(&pair(value)).is_some_and(|last| *last > position) {
             let place = constraint.at("{topologyKey, whenUnsatisfiable}");
             errors.push(FieldError::duplicate(place, format!("{{{}, {}}}", key.text(), action.text())));
@@ -291,7 +291,7 @@ pub(super) fn spread(constraints: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
     });
 }
 
-/// What tells constraints apart.
+/// Returns the pair that identifies a constraint.
 fn pair(constraint: &Value) -> (&str, &str) {
     (text(constraint, "topologyKey"), text(constraint, "whenUnsatisfiable"))
 }
@@ -319,7 +319,7 @@ fn spread_keys(constraint: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
 }
 
-/// The rule of versions before 1.34, which knew nothing of keys written out.
+/// Applies the rule from before 1.34, when keys were not expanded into expressions.
 fn old_spread_keys(constraint: &Field<'_>, errors: &mut Errors) {
     let keys = constraint.at("matchLabelKeys");
     if keys.is_empty() {

@@ -15,7 +15,7 @@ use crate::{
     validation::{Errors, Field, Seen},
 };
 
-/// A container's security context.
+/// Validates a container's security context.
 pub(super) fn container(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !context.is_set() {
         return;
@@ -53,7 +53,7 @@ fn escalation(context: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// A pod's security context.
+/// Validates a pod's security context.
 pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !context.is_set() {
         return;
@@ -100,7 +100,7 @@ fn seccomp(profile: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The longest path that Linux takes.
+/// The maximum path length on Linux.
 const MAX_PROFILE: usize = 4095;
 
 fn app_armor(profile: &Field<'_>, errors: &mut Errors) {
@@ -130,7 +130,7 @@ fn app_armor(profile: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// The longest name of a kernel parameter.
+/// The maximum length of a sysctl name.
 const MAX_SYSCTL: usize = 253;
 
 fn sysctls(parameters: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
@@ -157,7 +157,8 @@ fn sysctls(parameters: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// Segments of letters, digits, dashes and underscores between letters or digits, joined by dots or slashes.
+/// Returns whether the name consists of dot- or slash-separated alphanumeric segments, with optional inner dashes and
+/// underscores.
 fn is_sysctl(name: &str) -> bool {
     let ends = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
     let segment = |s: &str| {
@@ -169,7 +170,7 @@ fn is_sysctl(name: &str) -> bool {
     name.len() <= MAX_SYSCTL && name.split(['.', '/']).all(segment)
 }
 
-/// The node's namespace that a spec shares and in which a kernel parameter is.
+/// Returns the namespace that a sysctl belongs to, if the spec shares it with the host.
 fn shared_by(parameter: &str, spec: &Value) -> Option<&'static str> {
     let dotted = dotted(parameter);
     let ipc = dotted.starts_with("kernel.shm")
@@ -185,7 +186,7 @@ fn shared_by(parameter: &str, spec: &Value) -> Option<&'static str> {
     }
 }
 
-/// A parameter written with slashes has its dots and slashes exchanged.
+/// Normalizes a slash-separated sysctl name by swapping its dots and slashes.
 fn dotted(parameter: &str) -> std::borrow::Cow<'_, str> {
     match parameter.find(['.', '/']) {
         Some(first) if parameter.as_bytes()[first] == b'/' => {
@@ -205,7 +206,7 @@ fn has_shared_sysctls(spec: &Value) -> bool {
     parameters.iter().any(|parameter| shared_by(name(parameter), spec).is_some())
 }
 
-/// Containers with a user namespace of their own share none of the node's other namespaces, and have no devices.
+/// Validates that containers in their own user namespace use no other host namespaces and no devices.
 pub(super) fn host_users(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     const DETAIL: &str = "when `hostUsers` is false";
     if scope.host_users() {

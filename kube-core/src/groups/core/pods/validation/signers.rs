@@ -4,11 +4,11 @@ use apimachinery::meta::{domains, field_error::FieldError, go_text::quote, names
 
 use crate::validation::{Errors, Field};
 
-/// The longest that the parts of a name may be.
+/// The maximum lengths of a signer name's parts.
 const MAX_DOMAIN: usize = 253;
 const MAX_PATH: usize = 253 + 1 + 63;
 
-/// A signer's name.
+/// Validates a signer name.
 pub(crate) fn signer_name(field: &Field<'_>, errors: &mut Errors) {
     let text = field.text();
     if text.is_empty() {
@@ -33,7 +33,7 @@ pub(crate) fn signer_name(field: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Only the first label with faults is named.
+/// Reports only the first invalid label.
 fn labels(field: &Field<'_>, part: &str, rule: fn(&str) -> Vec<String>, errors: &mut Errors) {
     let faults = part.split('.').map(|label| (label, rule(label))).find(|(_, faults)| !faults.is_empty());
     if let Some((label, faults)) = faults {
@@ -43,20 +43,20 @@ fn labels(field: &Field<'_>, part: &str, rule: fn(&str) -> Vec<String>, errors: 
     }
 }
 
-/// Whether the signer is one of Kubernetes' own.
+/// Returns whether the signer is in the Kubernetes domain.
 pub(crate) fn is_kubernetes(signer: &str) -> bool {
     let domain = signer.split_once('/').map_or(signer, |(domain, _)| domain);
     domain == "kubernetes.io" || domain.ends_with(".kubernetes.io")
 }
 
-/// What is wrong with the name of a bundle of trusted certificates, which begins with its signer's name if it has one.
+/// Validates a trust bundle's name, which is prefixed with its signer's name, if any.
 pub(crate) fn bundle_name(name: &str) -> Vec<String> {
-    // All colons of what stands before the last one are slashes of the signer's name.
+    // Colons before the last one stand for slashes in the signer name.
     let own = name.rsplit_once(':').map_or(name, |(_, own)| own);
     names::dns1123_subdomain(own)
 }
 
-/// What the pod's author says to the signer: keys with a domain, and not too much.
+/// Validates the user annotations passed to the signer: domain-prefixed keys and a bounded total size.
 pub(crate) fn user_annotations(annotations: &Field<'_>, errors: &mut Errors) {
     const MAX: usize = 256 << 10;
     let mut size = 0;

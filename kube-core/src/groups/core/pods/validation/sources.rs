@@ -5,14 +5,14 @@ use apimachinery::meta::{field_error::FieldError, names, names::range_message};
 use super::{containers, paths};
 use crate::validation::{Errors, Field};
 
-/// The permissions of a file.
+/// Validates a file mode.
 pub(super) fn mode(mode: &Field<'_>, errors: &mut Errors) {
     if mode.int().is_some_and(|mode| !(0..=0o777).contains(&mode)) {
         mode.invalid("must be a number between 0 and 0777 (octal), both inclusive", errors);
     }
 }
 
-/// A key of an object as a file.
+/// Validates a key-to-path mapping.
 pub(super) fn key_to_path(item: &Field<'_>, errors: &mut Errors) {
     item.at("key").is_given(errors);
     item.at("path").is_given(errors);
@@ -26,7 +26,7 @@ fn given(source: &Field<'_>, members: &[&str], errors: &mut Errors) {
     }
 }
 
-/// A secret that is named is named.
+/// Validates that a secret reference, if present, has a name.
 fn secret_ref(source: &Field<'_>, errors: &mut Errors) {
     let reference = source.at("secretRef");
     if reference.is_set() {
@@ -49,7 +49,7 @@ pub(super) fn git_repo(source: &Field<'_>, errors: &mut Errors) {
     paths::descending(&source.at("directory"), errors);
 }
 
-/// A partition of a disk.
+/// Validates a disk partition number.
 fn partition(source: &Field<'_>, errors: &mut Errors) {
     let partition = source.at("partition");
     if !(0..=255).contains(&partition.int_or_zero()) {
@@ -91,7 +91,7 @@ pub(crate) fn iscsi(source: &Field<'_>, errors: &mut Errors) {
     iscsi_named(source, None, "must be valid format starting with iqn, eui, or naa", errors);
 }
 
-/// The same of a persistent volume, given its name: upstream has other words there, and another order.
+/// Validates the named persistent volume's iSCSI source, for which upstream uses different wording and ordering.
 pub(crate) fn iscsi_of_volume(source: &Field<'_>, volume: &str, errors: &mut Errors) {
     iscsi_named(source, Some(volume), "must be valid format", errors);
 }
@@ -119,13 +119,13 @@ fn iscsi_named(source: &Field<'_>, volume: Option<&str>, other: &str, errors: &m
     }
     let own = source.at("initiatorName");
     if own.is_set() {
-        // Upstream spells it without the capital.
+        // Upstream spells this in lowercase.
         let place = source.at("initiatorname");
         initiator_name(&place.with(own.value()), other, errors);
     }
 }
 
-/// A name of a target or an initiator: `iqn.…`, `eui.…` or `naa.…`.
+/// Validates a target or initiator name: `iqn.…`, `eui.…` or `naa.…`.
 pub(crate) fn initiator_name(name: &Field<'_>, other: &str, errors: &mut Errors) {
     let text = name.text();
     let fine = match text.get(..3) {
@@ -139,13 +139,13 @@ pub(crate) fn initiator_name(name: &Field<'_>, other: &str, errors: &mut Errors)
     }
 }
 
-/// Three letters, any byte, and so many letters or digits.
+/// Returns whether the three-letter prefix and any separator are followed by exactly this many alphanumerics.
 fn is_hex(text: &str, digits: usize) -> bool {
     let mut rest = text.chars().skip(4);
     text.chars().count() == digits + 4 && rest.all(|c| c.is_ascii_alphanumeric())
 }
 
-/// `iqn.YYYY-MM.domain:anything`.
+/// Returns whether the name matches `iqn.YYYY-MM.domain:anything`.
 fn is_qualified(text: &str) -> bool {
     let digits = |part: &str, n: usize| part.len() == n && part.bytes().all(|c| c.is_ascii_digit());
     let Some((year, rest)) = text.strip_prefix("iqn.").and_then(|rest| rest.split_once('-')) else { return false };
@@ -214,7 +214,7 @@ pub(crate) fn quobyte(source: &Field<'_>, errors: &mut Errors) {
     source.at("volume").is_given(errors);
 }
 
-/// A host, in brackets if it has colons, and a port.
+/// Returns whether this is a host (bracketed if it contains colons) and a port.
 fn is_host_port(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let host = match host.strip_prefix('[') {
@@ -301,7 +301,7 @@ pub(crate) fn scale_io(source: &Field<'_>, errors: &mut Errors) {
     given(source, &["gateway", "system", "volumeName"], errors);
 }
 
-/// A driver's name.
+/// Validates a CSI driver name.
 pub(crate) fn csi_driver(driver: &Field<'_>, errors: &mut Errors) {
     const MAX: usize = 63;
     if !driver.is_given(errors) {
@@ -318,7 +318,7 @@ pub(super) fn csi(source: &Field<'_>, errors: &mut Errors) {
     let reference = source.at("nodePublishSecretRef");
     let name = reference.at("name");
     if reference.is_set() && name.is_given(errors) {
-        // Upstream names the source's own name here.
+        // Upstream reports this on the source's own name field.
         source.at("name").with(name.value()).check(names::dns1123_subdomain, errors);
     }
 }

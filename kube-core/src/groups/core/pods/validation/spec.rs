@@ -12,10 +12,10 @@ use super::{
 };
 use crate::validation::{Errors, Field, Seen};
 
-/// The longest that a pod may run, in seconds.
+/// The maximum active deadline, in seconds.
 const MAX_DEADLINE: i64 = i32::MAX as i64;
 
-/// What is wrong with the spec of a pod or of a template.
+/// Validates the spec of a pod or template.
 pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors) {
     if !spec.at("terminationGracePeriodSeconds").is_set() {
         spec.at("terminationGracePeriodSeconds").required("", errors);
@@ -113,7 +113,7 @@ fn claims(claims: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// What is asked of pods, and not of templates.
+/// Runs the checks that apply to pods but not templates.
 pub(super) fn only_pods(spec: &Field<'_>, errors: &mut Errors) {
     if spec.at("serviceAccountName").is_empty() {
         spec.at("volumes").each(|volume| {
@@ -128,7 +128,7 @@ pub(super) fn only_pods(spec: &Field<'_>, errors: &mut Errors) {
     containers::images(&spec.at("initContainers"), errors);
 }
 
-/// What is asked of new pods alone.
+/// Runs the checks that apply only to new pods.
 pub(super) fn only_new_pods(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let spec = pod.at("spec");
     if !spec.at("ephemeralContainers").is_empty() {
@@ -141,7 +141,7 @@ pub(super) fn only_new_pods(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     annotations::match_fields(pod, scope, errors);
 }
 
-/// The spec of an object that may lack one.
+/// Returns an object's spec, or null if absent.
 pub(super) fn of(object: &Value) -> &Value {
     object.get("spec").unwrap_or(&Value::Null)
 }

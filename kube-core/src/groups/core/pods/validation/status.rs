@@ -16,14 +16,14 @@ use super::{
 };
 use crate::validation::{Errors, Field, Seen};
 
-/// The lists of containers in a status, and where their containers are.
+/// The container status lists and their corresponding spec lists.
 const STATUSES: [(&str, &str); 3] = [
     ("containerStatuses", "containers"),
     ("initContainerStatuses", "initContainers"),
     ("ephemeralContainerStatuses", "ephemeralContainers"),
 ];
 
-/// What is wrong with a new status.
+/// Validates an updated status.
 pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &mut Errors) {
     let status = new.at("status");
     let none = Value::Null;
@@ -85,7 +85,7 @@ fn ended(status: &Value) -> Option<&Value> {
     status.at(&["state", "terminated"]).filter(|v| !v.is_null())
 }
 
-/// A container that has ended for good stays so.
+/// Validates that permanently terminated containers stay terminated.
 fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, errors: &mut Errors) {
     if !old.iter().any(|status| ended(status).is_some()) {
         return;
@@ -106,7 +106,7 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, e
             continue;
         }
         let code = terminated.get("exitCode").and_then(Value::as_i64).unwrap_or_default();
-        // Without rules of its own a container restarts as its pod says.
+        // Without container restart rules, the pod's restart policy applies.
         let container = if has_rules { by_name.get(name(before)).copied() } else { Some(&Value::Null) };
         if containers == "ephemeralContainers" || !container.is_some_and(|c| restarts(c, spec, code, restarts_all)) {
             let status = new.index(i);
@@ -115,12 +115,12 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, e
     }
 }
 
-/// The first container of each name.
+/// Indexes containers by name. The first duplicate wins.
 fn by_name(containers: &[Value]) -> HashMap<&str, &Value> {
     containers.iter().rev().map(|container| (name(container), container)).collect()
 }
 
-/// Whether some container's end may start all of them again.
+/// Returns whether any container's exit can restart all containers.
 fn all_restart(spec: &Value) -> bool {
     let restarts = |container: &Value| {
         list(container, "restartPolicyRules").iter().any(|rule| text(rule, "action") == "RestartAllContainers")
@@ -128,8 +128,8 @@ fn all_restart(spec: &Value) -> bool {
     ["containers", "initContainers"].iter().any(|member| list(spec, member).iter().any(restarts))
 }
 
-/// Whether a container starts again after it ended with a code: by its rules, its own policy, or the pod's. `all`: rules may
-/// start all containers again.
+/// Returns whether a container restarts after this exit code, based on its rules, its policy or the pod's. `all`
+/// enables rules that restart all containers.
 fn restarts(container: &Value, spec: &Value, code: i64, all: bool) -> bool {
     let applies = |rule: &&Value| {
         let Some(codes) = rule.get("exitCodes") else { return false };
@@ -208,13 +208,13 @@ fn extended_claim(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     status.at("resourceClaimName").check_given(names::dns1123_subdomain, errors);
 }
 
-/// At most one address of each family; those that were there before may be odd.
+/// Validates that there is at most one address per family. Existing malformed addresses are tolerated.
 fn addresses(new: &Field<'_>, old: &[Value], kind: &str, errors: &mut Errors) {
     let known: Seen<&str> = old.iter().map(|address| text(address, "ip")).collect();
     new.each(|address| {
         let ip = address.at("ip");
         if !known.contains(ip.text()) {
-            // Upstream names the item, not its member.
+            // Upstream reports the error on the item, not its member.
             network::address(&address.with(&ip.text().into()), errors);
         }
     });
@@ -240,7 +240,7 @@ fn host_addresses(status: &Field<'_>, old_status: &Value, errors: &mut Errors) {
     addresses(&all, list(old_status, "hostIPs"), "HostIP", errors);
 }
 
-/// As whom a container runs.
+/// Validates the user that each container runs as.
 fn users(statuses: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     statuses.each(|status| {
         let user = status.at("user");
@@ -260,10 +260,10 @@ fn users(statuses: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     });
 }
 
-/// The longest message about the health of a device.
+/// The maximum length of a device health message.
 const MAX_MESSAGE: usize = 1024;
 
-/// What became of the devices that a container was given.
+/// Validates the status of each container's allocated devices.
 fn allocated(statuses: &Field<'_>, containers: &str, scope: &Scope<'_>, errors: &mut Errors) {
     let by_name = LazyCell::new(|| by_name(list(scope.spec, containers)));
     statuses.each_item(|status, value| {
@@ -286,7 +286,7 @@ fn allocated(statuses: &Field<'_>, containers: &str, scope: &Scope<'_>, errors: 
     });
 }
 
-/// The claims of a container, each with the request of it that is meant.
+/// Returns a container's claims, each with the request it refers to.
 fn claimed(container: &Value) -> HashSet<(&str, Option<&str>)> {
     let claims = container.get("resources").map_or(&[][..], |asked| list(asked, "claims"));
     claims.iter().map(|claim| (name(claim), Some(text(claim, "request")).filter(|r| !r.is_empty()))).collect()
@@ -328,10 +328,10 @@ fn devices(devices: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// The longest reference to an image.
+/// The maximum length of an image reference.
 const MAX_REFERENCE: usize = 256;
 
-/// Which images are mounted.
+/// Validates the status of mounted image volumes.
 fn images(statuses: &Field<'_>, errors: &mut Errors) {
     statuses.each(|status| {
         status.at("volumeMounts").each(|mount| {

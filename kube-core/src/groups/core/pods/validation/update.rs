@@ -10,13 +10,13 @@ use super::{
 };
 use crate::validation::{Errors, Field};
 
-/// What upstream says of all other changes.
+/// Upstream's error message for changes to immutable fields.
 const UPDATABLE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
                          `spec.tolerations` (only additions to existing tolerations),\
                          `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
-/// What is wrong with the changes of an update, once the new pod has been judged as such.
+/// Validates an update's changes, after the new pod has been validated on its own.
 pub(super) fn changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &mut Errors) {
     let metadata = new.at("metadata");
     annotation_changes(&metadata.at("annotations"), old, scope, errors);
@@ -42,14 +42,14 @@ pub(super) fn changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &
     }
 }
 
-/// Annotations that have a meaning are judged anew, and some may not change.
+/// Revalidates well-known annotations and rejects changes to immutable ones.
 pub(super) fn annotation_changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &mut Errors) {
     let old = old.at(&["metadata", "annotations"]);
     annotations::unchanged(new, old.unwrap_or(&Value::Null), errors);
     annotations::known(new, old, scope, errors);
 }
 
-/// The time that a pod may run can be set and made shorter; whether that is what happens.
+/// Validates that the active deadline is only set or shortened. Returns false if it is out of range or extended.
 fn deadline(new: &Field<'_>, old: Option<&Value>, errors: &mut Errors) -> bool {
     let Some(old) = old.and_then(Value::as_i64) else {
         return in_bounds(new, errors);
@@ -74,7 +74,7 @@ fn in_bounds(deadline: &Field<'_>, errors: &mut Errors) -> bool {
     errors.len() == before
 }
 
-/// A toleration but for its seconds.
+/// Returns a toleration's fields, excluding its seconds.
 fn identity(toleration: &Value) -> [&str; 4] {
     ["key", "operator", "value", "effect"].map(|member| text(toleration, member))
 }
@@ -92,7 +92,7 @@ fn only_fewer_gates(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
         return;
     }
     let known: HashSet<&str> = old.iter().map(name).collect();
-    // Of gates with one name the last one is told of.
+    // Among gates with the same name, the last is reported.
     let last: HashMap<&str, usize> = new.items().iter().enumerate().map(|(i, gate)| (name(gate), i)).collect();
     for i in 0..new.len() {
         let gate = new.index(i);
@@ -104,7 +104,7 @@ fn only_fewer_gates(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
     }
 }
 
-/// Puts back what may change, and compares the rest.
+/// Reverts the mutable fields and compares the rest.
 fn spec_changes(spec: &Field<'_>, old: &Value, errors: &mut Errors) {
     let mut rest = spec.value().clone();
     for member in ["containers", "initContainers"] {
@@ -144,7 +144,7 @@ fn put_back(holder: &mut Value, member: &str, old: Option<&Value>) {
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-/// A pod that waits for its gates may become choosier about nodes.
+/// Validates that a gated pod only narrows its node selection.
 fn gated(spec: &Field<'_>, old: &Value, rest: &mut Value, errors: &mut Errors) {
     let selector = spec.at("nodeSelector");
     let before = old.get("nodeSelector").and_then(Value::as_object);
@@ -175,7 +175,8 @@ fn gated(spec: &Field<'_>, old: &Value, rest: &mut Value, errors: &mut Errors) {
     }
 }
 
-/// Terms are alternatives, so their number stays; requirements of one are all to be met, so there may be more.
+/// Validates changes to terms. Terms are ORed, so their count is fixed. A term's requirements are ANDed, so more may be
+/// added.
 fn terms(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
     if old.is_empty() {
         return;
@@ -194,7 +195,7 @@ fn terms(new: &Field<'_>, old: &[Value], errors: &mut Errors) {
 
 fn is_narrower(new: &Value, old: &Value) -> bool {
     const PARTS: [&str; 2] = ["matchExpressions", "matchFields"];
-    // A term without requirements matches nothing, and with one it would.
+    // An empty term matches nothing, so adding a requirement would widen it.
     if PARTS.iter().all(|part| list(old, part).is_empty()) {
         return PARTS.iter().all(|part| list(new, part).is_empty());
     }
@@ -204,7 +205,7 @@ fn is_narrower(new: &Value, old: &Value) -> bool {
     })
 }
 
-/// What is wrong with a change of the containers that came later, through their subresource: none goes, none changes.
+/// Validates that a subresource update neither removes nor changes ephemeral containers.
 pub(crate) fn ephemeral_containers(pod: &Field<'_>, old: &Value, errors: &mut Errors) {
     let spec = pod.at("spec");
     let new = spec.at("ephemeralContainers");

@@ -5,13 +5,13 @@ use apimachinery::{Value, meta::names};
 use super::scope::{Scope, each_container};
 use crate::validation::{Errors, Field};
 
-/// The most that a credential spec may hold, in KiB.
+/// The maximum size of a credential spec, in KiB.
 const MAX_CREDENTIAL_KIB: usize = 64;
-/// The lengths of the two parts of a user's name.
+/// The length limits for the two parts of a username.
 const MAX_DOMAIN: usize = 256;
 const MAX_USER: usize = 104;
 
-/// Options of a container on Windows.
+/// Validates a container's Windows options.
 pub(super) fn options(options: &Field<'_>, errors: &mut Errors) {
     if !options.is_set() {
         return;
@@ -87,7 +87,7 @@ fn is_dns(domain: &str) -> bool {
     domain.split('.').all(label)
 }
 
-/// Containers that run as the node's own processes: all of a pod's do, or none.
+/// Validates that either all or none of a pod's containers are host process containers.
 pub(super) fn host_process(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let flag =
         |holder: &Value| holder.at(&["securityContext", "windowsOptions", "hostProcess"]).and_then(Value::as_bool);
@@ -124,7 +124,7 @@ pub(super) fn host_process(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     }
 }
 
-/// The system that a pod is for, and what it rules out.
+/// Validates the pod's operating system and rejects fields that it does not support.
 pub(super) fn os(spec: &Field<'_>, errors: &mut Errors) {
     let os = spec.at("os");
     if !os.is_set() || !os.at("name").is_given(errors) {
@@ -146,7 +146,7 @@ fn only_linux(spec: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-/// What Windows knows nothing of, in a pod: the member of the spec, and the member of its security context.
+/// Pod fields unsupported on Windows: the spec member and the security context member.
 const NOT_OF_WINDOWS: &[(&str, &str)] = &[
     ("securityContext", "appArmorProfile"),
     ("securityContext", "seLinuxOptions"),
@@ -165,7 +165,7 @@ const NOT_OF_WINDOWS: &[(&str, &str)] = &[
     ("securityContext", "seLinuxChangePolicy"),
 ];
 
-/// The same of a container's security context.
+/// Container security context fields unsupported on Windows.
 const NOT_OF_WINDOWS_CONTAINERS: &[&str] = &[
     "appArmorProfile",
     "seLinuxOptions",
@@ -186,7 +186,7 @@ fn only_windows(spec: &Field<'_>, errors: &mut Errors) {
             let outer = spec.at(member);
             let inner = outer.at(of_context);
             let field = if of_context.is_empty() { &outer } else { &inner };
-            // Go holds these by value: what is false or empty is not there.
+            // Go holds these by value, so false or empty counts as unset.
             let unset = match (*member, *of_context) {
                 ("hostPID" | "hostIPC", _) => !field.is_true(),
                 (_, "sysctls") => field.is_empty(),
