@@ -24,7 +24,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A connector for direct and proxied connections.
 #[derive(Clone)]
-pub struct Connector {
+pub(crate) struct Connector {
     tcp: HttpConnector,
     dial: Option<Dial>,
     patience: Duration,
@@ -42,7 +42,7 @@ impl Connector {
 }
 
 /// A direct or proxied connection.
-pub enum Connecting {
+pub(crate) enum Connecting {
     /// A direct connection.
     Direct(TokioIo<TcpStream>),
     /// A connection through a proxy.

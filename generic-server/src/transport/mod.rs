@@ -3,7 +3,7 @@
 //!
 //! `listener` accepts connections, `tls` configures their encryption, and `connection` serves HTTP/1.1 or HTTP/2 and
 //! calls the service. `refuse` and `head` reject malformed requests, while `target` lets unusual ones through. `turn`
-//! runs HTTP/2 requests and `gather` batches their writes. `usage` decides when to close a connection, and `lifecycle`
+//! runs HTTP/2 requests and `gather` batches their writes. `activity` decides when to close a connection, and `lifecycle`
 //! coordinates shutdown.
 
 mod connection;
