@@ -94,6 +94,20 @@ fn without_flags_but_a_port_it_makes_its_folder_and_says_how_to_use_it_and_ends_
 }
 
 #[test]
+fn files_that_do_not_parse_are_reported_before_the_port_is_bound() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let taken = TcpListener::bind("127.0.0.1:0").expect("binds");
+    let port = format!("--secure-port={}", taken.local_addr().expect("an address").port());
+    std::fs::write(folder.path().join("broken.yaml"), "a: [").expect("writes");
+    for flag in ["--audit-policy-file", "--encryption-provider-config", "--authentication-config"] {
+        let output = run(folder.path(), &["--bind-address=127.0.0.1", &port, &format!("{flag}=broken.yaml")]);
+        assert_eq!(output.status.code(), Some(1));
+        let error = text(&output.stderr);
+        assert!(error.contains(flag) && error.contains("broken.yaml"), "{error}");
+    }
+}
+
+#[test]
 fn a_port_in_use_and_a_folder_that_cannot_be_used_are_one_line() {
     let folder = tempfile::tempdir().expect("a folder");
     let taken = TcpListener::bind("127.0.0.1:0").expect("binds");

@@ -142,7 +142,7 @@ mod tests {
     fn maps_have_a_bit_for_each_usable_address() {
         let all = |range: &str| {
             let mut bits = free(Cidr::parse_sloppy(range).expect("a CIDR"));
-            let mut all: Vec<u128> = std::iter::from_fn(|| bits.take_next(0)).collect();
+            let mut all: Vec<u128> = (0..).map_while(|start| bits.take_next(start)).collect();
             let first = all[0];
             all.sort_unstable();
             (all.len(), first - all[0], all[0])

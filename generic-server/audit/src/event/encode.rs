@@ -1,6 +1,6 @@
 //! Encodes events as JSON, in upstream's field order.
 
-use std::{io::Write as _, net::IpAddr};
+use std::{borrow::Cow, collections::BTreeMap, io::Write as _, net::IpAddr};
 
 use apimachinery::{
     Str,
@@ -266,7 +266,7 @@ impl Members {
         }
     }
 
-    fn annotations(&mut self, annotations: &[(std::borrow::Cow<'static, str>, Str)], more: Option<(&str, &str)>) {
+    fn annotations(&mut self, annotations: &BTreeMap<Cow<'static, str>, Str>, more: Option<(&str, &str)>) {
         let own = annotations.iter().map(|(key, value)| (key.as_ref(), value.as_str()));
         let mut all: Vec<(&str, &str)> = own.chain(more).collect();
         if all.is_empty() {

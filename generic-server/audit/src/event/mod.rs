@@ -5,7 +5,7 @@ mod legacy;
 #[cfg(test)]
 mod tests;
 
-use std::{borrow::Cow, net::IpAddr, sync::Arc};
+use std::{borrow::Cow, collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use apimachinery::{
     Str,
@@ -135,15 +135,15 @@ pub struct Event {
     pub(crate) response: Option<Document>,
     pub(crate) received: Option<Timestamp>,
     pub(crate) staged: Option<Timestamp>,
-    pub(crate) annotations: Vec<(Cow<'static, str>, Str)>,
+    pub(crate) annotations: BTreeMap<Cow<'static, str>, Str>,
 }
 
 impl Event {
     /// Adds an annotation. The first value for a key wins.
     pub(crate) fn annotate(&mut self, key: Cow<'static, str>, value: Str) {
-        match self.annotations.iter().find(|(own, _)| *own == key) {
-            None => self.annotations.push((key, value)),
-            Some((_, own)) if *own == value => {}
+        match self.annotations.get(&key) {
+            None => drop(self.annotations.insert(key, value)),
+            Some(own) if *own == value => {}
             Some(_) => tracing::warn!(%key, audit_id = %self.id, "an audit annotation has another value already"),
         }
     }

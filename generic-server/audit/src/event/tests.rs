@@ -20,7 +20,7 @@ fn event() -> Event {
         code: 201,
         received: Some(Timestamp::new(1_795_000_000, 1_000)),
         staged: Some(Timestamp::new(1_795_000_001, 0)),
-        annotations: vec![("b".into(), "2".into()), ("a".into(), "1".into())],
+        annotations: [("b".into(), "2".into()), ("a".into(), "1".into())].into(),
         ..Event::default()
     }
 }

@@ -417,6 +417,13 @@ mod tests {
     }
 
     #[test]
+    fn a_node_may_have_very_many_drivers() {
+        let drivers: Vec<String> = (0..30_000).map(|i| format!(r#"{{"name":"d{i}.test","nodeID":"a"}}"#)).collect();
+        let node = format!(r#"{{"spec":{{"drivers":[{}]}}}}"#, drivers.join(","));
+        check(node_update, &node, &node, &[]);
+    }
+
+    #[test]
     fn a_driver_on_a_node_stays_but_for_how_much_it_takes() {
         let with = |id: &str, count: i64| {
             let driver = format!(r#"{{"name":"d.test","nodeID":"{id}","allocatable":{{"count":{count}}}}}"#);
