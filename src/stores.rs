@@ -33,6 +33,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
             compaction_interval: storage.compaction_interval,
             history: storage.history,
             from_snapshot: storage.from_snapshot.clone(),
+            key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
             ..embedded::EmbeddedOptions::default()
         };
         let store = match &storage.from_snapshot {

@@ -363,3 +363,21 @@ async fn a_restore_or_a_snapshot_for_which_there_is_no_room_changes_nothing() {
     assert_eq!(restore_into(&store, file).await.unwrap(), Restored { written: 1, deleted: 1 });
     store.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_with_another_key_prefix_is_rejected() {
+    let folder = scratch::folder();
+    let (file, dir) = (folder.path().join("snapshot"), folder.path().join("data"));
+    let other = Embedded::open(&folder.path().join("other"), EmbeddedOptions::default()).unwrap();
+    create(&*other, "/other/a", "1").await;
+    other.snapshot(file.clone()).await.unwrap();
+    other.close().await;
+    let options = EmbeddedOptions { key_prefix: "/k/".into(), ..EmbeddedOptions::default() };
+    let from_file = EmbeddedOptions { from_snapshot: Some(file.clone()), ..options.clone() };
+    assert!(matches!(Embedded::open(&dir, from_file), Err(Error::Corrupt(_))));
+    let store = Embedded::open(&dir, options).unwrap();
+    create(&*store, "/k/a", "1").await;
+    assert!(matches!(restore_into(&store, file).await, Err(Error::Corrupt(_))));
+    assert_eq!(all(&store).await.unwrap().into_keys().collect::<Vec<_>>(), ["/k/a"]);
+    store.close().await;
+}

@@ -91,6 +91,8 @@ pub struct EmbeddedOptions {
     /// system supports it, the two share blocks, and this takes little longer than reading the snapshot's log. An
     /// existing store is opened as is.
     pub from_snapshot: Option<PathBuf>,
+    /// The prefix of the caller's keys. A snapshot whose keys all lie outside it is neither started from nor restored.
+    pub key_prefix: String,
     /// The file system holding the store. Tests use it to inject disk failures.
     pub files: Arc<dyn FileSystem>,
 }
@@ -106,6 +108,7 @@ impl Default for EmbeddedOptions {
             wall_clock: None,
             history: Duration::ZERO,
             from_snapshot: None,
+            key_prefix: String::new(),
             files: Arc::new(LocalFiles),
         }
     }
@@ -158,7 +161,7 @@ impl Embedded {
         let folder = Folder::take(dir, options.files.clone())?;
         let begins = options.from_snapshot.as_deref().filter(|_| folder.is_used().is_ok_and(|used| !used));
         let Opened { database, mut loaded, journal } = match begins {
-            Some(snapshot) => folder.open_as(snapshot, options.cache)?,
+            Some(snapshot) => folder.open_as(snapshot, options.cache, &options.key_prefix)?,
             None => folder.open(options.cache)?,
         };
         let applied = loaded.state.applied;

@@ -18,7 +18,7 @@ use super::{
     memtable::{Entries, Entry},
     read::{Values, View},
     request::Request,
-    snapshot::{open_snapshot, verify},
+    snapshot::{check_prefix, open_snapshot, verify},
     writer::Writer,
 };
 use crate::{Error, KeyValue, Revision};
@@ -42,6 +42,7 @@ pub struct Restored {
 /// with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors, and then changes nothing.
 pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restored, Error> {
     let content = Box::new(blocking(move || Content::read(snapshot)).await?);
+    check_prefix(&content.index, &store.shared.options.key_prefix)?;
     let (answer, answered) = oneshot::channel();
     store.shared.queue.push(Request::Restore { content, answer }).await?;
     answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))

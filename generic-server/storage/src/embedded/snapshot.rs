@@ -27,6 +27,7 @@ use super::{
     files::{FileSystem, parent},
     format::VERSION,
     frozen::Frozen,
+    index::Index,
     journal::Files,
     overlay::Overlay,
     request::Request,
@@ -300,7 +301,7 @@ pub fn start_from(snapshot: &Path, dir: &Path) -> Result<bool, Error> {
     if folder.is_used()? {
         return Ok(false);
     }
-    folder.open_as(snapshot, 0)?.database.close().map_err(failed)?;
+    folder.open_as(snapshot, 0, "")?.database.close().map_err(failed)?;
     Ok(true)
 }
 
@@ -353,18 +354,26 @@ pub(crate) fn open_snapshot(path: &Path) -> Result<Database, Error> {
     sound(&name, || redb::Builder::new().set_cache_size(1 << 20).create_with_backend(overlay).map_err(failed))
 }
 
+/// Rejects a snapshot whose keys all lie outside `prefix`: the caller would see an empty store.
+pub(crate) fn check_prefix(index: &Index, prefix: &str) -> Result<(), Error> {
+    if index.count(prefix) > 0 || index.count("") == 0 {
+        return Ok(());
+    }
+    Err(Error::Corrupt(format!("it has no keys under {prefix}: it was saved from etcd, or with another key prefix")))
+}
+
 impl Folder {
     /// Initializes this unused directory from a snapshot and opens the store. The directory stays unused after an
     /// error.
-    pub(crate) fn open_as(&self, snapshot: &Path, cache: usize) -> Result<Opened, Error> {
+    pub(crate) fn open_as(&self, snapshot: &Path, cache: usize, prefix: &str) -> Result<Opened, Error> {
         let copy = self.dir.join(COPY);
-        self.begin_as(snapshot, &copy, cache).inspect_err(|_| {
+        self.begin_as(snapshot, &copy, cache, prefix).inspect_err(|_| {
             // The next startup recreates it.
             let _ = self.files.remove(&copy);
         })
     }
 
-    fn begin_as(&self, snapshot: &Path, copy: &Path, cache: usize) -> Result<Opened, Error> {
+    fn begin_as(&self, snapshot: &Path, copy: &Path, cache: usize, prefix: &str) -> Result<Opened, Error> {
         let tell = |error: io::Error| io_failed(&error, &snapshot.display().to_string());
         let from = files::open_to_read(snapshot).map_err(tell)?;
         let (end, _) = End::read(&*from, snapshot)?;
@@ -380,6 +389,7 @@ impl Folder {
         // A commit's sync also persists everything that was copied.
         let database = open_database(files, copy, cache, &self.unsynced_database())?;
         let loaded = load(&database)?;
+        check_prefix(&loaded.index, prefix)?;
         let number = self.add_journal(&database, loaded.index.revision)?;
         self.put_in_place(copy)?;
         self.sync()?;
