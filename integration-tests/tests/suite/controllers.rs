@@ -167,6 +167,37 @@ fn owners_that_wait_for_each_other_go() {
 }
 
 #[test]
+fn an_object_that_owns_itself_is_deleted_in_the_foreground() {
+    let server = server();
+    let (a, path) = (map(&server, "a", &[]), format!("{MAPS}/a"));
+    let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": a["metadata"]["uid"],
+        "blockOwnerDeletion": true}]);
+    assert_eq!(server.request("PATCH", &path, Some(&json!({"metadata": {"ownerReferences": owners}}))).status, 200);
+    delete(&server, &path, "Foreground");
+    is_gone(&server, &path);
+}
+
+#[test]
+fn deleting_a_crd_collects_the_dependents_of_its_objects() {
+    let server = server();
+    let crds = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let version =
+        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+    // Only the built-in events are exempt from garbage collection.
+    let names = json!({"plural": "events", "kind": "Event"});
+    let spec = json!({"group": "x.io", "scope": "Cluster", "names": names, "versions": [version]});
+    server.made(crds, json!({"metadata": {"name": "events.x.io"}, "spec": spec}));
+    let owner = json!({"apiVersion": "x.io/v1", "kind": "Event", "metadata": {"name": "o"}});
+    let owner = server.made("/apis/x.io/v1/events", owner);
+    let owners = json!([{"apiVersion": "x.io/v1", "kind": "Event", "name": "o", "uid": owner["metadata"]["uid"]}]);
+    for n in 0..100 {
+        server.made(MAPS, json!({"metadata": {"name": format!("d{n}"), "ownerReferences": owners}}));
+    }
+    delete(&server, &format!("{crds}/events.x.io"), "Background");
+    (0..100).for_each(|n| is_gone(&server, &format!("{MAPS}/d{n}")));
+}
+
+#[test]
 fn it_is_told_whose_finalizers_an_owner_waits_for() {
     let server = server();
     let owner = map(&server, "owner", &[]);

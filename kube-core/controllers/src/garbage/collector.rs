@@ -23,6 +23,7 @@ use super::{
 use crate::{
     client::{Client, Deletion},
     context::ControllerContext,
+    objects::written,
     workqueue::Outcome,
 };
 
@@ -157,7 +158,13 @@ impl Collector {
     ) -> Result<Classes<'a>, Unresolved> {
         let mut classes = Classes::default();
         for reference in owners {
-            let found = self.owners.find(reference, place, uid).await;
+            let mut found = self.owners.find(reference, place, uid).await;
+            // A deleted CRD stops being served before the dependents of its objects are collected.
+            if matches!(found, Err(Unresolved::NoKind))
+                && self.monitors.graph().was_deleted(&reference.uid, &place.namespace)
+            {
+                found = Ok(Owner::Absent);
+            }
             if let Err(why) = &found {
                 self.tell_unresolved(reference, place, uid, why).await;
             }
@@ -198,6 +205,10 @@ impl Collector {
         if blocking.is_empty() {
             return self.remove_finalizer(place, uid, FOREGROUND).await;
         }
+        let is_deadlocked = blocking.iter().any(|(_, waits)| *waits) && self.monitors.graph().blocks_itself(uid);
+        if is_deadlocked {
+            return written(self.unblock_owners(place, latest).await).map(|_| Outcome::Retry);
+        }
         blocking.into_iter().filter(|(_, waits)| !waits).for_each(|(dependent, _)| self.queues.delete.add(dependent));
         self.warn_of_finalizers(place, uid, latest).await
     }
@@ -236,17 +247,7 @@ impl Collector {
     async fn delete_in_foreground(&self, node: &Node<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
         let is_cycle = self.monitors.graph().dependents(uid).any(|(_, dependent)| dependent.facts.waits());
         if is_cycle {
-            let object = latest.decode()?;
-            let owners = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array).unwrap_or_default();
-            let free = |reference: &Value| {
-                let mut reference = reference.clone();
-                if reference.get("blockOwnerDeletion").and_then(Value::as_bool) == Some(true) {
-                    reference.set(&["blockOwnerDeletion"], false);
-                }
-                reference
-            };
-            let owners: Vec<Value> = owners.iter().map(free).collect();
-            match self.patch(&node.place, &object, object! { "ownerReferences" => owners }).await {
+            match self.unblock_owners(&node.place, latest).await {
                 Ok(_) => {}
                 Err(status) if status.is_conflict() => return Ok(Outcome::Retry),
                 Err(status) if status.is_not_found() => return Ok(Outcome::Done),
@@ -258,6 +259,21 @@ impl Collector {
             };
         }
         self.delete(&node.place, uid, latest, "Foreground").await
+    }
+
+    /// Clears `blockOwnerDeletion` in an object's owner references.
+    async fn unblock_owners(&self, place: &Place<Source>, latest: &Live) -> Result<Value, Status> {
+        let object = latest.decode()?;
+        let owners = object.at(&["metadata", "ownerReferences"]).and_then(Value::as_array).unwrap_or_default();
+        let free = |reference: &Value| {
+            let mut reference = reference.clone();
+            if reference.get("blockOwnerDeletion").and_then(Value::as_bool) == Some(true) {
+                reference.set(&["blockOwnerDeletion"], false);
+            }
+            reference
+        };
+        let owners: Vec<Value> = owners.iter().map(free).collect();
+        self.patch(place, &object, object! { "ownerReferences" => owners }).await
     }
 
     async fn delete(

@@ -44,6 +44,8 @@ struct Dependents {
     uids: BTreeSet<Str>,
     /// Number of dependents that block the owner's deletion.
     blocking: usize,
+    /// The owner's namespace (empty if cluster-scoped), if its deletion was observed.
+    deleted_in: Option<Str>,
 }
 
 impl<K> Default for Graph<K> {
@@ -75,6 +77,30 @@ impl<K: Clone + PartialEq> Graph<K> {
         self.dependents(uid).filter(move |(_, node)| node.facts.owners.iter().any(|o| o.uid == uid && o.blocks))
     }
 
+    /// Returns whether an object blocks its own deletion, directly or through owners that all wait for dependents.
+    pub(super) fn blocks_itself(&self, uid: &str) -> bool {
+        let (mut seen, mut pending) = (HashSet::new(), vec![uid]);
+        while let Some(next) = pending.pop() {
+            let Some(node) = self.nodes.get(next).filter(|node| node.facts.waits()) else { continue };
+            let blocked = node.facts.owners.iter().filter(|owner| owner.blocks).map(|owner| owner.uid.as_str());
+            pending.extend(blocked.filter(|owner| seen.insert(*owner)));
+        }
+        seen.contains(uid)
+    }
+
+    /// Remembers an owner's deletion for as long as it has dependents.
+    pub(super) fn mark_deleted(&mut self, uid: &str, namespace: &str) {
+        if let Some(dependents) = self.dependents.get_mut(uid) {
+            dependents.deleted_in = Some(namespace.into());
+        }
+    }
+
+    /// Returns whether an owner's deletion was observed, and it could own objects in `namespace`.
+    pub(super) fn was_deleted(&self, uid: &str, namespace: &str) -> bool {
+        let deleted_in = self.dependents.get(uid).and_then(|dependents| dependents.deleted_in.as_ref());
+        deleted_in.is_some_and(|own| own.is_empty() || own.as_str() == namespace)
+    }
+
     /// Records an added or updated object. `is_known` returns whether an owner definitely exists; other owners are
     /// looked up.
     pub(super) fn observe(
@@ -85,6 +111,9 @@ impl<K: Clone + PartialEq> Graph<K> {
         work: &mut Vec<Work>,
     ) {
         let uid = facts.uid.clone();
+        if let Some(dependents) = self.dependents.get_mut(&uid) {
+            dependents.deleted_in = None; // a restore can bring an owner back
+        }
         let before = self.nodes.remove(&uid);
         let (old_orphans, old_waits) = before.as_ref().map_or((false, false), |n| (n.facts.orphans(), n.facts.waits()));
         let old_owners = before.map(|node| node.facts.owners).unwrap_or_default();
@@ -253,6 +282,29 @@ mod tests {
         t.remove("d3");
         t.remove("o");
         assert_eq!((t.graph.len(), t.graph.dependents.len()), (0, 0));
+    }
+
+    #[test]
+    fn a_cycle_blocks_itself_once_all_its_members_wait() {
+        let mut t = Fixture::default();
+        t.observe("a", &[owner("b", true)], "foreground", true);
+        t.observe("b", &[owner("a", true)], "", true);
+        assert!(!t.graph.blocks_itself("a"));
+        t.observe("b", &[owner("a", true)], "foreground", true);
+        t.observe("outside", &[owner("a", true)], "foreground", true);
+        assert!(t.graph.blocks_itself("a") && !t.graph.blocks_itself("outside"));
+    }
+
+    #[test]
+    fn an_observed_deletion_is_remembered_until_the_owner_returns() {
+        let mut t = Fixture::default();
+        t.observe("d", &[owner("o", false)], "", true);
+        t.remove("o");
+        assert!(!t.graph.was_deleted("o", "ns"), "a 404 may only mean that the kind is not served");
+        t.graph.mark_deleted("o", "ns");
+        assert!(t.graph.was_deleted("o", "ns") && !t.graph.was_deleted("o", ""));
+        t.observe("o", &[], "", true);
+        assert!(!t.graph.was_deleted("o", "ns"));
     }
 
     #[test]

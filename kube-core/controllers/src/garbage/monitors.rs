@@ -47,7 +47,8 @@ struct Monitor {
 /// Returns whether a kind is monitored. Events are not collected and own nothing.
 fn is_monitored(kind: &StoredKind) -> bool {
     let verbs = [Verb::Delete, Verb::List, Verb::Watch];
-    kind.plural != "events" && verbs.into_iter().all(|verb| kind.verbs.contains(verb))
+    let is_event = kind.plural == "events" && matches!(kind.group.as_str(), "" | "events.k8s.io");
+    !is_event && verbs.into_iter().all(|verb| kind.verbs.contains(verb))
 }
 
 impl Monitors {
@@ -186,8 +187,9 @@ impl Monitors {
             match followed {
                 // The object may have been created and deleted between two cache reads.
                 Followed::Event(WatchEvent::Object { kind: EventType::Deleted, object, .. }) => {
-                    let uid = scan::text(object.bytes(), &["metadata", "uid"]);
-                    self.removed(&uid.unwrap_or_default());
+                    let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default();
+                    self.graph().mark_deleted(&uid, object.namespace().unwrap_or_default());
+                    self.removed(&uid);
                 }
                 Followed::Event(_) => {}
                 Followed::Reset(_) if std::mem::take(&mut is_first) => {}
