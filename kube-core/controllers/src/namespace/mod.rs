@@ -210,7 +210,11 @@ impl Controller {
         }
         match pass.errors.is_empty() {
             true => Ok(Left { estimate: pass.estimate, kinds: pass.kinds }),
-            false => Err(Status { message: pass.errors.join(", "), ..Status::internal_error("") }),
+            false => {
+                // Pods that outlive their grace period are an error. Their removal must not wait for the backoff.
+                self.watchers.watch(name, &pass.kinds);
+                Err(Status { message: pass.errors.join(", "), ..Status::internal_error("") })
+            }
         }
     }
 
