@@ -164,6 +164,23 @@ fn claims_and_volumes_stay_while_they_are_used() {
 }
 
 #[test]
+fn attributes_classes_stay_while_they_are_used() {
+    let server = server();
+    let (classes, volumes) = ("/apis/storage.k8s.io/v1/volumeattributesclasses", "/api/v1/persistentvolumes");
+    let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
+        "csi": {"driver": "d", "volumeHandle": "h"}, "volumeAttributesClassName": "busy"});
+    server.made(volumes, json!({"metadata": {"name": "v"}, "spec": spec}));
+    for name in ["busy", "free"] {
+        server.made(classes, json!({"metadata": {"name": name}, "driverName": "d", "parameters": {"a": "b"}}));
+        assert_eq!(server.request("DELETE", &format!("{classes}/{name}"), None).status, 200);
+    }
+    is_gone(&server, &format!("{classes}/free"));
+    assert_eq!(server.request("GET", &format!("{classes}/busy"), None).status, 200);
+    assert_eq!(server.request("DELETE", &format!("{volumes}/v"), None).status, 200);
+    is_gone(&server, &format!("{classes}/busy"));
+}
+
+#[test]
 fn what_has_had_its_time_goes() {
     let server = server();
     let jobs = "/apis/batch/v1/namespaces/default/jobs";

@@ -11,6 +11,7 @@
 //! assert!(selection.has("garbage-collector-controller") && !selection.has("namespace-controller"));
 //! ```
 
+mod attributes_class_protection;
 mod authorities;
 mod bootstrap_tokens;
 mod certificates;

@@ -3,9 +3,9 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use crate::{
-    bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints, garbage, legacy_tokens,
-    migrations, namespace, ready::Ready, resource_quota, role_aggregation, root_ca, service_accounts, storage_versions,
-    ttl_after_finished, volume_protection,
+    attributes_class_protection, bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints,
+    garbage, legacy_tokens, migrations, namespace, ready::Ready, resource_quota, role_aggregation, root_ca,
+    service_accounts, storage_versions, ttl_after_finished, volume_protection,
 };
 
 /// A controller's future, which runs until it is dropped or its caches stop.
@@ -165,6 +165,13 @@ pub(crate) const NAMES: &[Name] = &[
         account: "pv-protection-controller",
         in_all: true,
         work: |shared, ready| Box::pin(volume_protection::volumes(shared, ready)),
+    },
+    Name {
+        name: "volumeattributesclass-protection-controller",
+        alias: "",
+        account: "volumeattributesclass-protection-controller",
+        in_all: true,
+        work: |shared, ready| Box::pin(attributes_class_protection::run(shared, ready)),
     },
     Name {
         name: "storage-version-migrator-controller",

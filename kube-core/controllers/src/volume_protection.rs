@@ -54,7 +54,12 @@ async fn sync_volume(shared: &ControllerContext, key: &Key) -> Result<Outcome, S
 }
 
 /// Adds the finalizer if it is missing and the object is not terminating.
-async fn protect(shared: &ControllerContext, path: &str, object: &Value, finalizer: &str) -> Result<Outcome, Status> {
+pub(crate) async fn protect(
+    shared: &ControllerContext,
+    path: &str,
+    object: &Value,
+    finalizer: &str,
+) -> Result<Outcome, Status> {
     let meta = Meta::of(object);
     if meta.is_terminating() || meta.has_finalizer(finalizer) {
         return Ok(Outcome::Done);
