@@ -27,7 +27,7 @@ struct Events(KubeconfigWebhook);
 impl Deliver for Events {
     async fn deliver(&self, list: Bytes) -> Result<(), DeliveryError> {
         let call = Call { timeout: TIMEOUT, limit: ANSWER };
-        self.0.call(list, call).await.map(drop).map_err(|error| DeliveryError(error.into()))
+        self.0.notify(list, call).await.map_err(|error| DeliveryError(error.into()))
     }
 }
 
@@ -41,13 +41,15 @@ pub(crate) fn auditor(config: &Config, egress: &Egress, metrics: &Metrics) -> Re
             Some(file) => Log::file(file.clone(), log.format, metrics),
             None => Log::stdout(log.format, metrics),
         };
-        let opened = opened.context("ensureLogFile")?;
+        let path = log.file.as_ref().map_or(Path::new("-"), |file| file.path.as_path());
+        let opened = opened.with_context(|| format!("--audit-log-path: {}", path.display()))?;
         backends.push(Backend::new(Output::Log(opened), log.mode.clone(), log.limits, metrics));
     }
     let Some(policy) = policy else { return Ok(None) };
     if let Some(webhook) = &audit.webhook {
         let remote = KubeconfigWebhook::load_through(&webhook.file, egress.to(Network::ControlPlane));
-        let remote = remote.map_err(|why| anyhow::anyhow!("initializing audit webhook: {why}"))?;
+        let remote =
+            remote.map_err(|why| anyhow::anyhow!("--audit-webhook-config-file: initializing audit webhook: {why}"))?;
         let output = Webhook::new(Arc::new(Events(remote)), webhook.backoff, metrics);
         backends.push(Backend::new(Output::Webhook(output), webhook.mode.clone(), webhook.limits, metrics));
     }

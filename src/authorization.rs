@@ -29,11 +29,12 @@ pub(crate) fn authorizer(
     let authorizers = Authorizers {
         node: nodes.clone(),
         rbac: rbac.clone(),
-        abac: authorization.policies.as_ref().map(abac).transpose()?,
+        abac: authorization.policies.as_ref().map(abac).transpose().context("--authorization-policy-file")?,
         dial: egress.to(Network::ControlPlane).cloned(),
         metrics: AuthorizerMetrics::new(registry),
     };
-    let invalid = |why: AuthorizersError| anyhow::anyhow!("invalid authorization config: {why}");
+    let flag = if authorization.file.is_some() { "authorization-config" } else { "authorization-webhook-config-file" };
+    let invalid = |why: AuthorizersError| anyhow::anyhow!("--{flag}: invalid authorization config: {why}");
     let Some((path, content)) = &authorization.file else {
         return Ok(Arc::new(authorizers.build(&authorization.authorizers).map_err(invalid)?));
     };

@@ -175,7 +175,14 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>) -> Result
     let read_keys = move || Keys::read(signing.as_deref(), &checking);
     let own = pki.service_account_signing_key.as_ref().filter(|_| given.signing_key.is_none() && given.keys.is_empty());
     if own.is_none_or(|path| path.exists()) {
-        let _ = keys.set(read_keys()?); // only set here
+        let loaded = read_keys().map_err(|why| match &why.file {
+            file if given.signing_key.as_ref() == Some(file) => {
+                anyhow::anyhow!("--service-account-signing-key-file: {why}")
+            }
+            file if given.keys.contains(file) => anyhow::anyhow!("--service-account-key-file: {why}"),
+            _ => anyhow::anyhow!("{why}"),
+        })?;
+        let _ = keys.set(loaded); // only set here
         return Ok(());
     }
     let config = config.clone();

@@ -13,6 +13,7 @@ mod health;
 mod identity;
 mod logging;
 mod pages;
+mod pem_files;
 pub mod pki;
 mod remotes;
 mod run;

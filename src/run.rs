@@ -45,6 +45,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             return ExitCode::SUCCESS;
         }
     }
+    if let Err(error) = crate::pem_files::check(&flags) {
+        return failed(&error);
+    }
     let config = match Config::from_flags(&flags) {
         Ok(config) => config,
         Err(error) => return failed(&error),

@@ -38,7 +38,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
         };
         let store = match &storage.from_snapshot {
             Some(snapshot) if !embedded::holds_store(&dir) => {
-                let why = || format!("cannot start from the snapshot {}", snapshot.display());
+                let why = || format!("--from-snapshot: cannot start from the snapshot {}", snapshot.display());
                 let store = Embedded::open(&dir, options).with_context(why)?;
                 tracing::info!(snapshot = %snapshot.display(), "the store begins as a snapshot");
                 store

@@ -99,11 +99,33 @@ fn files_that_do_not_parse_are_reported_before_the_port_is_bound() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("binds");
     let port = format!("--secure-port={}", taken.local_addr().expect("an address").port());
     std::fs::write(folder.path().join("broken.yaml"), "a: [").expect("writes");
-    for flag in ["--audit-policy-file", "--encryption-provider-config", "--authentication-config"] {
-        let output = run(folder.path(), &["--bind-address=127.0.0.1", &port, &format!("{flag}=broken.yaml")]);
-        assert_eq!(output.status.code(), Some(1));
-        let error = text(&output.stderr);
-        assert!(error.contains(flag) && error.contains("broken.yaml"), "{error}");
+    std::fs::create_dir(folder.path().join("subdir")).expect("creates");
+    let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None}]";
+    std::fs::write(folder.path().join("policy"), policy).expect("writes");
+    for case in [
+        "--audit-policy-file=FILE",
+        "--audit-webhook-config-file=FILE --audit-policy-file=policy",
+        "--authentication-config=FILE",
+        "--authorization-policy-file=FILE --authorization-mode=ABAC",
+        "--authorization-webhook-config-file=FILE --authorization-mode=Webhook",
+        "--encryption-provider-config=FILE",
+        "--etcd-cafile=FILE --etcd-servers=https://127.0.0.1:1",
+        "--oidc-ca-file=FILE --oidc-issuer-url=https://issuer --oidc-client-id=id",
+        "--proxy-client-cert-file=FILE --proxy-client-key-file=FILE",
+        "--root-ca-file=FILE",
+        "--service-account-key-file=FILE",
+        "--service-account-signing-key-file=FILE",
+        "--tls-sni-cert-key=FILE,FILE",
+        "--token-auth-file=FILE",
+    ] {
+        let (flag, _) = case.split_once('=').expect("a flag");
+        for file in ["broken.yaml", "subdir"] {
+            let arguments = format!("--bind-address=127.0.0.1 {port} {}", case.replace("FILE", file));
+            let output = run(folder.path(), &arguments.split(' ').collect::<Vec<_>>());
+            assert_eq!(output.status.code(), Some(1));
+            let error = text(&output.stderr);
+            assert!(error.contains(flag) && error.contains(file), "{case}: {error}");
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{flags::Parsed, version};
 pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
     let mut version = |flag: &str| {
         of_kube(&flags.list(flag)).unwrap_or_else(|why| {
-            findings.error(why);
+            findings.error(format!("--{flag}: {why}"));
             None
         })
     };

@@ -157,6 +157,8 @@ impl Findings {
     fn check_file(&mut self, name: &str, path: &std::path::Path) {
         if let Err(error) = std::fs::File::open(path) {
             self.error(format!("--{name}: {}: {}", path.display(), crate::plain_io_error(&error)));
+        } else if path.is_dir() {
+            self.error(format!("--{name}: {}: Is a directory", path.display()));
         }
     }
 

@@ -45,7 +45,7 @@ pub(crate) fn bearer_tokens(
         remote.push(Arc::new(cached?));
     }
     Ok(BearerTokens {
-        local: static_tokens(config, cancel)?.into_iter().collect(),
+        local: static_tokens(config, cancel).context("--token-auth-file")?.into_iter().collect(),
         bootstrap: config.authentication.bootstrap_tokens,
         remote,
         metrics: cache_metrics,

@@ -5,17 +5,19 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::Request;
 use http_body_util::{BodyExt as _, Full, combinators::UnsyncBoxBody};
-use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder, MaybeHttpsStream};
 use hyper_util::{
     client::legacy::{Client, ResponseFuture},
     rt::TokioExecutor,
 };
 use rustls::{ClientConfig, pki_types::ServerName};
+use tower::util::MapResponse;
 use traces::Dial;
 
 use crate::{
     certificates::ServerCertificates,
-    connector::Connector,
+    connector::{Connecting, Connector},
+    lenient_eof::LenientEof,
     rotation::Rotating,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
@@ -46,7 +48,8 @@ enum Connections {
     Rotating(Arc<Rotating<Pool>>),
 }
 
-type Pool = Client<HttpsConnector<Connector>, OutboundBody>;
+type Pool = Client<MapResponse<HttpsConnector<Connector>, Wrap>, OutboundBody>;
+type Wrap = fn(MaybeHttpsStream<Connecting>) -> LenientEof<MaybeHttpsStream<Connecting>>;
 
 /// The type-erased body of an outbound request.
 pub type OutboundBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;
@@ -156,5 +159,6 @@ fn pool(config: ClientConfig, dial: Option<&Dial>, name: Option<ServerName<'stat
     // Upgrades (exec, port-forward through an aggregated server) exist only in HTTP/1.1, and one connection per request
     // spreads load across a service's endpoints.
     let connector = builder.enable_http1().wrap_connector(Connector::new(dial.cloned(), CONNECT));
-    Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(connector)
+    let wrap: Wrap = LenientEof;
+    Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE).build(MapResponse::new(connector, wrap))
 }

@@ -25,6 +25,8 @@ enum ErrorKind {
     Transient,
     /// A permanent failure.
     Final,
+    /// A successful status without a body.
+    Empty,
 }
 
 impl CallError {
@@ -35,6 +37,11 @@ impl CallError {
     /// Creates an error for an unusable response.
     pub fn of_answer(why: impl fmt::Display) -> Self {
         Self::new(why.to_string(), ErrorKind::Final)
+    }
+
+    /// Creates an error for a successful response without a body.
+    pub(super) fn empty_response(text: String) -> Self {
+        Self::new(text, ErrorKind::Empty)
     }
 
     /// Creates a timeout error.
@@ -76,13 +83,18 @@ impl CallError {
         match self.kind {
             ErrorKind::Transient => true,
             ErrorKind::Timeout => self.answered,
-            ErrorKind::Final => self.retry_after.is_some(),
+            ErrorKind::Final | ErrorKind::Empty => self.retry_after.is_some(),
         }
     }
 
     /// Returns whether the call timed out, locally or remotely.
     pub fn is_timeout(&self) -> bool {
         self.kind == ErrorKind::Timeout
+    }
+
+    /// Returns whether the only problem is that the response has no body.
+    pub(super) fn is_empty_response(&self) -> bool {
+        self.kind == ErrorKind::Empty
     }
 
     /// Returns the retry delay, if the peer requested one.

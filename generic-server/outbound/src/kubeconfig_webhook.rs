@@ -75,6 +75,17 @@ impl KubeconfigWebhook {
         current.webhook.call(document, call).await
     }
 
+    /// Sends a document for which a successful status is enough, with or without a body.
+    ///
+    /// # Errors
+    /// The call fails.
+    pub async fn notify(&self, document: impl Into<Bytes>, call: Call) -> Result<(), CallError> {
+        match self.call(document, call).await {
+            Err(error) if !error.is_empty_response() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Reloads the files periodically, keeping the previous contents if the new ones are unusable.
     async fn reread(&self) {
         let is_due = {
@@ -245,6 +256,22 @@ mod tests {
         });
         let hook = webhook(dir.path(), &format!("http://{}/path", server.await), "");
         assert_eq!(hook.call(b"{}".to_vec(), CALL).await.as_deref(), Ok(&b"/path"[..]));
+    }
+
+    #[tokio::test]
+    async fn a_notification_needs_only_a_successful_status() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let server = serve(|served, _| {
+            Response::builder()
+                .status([200_u16, 204, 403, 200][served])
+                .body(Full::new(Bytes::new()))
+                .expect("a response")
+        });
+        let hook = webhook(dir.path(), &format!("http://{}", server.await), "");
+        for delivered in [true, true, false] {
+            assert_eq!(hook.notify("{}", CALL).await.is_ok(), delivered);
+        }
+        assert!(hook.call("{}", CALL).await.is_err());
     }
 
     #[tokio::test]

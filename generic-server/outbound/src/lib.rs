@@ -33,6 +33,7 @@ mod failure;
 mod get;
 mod kubeconfig;
 mod kubeconfig_webhook;
+mod lenient_eof;
 mod metrics;
 mod redirect;
 mod resolve;

@@ -376,7 +376,7 @@ async fn read(
         200..=206 if body.is_empty() => {
             let named = if content_type.is_empty() { "application/json" } else { &content_type };
             let why = format!("0-length response with status code: {} and content type: {named}", code.as_u16());
-            Err(CallError::of_answer(why))
+            Err(CallError::empty_response(why))
         }
         200..=206 => Ok(body),
         code => Err(CallError::of_status(code, &content_type, &body, pause)),

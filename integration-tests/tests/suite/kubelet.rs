@@ -39,11 +39,15 @@ fn kubelet() -> u16 {
             let upgrades = lines.any(|line| line.eq_ignore_ascii_case("upgrade: SPDY/3.1"));
             let answer = if upgrades {
                 "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\nhello".to_owned()
+            } else if asked.contains("/abrupt") {
+                "HTTP/1.0 200 OK\r\n\r\nwhole".to_owned()
             } else {
                 format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{asked}", asked.len())
             };
             let _ = stream.write_all(answer.as_bytes()).and_then(|()| stream.flush());
-            stream.conn.send_close_notify();
+            if !asked.contains("/abrupt") {
+                stream.conn.send_close_notify();
+            }
             let _ = stream.flush();
         }
     });
@@ -96,6 +100,12 @@ fn logs_and_paths_of_a_node_come_from_its_kubelet() {
 }
 
 /// Object content types are negotiated for logs too, although a log is not an object.
+#[test]
+fn a_response_may_end_without_close_notify() {
+    let server = server(kubelet());
+    assert_eq!(server.kubectl(&["get", "--raw", "/api/v1/nodes/node-1/proxy/abrupt"]), "whole");
+}
+
 #[test]
 fn a_log_has_no_other_form() {
     let server = server(kubelet());
