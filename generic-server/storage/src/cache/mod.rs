@@ -22,6 +22,7 @@ mod reader;
 mod reflector;
 mod snapshot;
 mod sync;
+mod synced;
 mod wakers;
 mod watcher;
 mod window;

@@ -129,38 +129,10 @@ impl Cache {
         &self.shared.prefix
     }
 
-    /// Waits until the cache is ready. Fails if it was stopped.
-    pub async fn ready(&self) -> Result<(), CacheError> {
-        let mut phase = self.shared.phase.subscribe();
-        match phase.wait_for(|p| *p != Phase::Starting).await.as_deref() {
-            Ok(Phase::Stopped) | Err(_) => Err(CacheError::Stopped),
-            Ok(_) => Ok(()),
-        }
-    }
-
-    /// Waits for readiness up to the read timeout. The cache may still not be ready afterward.
-    pub async fn ready_in_time(&self) {
-        let _ = tokio::time::timeout(self.shared.options.patience, self.ready()).await;
-    }
-
-    fn phase(&self) -> Phase {
-        *self.shared.phase.borrow()
-    }
-
-    /// Returns whether the cache can serve reads and is receiving updates.
-    pub fn is_live(&self) -> bool {
-        self.phase() == Phase::Live
-    }
-
     /// Stops the feed and all watchers, and fails future reads.
     pub fn stop(&self) {
         self.keeper.abort();
         self.shared.stop();
-    }
-
-    /// Returns the latest snapshot, with no freshness guarantee (empty until the cache is ready).
-    pub fn latest(&self) -> Snapshot {
-        self.peek_all().0
     }
 
     /// Returns the revision up to which the cache is complete.
@@ -268,18 +240,6 @@ impl Cache {
         self.store.revision_at(time).await.map_err(|error| CacheError::of_past(error, None))
     }
 
-    /// Returns the latest snapshot and whether it is known to be current. A remote store may be ahead.
-    pub fn peek_all(&self) -> (Snapshot, bool) {
-        let delivered = self.delivered();
-        (self.known(delivered), delivered.is_some())
-    }
-
-    /// Returns a key's cached entry and whether it is known to be current.
-    pub fn peek(&self, key: &str) -> (Option<CacheEntry>, bool) {
-        let (snapshot, is_latest) = self.peek_all();
-        (snapshot.get(key).cloned(), is_latest)
-    }
-
     /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
         let latest = self.shared.latest();
@@ -379,7 +339,7 @@ impl Cache {
     }
 
     /// Returns the latest snapshot, complete up to `delivered`, which must have been read first.
-    fn known(&self, delivered: Option<Revision>) -> Snapshot {
+    pub(super) fn known(&self, delivered: Option<Revision>) -> Snapshot {
         self.shared.latest().known_at(delivered.unwrap_or(0))
     }
 

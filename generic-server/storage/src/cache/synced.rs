@@ -1,0 +1,62 @@
+//! A cache's sync state, and the reads that never wait for the store.
+
+use super::{
+    object::CacheEntry,
+    reader::{Cache, CacheError},
+    snapshot::Snapshot,
+    writer::Phase,
+};
+
+impl Cache {
+    /// Waits until the cache is ready. Fails if it was stopped.
+    pub async fn ready(&self) -> Result<(), CacheError> {
+        let mut phase = self.shared.phase.subscribe();
+        match phase.wait_for(|p| *p != Phase::Starting).await.as_deref() {
+            Ok(Phase::Stopped) | Err(_) => Err(CacheError::Stopped),
+            Ok(_) => Ok(()),
+        }
+    }
+
+    /// Waits for readiness up to the read timeout. The cache may still not be ready afterward.
+    pub async fn ready_in_time(&self) {
+        let _ = tokio::time::timeout(self.shared.options.patience, self.ready()).await;
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        *self.shared.phase.borrow()
+    }
+
+    /// Returns whether the cache can serve reads and is receiving updates.
+    pub fn is_live(&self) -> bool {
+        self.phase() == Phase::Live
+    }
+
+    /// Returns the latest snapshot once the initial list has completed. With a remote store it may lag, so a missing
+    /// key does not prove that the object is gone: confirm that with [`Cache::get`] at [`ReadAt::Latest`].
+    ///
+    /// [`ReadAt::Latest`]: super::ReadAt::Latest
+    pub fn synced(&self) -> Result<Snapshot, CacheError> {
+        match self.phase() {
+            Phase::Starting => Err(CacheError::NotReady),
+            Phase::Stopped => Err(CacheError::Stopped),
+            Phase::Live | Phase::Detached => Ok(self.known(self.delivered())),
+        }
+    }
+
+    /// Returns the latest snapshot, with no freshness guarantee (empty until the cache is ready).
+    pub fn latest(&self) -> Snapshot {
+        self.peek_all().0
+    }
+
+    /// Returns the latest snapshot and whether it is known to be current. A remote store may be ahead.
+    pub fn peek_all(&self) -> (Snapshot, bool) {
+        let delivered = self.delivered();
+        (self.known(delivered), delivered.is_some())
+    }
+
+    /// Returns a key's cached entry and whether it is known to be current.
+    pub fn peek(&self, key: &str) -> (Option<CacheEntry>, bool) {
+        let (snapshot, is_latest) = self.peek_all();
+        (snapshot.get(key).cloned(), is_latest)
+    }
+}
