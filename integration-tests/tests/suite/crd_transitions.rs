@@ -1,0 +1,1 @@
+//! Custom resources and APIServices across restarts and on lagging replicas.

@@ -1,0 +1,1 @@
+//! The forms of `--etcd-servers`, and etcd's limits and permissions.

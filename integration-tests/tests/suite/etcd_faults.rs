@@ -1,0 +1,1 @@
+//! etcd members that hang, die, lose their leader or go back in time.

@@ -1,0 +1,1 @@
+//! Liveness and readiness when writes are refused.

@@ -1,0 +1,1 @@
+//! Deletions that the server starts itself are confirmed against the store.

@@ -1,0 +1,1 @@
+//! Objects that an older server or the Go server stored.

@@ -1,0 +1,1 @@
+//! Stores and snapshots that earlier releases wrote.
