@@ -5,9 +5,14 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use apimachinery::{Str, meta::status::Status, request::Route};
+use apimachinery::{
+    Str,
+    meta::status::Status,
+    request::{RequestInfo, Route, Verb},
+};
 use arc_swap::ArcSwap;
 use http::header::WARNING;
+use registry::resource::Resource;
 
 use crate::{
     endpoint::{Endpoint, VersionEndpoints},
@@ -15,7 +20,7 @@ use crate::{
     metrics::Metrics,
     request::Request,
     response::{self, Response, page_not_found},
-    table::{ResourceTable, TableEntry},
+    table::{Lookup, ResourceTable, TableEntry, confirm_in},
 };
 
 /// The requests that a server handles beyond those for its rows.
@@ -144,6 +149,15 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     Ok(response)
 }
 
+/// Returns whether a custom resource has the request's scope and subresource. Its CRD may since have changed both.
+fn has_custom_route(info: &RequestInfo, row: &Resource) -> bool {
+    let in_scope = match info.namespace.is_empty() {
+        true => !row.namespaced || matches!(info.verb, Verb::List | Verb::Watch),
+        false => row.namespaced,
+    };
+    in_scope && (info.subresource.is_empty() || row.subresource(&info.subresource).is_some())
+}
+
 /// The result of routing a request within one server.
 enum Claim {
     Resource(Arc<TableEntry>),
@@ -154,20 +168,46 @@ enum Claim {
 
 impl GenericServer {
     /// Dispatches a request that passed the pipeline to this server or the first delegate that claims it. Otherwise
-    /// returns a 404.
+    /// returns a 404, once the store confirms that nothing defines the path.
     pub async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let mut server = self;
-        loop {
-            match server.claim(&request) {
-                Some(Claim::Resource(entry)) => return serve_row(request, entry).await,
-                Some(Claim::Endpoint(endpoint)) => return endpoint.serve(request).await,
-                Some(Claim::NoSuchResource) => return Err(Status::path_not_found()),
-                None => match &server.delegate {
-                    Some(delegate) => server = delegate,
-                    None => return Ok(page_not_found()),
-                },
-            }
+        let mut claim = self.route(&request);
+        let is_found = match &claim {
+            Some(Claim::Resource(entry)) => entry.row.built_in || has_custom_route(&request.info, &entry.row),
+            Some(Claim::Endpoint(_)) => true,
+            Some(Claim::NoSuchResource) | None => false,
+        };
+        if !is_found {
+            Box::pin(self.confirm(&request.info)).await?;
+            claim = self.route(&request);
         }
+        match claim {
+            Some(Claim::Resource(entry)) => serve_row(request, entry).await,
+            Some(Claim::Endpoint(endpoint)) => endpoint.serve(request).await,
+            Some(Claim::NoSuchResource) => Err(Status::path_not_found()),
+            None => Ok(page_not_found()),
+        }
+    }
+
+    /// Iterates over this server and its delegates.
+    fn chain(&self) -> impl Iterator<Item = &GenericServer> {
+        std::iter::successors(Some(self), |server| server.delegate.as_deref())
+    }
+
+    fn route(&self, request: &Request) -> Option<Claim> {
+        self.chain().find_map(|server| server.claim(request))
+    }
+
+    /// Brings the chain's tables up to date for a request that has no route.
+    async fn confirm(&self, info: &RequestInfo) -> Result<(), Status> {
+        let lookup = if info.is_resource { Some(Lookup::Resource(info.gvr())) } else { Lookup::of_path(&info.path) };
+        let Some(lookup) = lookup else { return Ok(()) };
+        let tables: Vec<_> = self.chain().map(|server| server.table.load_full()).collect();
+        confirm_in(&tables, lookup).await.map(drop)
+    }
+
+    /// Fails with 503 until the tables of this server and its delegates are loaded.
+    pub(crate) fn check_loaded(&self) -> Result<(), Status> {
+        self.chain().try_for_each(|server| server.table.load().check_loaded())
     }
 
     fn claim(&self, request: &Request) -> Option<Claim> {
@@ -205,8 +245,7 @@ impl GenericServer {
     /// Returns the paths of this server and its delegates, for the index page.
     pub fn all_paths(&self) -> BTreeSet<Str> {
         let mut all = BTreeSet::new();
-        let mut server = Some(self);
-        while let Some(this) = server {
+        for this in self.chain() {
             all.extend(this.paths.keys().filter(|path| !this.unlisted.contains(*path)).cloned());
             all.extend(this.prefixes.iter().flat_map(|(_, endpoint)| endpoint.listed()).map(Str::from));
             if this.versions.is_some() {
@@ -221,7 +260,6 @@ impl GenericServer {
                     all.insert(Str::from(format!("/apis/{}/{}", row.group, row.version)));
                 }
             }
-            server = this.delegate.as_deref();
         }
         all
     }

@@ -27,6 +27,8 @@ pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;
 /// A custom resource row's contribution to the OpenAPI documents.
 #[derive(Default)]
 pub struct RowParts {
+    /// The row's own schema lookup, which takes precedence over the endpoint's.
+    published: Option<Published>,
     source: OnceLock<Source>,
     /// The cached parts, indexed by flavor and encoding.
     added: [OnceLock<Added>; 4],
@@ -45,6 +47,11 @@ pub(crate) struct Added {
 }
 
 impl RowParts {
+    /// Creates the parts of a row whose schema `published` provides.
+    pub fn of(published: Published) -> Self {
+        RowParts { published: Some(published), ..RowParts::default() }
+    }
+
     /// Returns a hash of all inputs to the parts.
     pub(crate) fn hash(&self, row: &Resource, published: &Published) -> &Digest {
         &self.source(row, published).hash
@@ -52,7 +59,7 @@ impl RowParts {
 
     fn source(&self, row: &Resource, published: &Published) -> &Source {
         self.source.get_or_init(|| {
-            let schema = published(row);
+            let schema = self.published.as_ref().unwrap_or(published)(row);
             let hash = hash_of(row, schema.as_deref());
             Source { schema, hash }
         })

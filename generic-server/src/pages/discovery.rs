@@ -23,7 +23,7 @@ use crate::{
     request::Request,
     response,
     response::Response,
-    table::ResourceTable,
+    table::{Lookup, ResourceTable, confirm, loaded},
 };
 
 /// A source of API groups served by the aggregator's remote servers.
@@ -183,6 +183,24 @@ impl Discovery {
         (made, true)
     }
 
+    /// Fails with 503 unless the tables hold everything that belongs in the document.
+    async fn check_complete(&self, place: &Place) -> Result<(), Status> {
+        match place {
+            Place::Core => Ok(()),
+            Place::Groups { .. } | Place::Group(_) => loaded(&self.tables).map(drop),
+            Place::Version(GroupVersion { group, version }) => {
+                let lookup = Lookup::Version(group, version);
+                if self.tables.iter().any(|table| table.load().is_built_in(lookup)) {
+                    Ok(())
+                } else if self.documents().0.documents.resources(group, version).is_some() {
+                    loaded(&self.tables).map(drop)
+                } else {
+                    confirm(&self.tables, lookup).await.map(drop)
+                }
+            }
+        }
+    }
+
     fn answer(&self, request: &Request, place: &Place) -> Result<Response, Status> {
         let (made, _) = self.documents();
         let documents = &made.documents;
@@ -319,6 +337,7 @@ struct At {
 #[async_trait]
 impl Endpoint for At {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
+        self.discovery.check_complete(&self.place).await?;
         self.discovery.answer(&request, &self.place)
     }
 }

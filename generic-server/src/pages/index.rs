@@ -33,6 +33,7 @@ impl Index {
 #[async_trait]
 impl Endpoint for Index {
     async fn serve(&self, _request: Request) -> Result<Response, Status> {
+        self.0.upgrade().map_or(Ok(()), |front| front.check_loaded())?;
         let paths: Value = self.paths().into_iter().map(Value::from).collect();
         let text = apimachinery::codec::json::encode_pretty(&object! { "paths" => paths });
         Ok(response::bytes(StatusCode::OK, Media::Json.name(), text.into()))

@@ -4,10 +4,11 @@
 mod cache_metrics;
 mod install;
 mod metrics;
+mod source;
 mod store_metrics;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, OnceLock},
 };
 
@@ -17,6 +18,8 @@ use imbl::{OrdMap, ordmap::DiffItem};
 pub use install::{Endpoints, entries};
 pub use metrics::StorageMetrics;
 use registry::{Registry, resource::Resource};
+pub(crate) use source::confirm_in;
+pub use source::{Lookup, TableSource, confirm, loaded};
 pub use store_metrics::StoreMetrics;
 
 use crate::{
@@ -40,10 +43,17 @@ pub struct TableEntry {
     pub openapi: RowParts,
 }
 
-/// One server's rows, indexed by group, version, and plural name.
+/// One server's rows, indexed by group, version, and plural name. Readers that act on a missing row go through
+/// [`loaded`] or [`confirm`].
 #[derive(Clone, Default)]
 pub struct ResourceTable {
     groups: OrdMap<Str, Arc<GroupRows>>,
+    /// The stored definitions that add to what the server serves, if any do.
+    source: Option<Arc<dyn TableSource>>,
+    /// Whether the source has yet to be read for the first time.
+    loading: bool,
+    /// The groups that servers earlier in the chain claim in full.
+    shadowed: Arc<HashSet<Str>>,
 }
 
 /// The rows of one group.
@@ -113,7 +123,7 @@ impl ResourceTable {
             }
         }
         let groups = groups.into_iter().map(|(group, rows)| (group, Arc::new(GroupRows::new(rows))));
-        ResourceTable { groups: groups.collect() }
+        ResourceTable { groups: groups.collect(), ..ResourceTable::default() }
     }
 
     /// Returns a copy of the table with one group's rows replaced.
@@ -124,7 +134,19 @@ impl ResourceTable {
         } else {
             self.groups.update(group.clone(), Arc::new(GroupRows::new(entries)))
         };
-        ResourceTable { groups }
+        ResourceTable { groups, ..self.clone() }
+    }
+
+    /// Returns a copy of the table for a server that comes after those of `earlier` in the chain.
+    #[must_use]
+    pub fn behind(&self, earlier: &[&ResourceTable]) -> Self {
+        let shadowed = earlier.iter().flat_map(|table| table.group_names()).cloned().collect();
+        ResourceTable { shadowed: Arc::new(shadowed), ..self.clone() }
+    }
+
+    /// Returns whether a group belongs to built-in resources, here or earlier in the chain, and so takes no others.
+    pub fn is_reserved(&self, group: &str) -> bool {
+        self.shadowed.contains(group) || self.group(group).is_some_and(|rows| rows.is_built_in())
     }
 
     /// Returns the groups whose rows differ from a table that this one was derived from. Fast regardless of the number

@@ -19,7 +19,7 @@ use crate::{
     openapi::{Described, members::Encoding, row::Published},
     request::Request,
     response::Response,
-    table::{ResourceTable, TableEntry},
+    table::{Lookup, ResourceTable, TableEntry, confirm, loaded},
 };
 
 /// OpenAPI of a chain of servers.
@@ -45,17 +45,17 @@ impl OpenApi {
     }
 
     /// Returns the documents for the current rows, reusing those whose rows are unchanged.
-    fn made(&self) -> Arc<Documents> {
-        let tables: Vec<Arc<ResourceTable>> = self.tables.iter().map(|t| t.load_full()).collect();
+    fn made(&self) -> Result<Arc<Documents>, Status> {
+        let tables = loaded(&self.tables)?;
         let before = self.made.load_full();
         if let Some(made) = &before
             && made.are_of(&tables)
         {
-            return made.clone();
+            return Ok(made.clone());
         }
         let made = Arc::new(Documents::after(before.as_deref(), tables, &self.published, self.described));
         self.made.store(Some(made.clone()));
-        made
+        Ok(made)
     }
 
     /// Builds any missing document parts of these custom resources, yielding after each.
@@ -168,7 +168,7 @@ fn hashed(mut out: Response, hash: &str, immutable: bool) -> Response {
 #[async_trait]
 impl Endpoint for OpenApi {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        Ok(self.answer(&request).await)
+        self.answer(&request).await
     }
 
     fn listed(&self) -> Vec<String> {
@@ -177,16 +177,23 @@ impl Endpoint for OpenApi {
 }
 
 impl OpenApi {
-    async fn answer(&self, request: &Request) -> Response {
-        let made = self.made();
-        match request.uri.path().strip_prefix("/openapi/").unwrap_or_default() {
-            "v2" => self.answer_v2(request, &made).await,
-            "v3" => response(StatusCode::OK, Some("text/plain; charset=utf-8"), Body::full(made.index())),
-            path => match path.strip_prefix("v3/").and_then(|name| made.document(name)) {
-                Some(document) => self.answer_v3(request, document).await,
-                None => empty(StatusCode::NOT_FOUND),
-            },
+    async fn answer(&self, request: &Request) -> Result<Response, Status> {
+        let mut made = self.made()?;
+        let name = match request.uri.path().strip_prefix("/openapi/").unwrap_or_default() {
+            "v2" => return Ok(self.answer_v2(request, &made).await),
+            "v3" => return Ok(response(StatusCode::OK, Some("text/plain; charset=utf-8"), Body::full(made.index()))),
+            path => path.strip_prefix("v3/").unwrap_or_default(),
+        };
+        if made.document(name).is_none()
+            && let Some((group, version)) = name.strip_prefix("apis/").and_then(|rest| rest.split_once('/'))
+        {
+            confirm(&self.tables, Lookup::Version(group, version)).await?;
+            made = self.made()?;
         }
+        Ok(match made.document(name) {
+            Some(document) => self.answer_v3(request, document).await,
+            None => empty(StatusCode::NOT_FOUND),
+        })
     }
 
     async fn answer_v2(&self, request: &Request, made: &Documents) -> Response {
