@@ -4,6 +4,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use apimachinery::Str;
 use arc_swap::ArcSwap;
+use futures_util::future::join_all;
 use histograms::register;
 use prometheus::{GaugeVec, Opts, Registry as Prometheus};
 use storage::Store;
@@ -19,7 +20,8 @@ const FAILED: f64 = -1.0;
 pub struct StorageMetrics {
     objects: GaugeVec,
     bytes: GaugeVec,
-    store: Arc<dyn Store>,
+    /// The main store first.
+    stores: Vec<Arc<dyn Store>>,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
 }
 
@@ -32,9 +34,16 @@ impl StorageMetrics {
         StorageMetrics {
             objects: register(registry, GaugeVec::new(objects, &["resource"])),
             bytes: register(registry, GaugeVec::new(bytes, &["storage_cluster_id"])),
-            store,
+            stores: vec![store],
             tables,
         }
+    }
+
+    /// Also measures the stores of `--etcd-servers-overrides`.
+    #[must_use]
+    pub fn with_overrides(mut self, stores: Vec<Arc<dyn Store>>) -> Self {
+        self.stores.extend(stores);
+        self
     }
 
     /// Counts objects every `count` (`--etcd-count-metric-poll-period`) and measures the database every `size`
@@ -77,11 +86,15 @@ impl StorageMetrics {
         }
     }
 
+    /// Measures the stores concurrently, since one that is down blocks until it times out.
     async fn measure(&self) {
-        match self.store.size().await {
-            Ok(bytes) => self.bytes.with_label_values(&["etcd-0"]).set(bytes as f64),
-            Err(error) => tracing::debug!(%error, "the database's size is unknown"),
-        }
+        join_all(self.stores.iter().enumerate().map(|(index, store)| async move {
+            match store.size().await {
+                Ok(bytes) => self.bytes.with_label_values(&[format!("etcd-{index}").as_str()]).set(bytes as f64),
+                Err(error) => tracing::debug!(%error, "the database's size is unknown"),
+            }
+        }))
+        .await;
     }
 }
 
