@@ -1,15 +1,21 @@
 //! The CRD controller: accepts names, then establishes, serves and finalizes CRDs.
 //!
 //! [`Controller::sync`] reconciles one CRD through a series of small writes, as upstream's controllers do, until no
-//! work remains. A request that changes a CRD waits for it. A cache follower also calls it, for other writers' changes
-//! and for work left over at startup.
+//! work remains, and is retried until it succeeds. A request that changes a CRD waits for it. A cache follower also
+//! calls it, for other writers' changes and for work left over at startup. Serving a CRD never waits for a write.
 
+mod backoff;
 mod cleanup;
 mod establish_on_create;
 mod naming;
+mod refresh;
 mod state;
 
-use std::sync::Arc;
+use std::{
+    collections::HashSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status};
 use arc_swap::ArcSwap;
@@ -21,30 +27,42 @@ use generic_server::{
     table::ResourceTable,
     tasks::{Task, TaskContext, TaskResult},
 };
-use registry::Registry;
-use storage::cache::{CacheEntry, Everything, Followed, ReadAt, Scope, WatchEvent};
+use registry::{Registry, read_error};
+use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
+use tokio::sync::OnceCell;
+use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::establish_on_create::Acceptances;
 use self::{
-    naming::{NameClaims, Step},
+    backoff::Backoff,
+    cleanup::Cleanup,
+    naming::{Edit, NameClaims, Step},
     state::{Slot, Slots},
 };
+pub(crate) use self::{establish_on_create::Acceptances, refresh::Refresh};
 use crate::{
-    definition::{CLEANUP, CrdLister, Definition},
+    definition::Definition,
     serving::{Dependencies, Served, Tables},
 };
 
-/// The number of CRDs synced concurrently at startup.
+/// The number of CRDs handled concurrently at startup.
 const WORKERS: usize = 32;
+
+/// The time a DELETE waits for the CRD's objects to be removed. The cleanup then continues in the background.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The controller.
 pub(crate) struct Controller {
     definitions: Arc<Registry>,
-    crds: Arc<CrdLister>,
     dependencies: Dependencies,
     tables: Tables,
     claims: NameClaims,
     slots: Slots,
+    /// Set once the claims and the table hold the stored CRDs.
+    loaded: OnceCell<()>,
+    /// The CRDs whose sync failed and is about to be repeated.
+    retries: Mutex<HashSet<Str>>,
+    /// Ends background work when the server stops.
+    stop: CancellationToken,
 }
 
 impl Controller {
@@ -55,104 +73,188 @@ impl Controller {
     ) -> Self {
         Controller {
             definitions,
-            crds: dependencies.crds.clone(),
             dependencies,
             tables: Tables::new(table),
             claims: NameClaims::default(),
             slots: Slots::default(),
+            loaded: OnceCell::new(),
+            retries: Mutex::default(),
+            stop: CancellationToken::new(),
         }
     }
 
-    /// Reconciles the CRD `name` as far as possible.
-    pub(crate) async fn sync(self: &Arc<Self>, name: &str) {
-        let slot = self.slots.get(name);
-        let mut slot = slot.lock().await;
-        if let Err(status) = self.sync_slot(name, &mut slot).await {
-            // The follower or the next write retries.
+    /// Serves the stored CRDs and marks the table as loaded, unless that has been done.
+    async fn load(self: &Arc<Self>) -> Result<(), Status> {
+        let load = async || {
+            let cache = self.definitions.cache();
+            let snapshot = cache.ready().await.and_then(|()| cache.synced()).map_err(|error| read_error(&error))?;
+            let objects = snapshot.range(self.definitions.prefix(), None).filter_map(CacheEntry::object);
+            let objects: Vec<Arc<Object>> = objects.cloned().collect();
+            // Restore previously accepted names before considering new claims.
+            objects.iter().for_each(|object| self.claims.restore(object));
+            self.for_each(objects, |controller, object| async move {
+                let mut slot = controller.slots.lock(object.name()).await;
+                // The follower's first sync repeats and reports a failure, and makes the pending writes.
+                let _ = controller.apply(&mut slot, &object);
+            })
+            .await;
+            self.tables.publish_all();
+            Ok(())
+        };
+        self.loaded.get_or_try_init(load).await.copied()
+    }
+
+    /// Reconciles the CRD `name` as far as possible. After a failure, it continues in the background.
+    async fn sync(self: &Arc<Self>, name: &str) {
+        if !self.try_sync(name).await {
+            self.retry(name.into());
+        }
+    }
+
+    async fn try_sync(self: &Arc<Self>, name: &str) -> bool {
+        let failure = self.reconcile(name).await.err();
+        if let Some(status) = &failure {
             tracing::warn!(definition = name, error = status.message, "cannot bring a definition up to date");
         }
-        if slot.is_empty() {
-            self.slots.forget(name);
-        }
+        failure.is_none()
     }
 
-    async fn sync_slot(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Result<(), Status> {
+    fn retry(self: &Arc<Self>, name: Str) {
+        let controller = self.clone();
+        self.spawn(async move {
+            let mut backoff = Backoff::new();
+            while controller.retries().insert(name.clone()) {
+                backoff.wait().await;
+                controller.retries().remove(&name);
+                if controller.try_sync(&name).await {
+                    break;
+                }
+            }
+        });
+    }
+
+    fn retries(&self) -> MutexGuard<'_, HashSet<Str>> {
+        self.retries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        tokio::spawn(async move { stop.run_until_cancelled(work).await });
+    }
+
+    async fn reconcile(self: &Arc<Self>, name: &str) -> Result<(), Status> {
+        self.load().await?;
+        let mut written_at = 0;
         loop {
-            let object = match self.definitions.get("", name, ReadAt::Latest).await {
-                Ok(object) => object,
-                Err(status) if status.is_not_found() => {
-                    self.forget(name, slot);
-                    return Ok(());
-                }
-                Err(status) => return Err(status),
-            };
-            if slot.revision == object.revision() {
-                return Ok(());
+            let mut slot = self.slots.lock(name).await;
+            let Some(edit) = self.observe(name, &mut slot).await? else { return Ok(()) };
+            if std::mem::replace(&mut written_at, slot.observed) == slot.observed {
+                return Err(Status::internal_error("the status update had no effect"));
             }
-            let size = object.bytes().len();
-            let definition = offload::once(size, || json::decode(object.bytes())).map_err(Status::internal_error)?;
-            let claim = self.claims.claim(name, &definition);
-            if !claim.released.is_empty() {
-                self.reconsider(claim.released);
-            }
-            // Serve the resource before any client can see it as established.
-            offload::once(size, || self.serve(name, slot, &definition, object.revision()));
-            match naming::next(&definition, &claim.names) {
-                Step::Write(edit) => self.write(name, &definition, edit).await?,
-                Step::Done => {
-                    slot.revision = object.revision();
-                    if !self.clear_up(name, slot, &definition).await {
-                        return Ok(());
-                    }
-                }
-            }
+            drop(slot); // admission may be slow, and may itself look up this CRD's resource
+            self.write(name, written_at, edit).await?;
         }
     }
 
-    /// Writes a status computed from `seen`. If the CRD has changed since, it is synced again.
-    async fn write(&self, name: &str, seen: &Value, edit: naming::Edit) -> Result<(), Status> {
-        let version = seen.at(&["metadata", "resourceVersion"]).cloned();
-        let change = |current: &Value| {
-            let mut new = current.clone();
-            if current.at(&["metadata", "resourceVersion"]) == version.as_ref() {
-                edit(&mut new);
+    /// Reads a CRD from the store and serves it. Returns the status update that it needs.
+    async fn observe(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Result<Option<Edit>, Status> {
+        match self.definitions.get("", name, ReadAt::Latest).await {
+            Ok(object) if object.revision() == slot.synced => Ok(None),
+            Ok(object) => self.apply(slot, &object),
+            Err(status) if status.is_not_found() => {
+                self.forget(name, slot);
+                Ok(None)
             }
+            Err(status) => Err(unreadable(name, status.message)),
+        }
+    }
+
+    /// Serves a CRD in this state, and cleans up after it if it is terminating. Returns the status update that it needs.
+    fn apply(self: &Arc<Self>, slot: &mut Slot, object: &Object) -> Result<Option<Edit>, Status> {
+        let (name, size) = (object.name(), object.bytes().len());
+        let decoded = offload::once(size, || json::decode(object.bytes())).map_err(|why| unreadable(name, why))?;
+        let definition = Definition(&decoded);
+        if !definition.is_well_formed(name) {
+            return Err(unreadable(name, "its spec does not match its name or has no storage version"));
+        }
+        let claim = self.claims.claim(name, &decoded);
+        self.reconsider(claim.released);
+        // Serve the resource before any client can see it as established.
+        offload::once(size, || self.serve(slot, definition, object));
+        slot.observed = object.revision();
+        slot.versions = definition.versions().filter(|v| v.is_served()).map(|v| v.name()).collect();
+        slot.terminating = definition.awaits_cleanup();
+        if !slot.terminating {
+            slot.cleanup = None;
+        } else if let Some(running) = &slot.cleanup {
+            running.repeat();
+        } else {
+            let cleanup = Cleanup::new(self.definitions.clone(), slot.served.as_ref(), name, definition.uid());
+            slot.cleanup = Some(cleanup.start(self.stop.child_token()));
+        }
+        let Step::Write(edit) = naming::next(&decoded, &claim.names) else {
+            slot.synced = object.revision();
+            return Ok(None);
+        };
+        Ok(Some(edit))
+    }
+
+    /// Writes a status computed at a revision, unless the CRD has changed since.
+    async fn write(&self, name: &str, revision: u64, edit: Edit) -> Result<(), Status> {
+        let version = revision.to_string();
+        let change = |current: &Value| {
+            if current.str_at(&["metadata", "resourceVersion"]) != Some(&version) {
+                return Err(Status::stale(&self.definitions.group_resource(), name));
+            }
+            let mut new = current.clone();
+            edit(&mut new);
             Ok(new)
         };
         match self.definitions.edit("", name, "status", change).await {
-            Ok(_) => Ok(()),
-            Err(status) if status.is_not_found() || status.is_conflict() => Ok(()),
-            Err(status) => Err(status),
+            Err(status) if !status.is_not_found() && !status.is_conflict() => Err(status),
+            _ => Ok(()),
         }
     }
 
-    fn serve(&self, name: &str, slot: &mut Slot, definition: &Value, revision: u64) {
-        match &mut slot.served {
-            Some(served) if served.uid() == Definition(definition).uid() => {
-                if served.update(definition, revision, &self.dependencies) {
-                    self.tables.set(name, served);
-                }
+    fn serve(&self, slot: &mut Slot, definition: Definition<'_>, object: &Object) {
+        let (name, text, revision) = (object.name(), object.bytes(), object.revision());
+        if slot.served.as_ref().is_some_and(|served| served.uid() != definition.uid()) {
+            self.withdraw(name, slot);
+        }
+        if let Some(served) = slot.served.as_mut().filter(|served| served.has_spec_of(definition, text)) {
+            if served.update(definition, text, &self.dependencies) {
+                self.tables.set(name, served);
             }
-            other => {
-                if let Some(old) = other.take() {
-                    self.tables.remove(name, &old);
-                    old.stop();
-                }
-                if let Some(served) = Served::new(definition, revision, &self.dependencies) {
-                    self.tables.set(name, &served);
-                    *other = Some(served);
-                }
+            return;
+        }
+        if let Some(new) = Served::new(definition, (text, revision), slot.served.as_ref(), &self.dependencies) {
+            slot.cleanup = None; // it restarts with the new registry
+            self.tables.set(name, &new);
+            if let Some(old) = slot.served.replace(new) {
+                old.stop();
             }
         }
+    }
+
+    /// Stops serving a CRD that is gone.
+    fn withdraw(&self, name: &str, slot: &mut Slot) {
+        let Slot { served: Some(old), terminating, .. } = std::mem::take(slot) else { return };
+        self.tables.remove(name, &old);
+        self.dependencies.metrics.forget(name, &old.versions());
+        old.creates().set_closed(true);
+        if !terminating || old.registry().running_cache().is_none() {
+            return old.stop();
+        }
+        // Another server may have finished the cleanup while this one still accepted objects.
+        let cleanup = Cleanup::new(self.definitions.clone(), Some(&old), name, old.uid());
+        self.spawn(async move {
+            cleanup.run().await;
+            old.stop();
+        });
     }
 
     fn forget(self: &Arc<Self>, name: &str, slot: &mut Slot) {
-        if let Some(old) = slot.served.take() {
-            self.tables.remove(name, &old);
-            self.dependencies.metrics.forget(name, &old.versions());
-            old.stop();
-        }
-        slot.revision = 0;
+        self.withdraw(name, slot);
         self.reconsider(self.claims.release(name));
     }
 
@@ -160,80 +262,93 @@ impl Controller {
     fn reconsider(self: &Arc<Self>, names: Vec<Str>) {
         for name in names {
             let controller = self.clone();
-            tokio::spawn(async move {
-                if let Some(slot) = controller.slots.find(&name) {
-                    slot.lock().await.revision = 0;
-                }
+            self.spawn(async move {
+                controller.slots.lock(&name).await.synced = 0;
                 controller.sync(&name).await;
             });
         }
     }
 
-    /// Starts deleting the objects of a terminating CRD, and waits for those that can be deleted immediately. Returns
-    /// whether there was any work.
-    async fn clear_up(&self, name: &str, slot: &mut Slot, definition: &Value) -> bool {
-        let finalizers = definition.at(&["metadata", "finalizers"]).and_then(Value::as_array).unwrap_or_default();
-        let due = Definition(definition).is_deleting() && finalizers.iter().any(|f| f.as_str() == Some(CLEANUP));
-        let uid = Definition(definition).uid();
-        if !due || slot.clearing.as_ref() == Some(&uid) {
-            return false;
-        }
-        slot.clearing = Some(uid.clone());
-        let registry = slot.served.as_ref().map(|served| served.registry().clone());
-        let first_pass = cleanup::start(self.definitions.clone(), registry, name.into(), uid);
-        let _ = tokio::time::timeout(cleanup::TIMEOUT, first_pass).await; // continues in the background
-        true
+    /// Handles many CRDs, on all cores because the work is mostly decoding.
+    async fn for_each<T, F>(self: &Arc<Self>, items: Vec<T>, work: impl Fn(Arc<Self>, T) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let all: Vec<F> = items.into_iter().map(|item| work(self.clone(), item)).collect();
+        let run = |work: F| async {
+            let _ = tokio::spawn(work).await; // a panic is already logged and affects only this CRD
+        };
+        stream::iter(all).for_each_concurrent(WORKERS, run).await;
     }
 
-    /// Reconciles many CRDs, on all cores because the work is mostly decoding.
-    async fn sync_all(self: &Arc<Self>, names: Vec<Str>) {
-        stream::iter(names)
-            .for_each_concurrent(WORKERS, |name| {
-                let controller = self.clone();
-                async move {
-                    // A panic is already logged and affects only this CRD.
-                    let _ = tokio::spawn(async move { controller.sync(&name).await }).await;
-                }
-            })
-            .await;
-    }
-
-    /// Follows the cache until the server stops.
-    async fn follow(self: Arc<Self>, context: TaskContext) -> TaskResult {
+    /// Follows the cache until it stops.
+    async fn follow(self: &Arc<Self>, context: &TaskContext) -> TaskResult {
+        self.load().await?;
+        context.ready();
         let mut follower = self.definitions.cache().follow(Scope::All, Arc::new(Everything));
-        let mut beginning = true;
-        loop {
-            let followed = tokio::select! {
-                followed = follower.next() => followed,
-                () = context.cancelled() => return Ok(()),
-            };
+        while let Some(followed) = follower.next().await {
             match followed {
-                None => return Ok(()),
-                Some(Followed::Reset(snapshot)) => {
-                    let mut names = self.slots.names();
-                    names.extend(snapshot.range(self.definitions.prefix(), None).map(|e| name_of(e.key())));
-                    names.sort_unstable();
-                    names.dedup();
-                    // Restore previously accepted names before considering new claims.
-                    for object in snapshot.range(self.definitions.prefix(), None).filter_map(CacheEntry::object) {
-                        self.claims.restore(object);
-                    }
-                    if std::mem::take(&mut beginning) {
-                        self.tables.hold(); // no definition has been published yet
-                    }
-                    self.sync_all(names).await;
-                    self.tables.release();
-                    context.ready();
-                }
-                Some(Followed::Event(WatchEvent::Object { object, .. })) => self.sync(object.name()).await,
-                Some(Followed::Event(WatchEvent::Bookmark { .. })) => {}
+                Followed::Reset(snapshot) => self.on_reset(&snapshot).await,
+                Followed::Event(WatchEvent::Object { object, .. }) => self.on_change(&object).await,
+                Followed::Event(WatchEvent::Bookmark { .. }) => {}
             }
+        }
+        Ok(())
+    }
+
+    /// Syncs the CRDs that differ from a snapshot.
+    async fn on_reset(self: &Arc<Self>, snapshot: &Snapshot) {
+        let is_gone = |name: &Str| snapshot.get(&self.definitions.key("", name)).is_none();
+        let mut names: Vec<Str> = self.slots.names().into_iter().filter(is_gone).collect();
+        let entries: Vec<CacheEntry> = snapshot.range(self.definitions.prefix(), None).cloned().collect();
+        for entry in entries {
+            let mut slot = self.slots.lock(name_of(&entry)).await;
+            // A store that was restored from a backup reuses revisions.
+            let is_served = slot.served.as_ref().zip(entry.object()).is_some_and(|(s, o)| s.is_of(o.bytes()));
+            if slot.synced != entry.revision() || !is_served {
+                slot.synced = 0;
+                entry.object().into_iter().for_each(|object| self.claims.restore(object));
+                names.push(name_of(&entry).into());
+            }
+        }
+        self.for_each(names, |controller, name| async move { controller.sync(&name).await }).await;
+    }
+
+    async fn on_change(self: &Arc<Self>, object: &Object) {
+        let mut guard = self.slots.lock(object.name()).await;
+        let slot = &mut *guard;
+        match &slot.served {
+            Some(served) if slot.observed == object.revision() => served.share(object.bytes()),
+            // The sync reads a later state, in which the CRD may be gone already.
+            Some(served) if slot.observed < object.revision() && cleanup::is_marked(object) => {
+                let decoded = offload::once(object.bytes().len(), || json::decode(object.bytes())).unwrap_or_default();
+                slot.terminating |= Definition(&decoded).uid() == served.uid() && Definition(&decoded).awaits_cleanup();
+            }
+            _ => {}
+        }
+        if slot.synced < object.revision() {
+            drop(guard);
+            self.sync(object.name()).await;
+        }
+    }
+
+    /// Syncs a CRD that a request has written, and waits for the cleanup that can be done at once.
+    async fn settle(self: &Arc<Self>, name: &str) {
+        self.sync(name).await;
+        let first_pass = self.slots.lock(name).await.cleanup.as_ref().map(|cleanup| cleanup.first_pass.clone());
+        if let Some(first_pass) = first_pass {
+            let _ = tokio::time::timeout(CLEANUP_TIMEOUT, first_pass.cancelled()).await;
+            self.sync(name).await;
         }
     }
 }
 
-fn name_of(key: &str) -> Str {
-    Str::from(key.rsplit('/').next().unwrap_or(key))
+fn name_of(entry: &CacheEntry) -> &str {
+    entry.key().rsplit('/').next().unwrap_or_default()
+}
+
+fn unreadable(name: &str, why: impl std::fmt::Display) -> Status {
+    Status::service_unavailable(format!("cannot read CustomResourceDefinition {name:?}: {why}"))
 }
 
 /// Makes CRD writes wait for the controller.
@@ -244,7 +359,7 @@ impl AfterWrite for Settle {
     async fn written(&self, _namespace: &str, name: &str) {
         // Use a separate task so that the sync survives a client disconnect.
         let (controller, name) = (self.0.clone(), Str::from(name));
-        let _ = tokio::spawn(async move { controller.sync(&name).await }).await;
+        let _ = tokio::spawn(async move { controller.settle(&name).await }).await;
     }
 }
 
@@ -259,7 +374,15 @@ pub(crate) fn tasks(controller: &Arc<Controller>) -> Vec<Task> {
             Ok(())
         }
     });
-    let controllers = Task::new("start-apiextensions-controllers", move |context| follower.clone().follow(context));
+    let controllers = Task::new("start-apiextensions-controllers", move |context| {
+        let controller = follower.clone();
+        async move {
+            let followed = context.cancel_token().run_until_cancelled(controller.follow(&context)).await;
+            followed.transpose()?;
+            controller.stop.cancel();
+            Ok(())
+        }
+    });
     let synced = Task::new("crd-informer-synced", |context| async move {
         context.ready();
         Ok(())

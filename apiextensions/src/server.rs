@@ -12,8 +12,8 @@ use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission};
 
 use crate::{
-    controller::{self, Acceptances, Controller, Settle},
-    definition::{self, CrdLister},
+    controller::{self, Acceptances, Controller, Refresh, Settle},
+    definition,
     serving::{ConversionMetrics, Dependencies},
 };
 
@@ -49,7 +49,6 @@ pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
     let lister = Lister::start(row.clone(), backing);
     let metrics = Arc::new(ConversionMetrics::new());
     let dependencies = Dependencies {
-        crds: Arc::new(CrdLister::new(lister.clone())),
         backing: backing.clone(),
         admission: admission.clone(),
         services: services.clone(),
@@ -65,7 +64,8 @@ pub fn build(options: ExtensionsOptions<'_>) -> ApiExtensions {
         after_write: Some(Arc::new(Settle(controller.clone()))),
         openapi: Default::default(),
     });
-    table.store(Arc::new(ResourceTable::new([entry].into_iter().filter(|e| backing.settings.serves(&e.row)))));
+    let own = ResourceTable::new([entry].into_iter().filter(|e| backing.settings.serves(&e.row)));
+    table.store(Arc::new(own.loading(Arc::new(Refresh(controller.clone())))));
     let server = Builder::new("apiextensions", ServerScope::Groups).table(table.clone()).build();
     ApiExtensions { server, definitions, tasks: controller::tasks(&controller), metrics }
 }

@@ -1,155 +1,227 @@
 //! Deletes the custom resources of a terminating CRD, then removes its finalizer.
+//!
+//! Every server that sees the CRD terminate does this, so another one may finish first, and a client may then create the
+//! CRD and its objects again under the same keys. A pass therefore lists the objects first and reads the CRD second: if
+//! it is still the terminating one, nothing listed belongs to a successor. Deletions name the listed UIDs.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    codec::scan,
     meta::{MetaMut, status::Status},
 };
-use auth::User;
 use futures_util::{StreamExt, stream};
-use registry::{
-    Registry, Write,
-    options::{DeleteOptions, WriteOptions},
+use registry::{Deleted, Registry, options::DeleteOptions, read_error};
+use storage::cache::{CacheEntry, EventType, Everything, Followed, Object, ReadAt, Scope, WatchEvent};
+use tokio::sync::Notify;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::backoff::Backoff;
+use crate::{
+    definition::{CLEANUP, Condition, Definition, ESTABLISHED, TERMINATING, is_true, set_condition},
+    serving::{CreateGate, Served},
 };
-use storage::cache::{Everything, Followed, Object, ReadAt, Scope};
-use tokio::sync::oneshot;
-
-use crate::definition::{CLEANUP, Condition, Definition, ESTABLISHED, TERMINATING, is_true, set_condition};
-
-/// The time a DELETE waits for the objects to be removed; those with their own finalizers may never be.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of concurrent deletions.
 const WORKERS: usize = 16;
 
-/// The delay before retrying after an error.
-const BACKOFF: Duration = Duration::from_secs(1);
-
-/// Starts the cleanup. The receiver resolves once all work that does not depend on others is done.
-pub(super) fn start(
+/// The cleanup of one CRD.
+pub(super) struct Cleanup {
     definitions: Arc<Registry>,
-    registry: Option<Arc<Registry>>,
+    /// None if the CRD has no objects of its own.
+    objects: Option<(Arc<Registry>, Arc<CreateGate>)>,
     name: Str,
     uid: Str,
-) -> oneshot::Receiver<()> {
-    let (done, first_pass) = oneshot::channel();
-    let cleanup = Cleanup { definitions, registry, name, uid };
-    tokio::spawn(async move {
-        let mut done = Some(done);
-        while let Err(status) = cleanup.run(&mut done).await {
-            tracing::warn!(
-                definition = cleanup.name.as_str(),
-                error = status.message,
-                "cannot remove custom resources"
-            );
-            let why = format!("could not delete all custom resources: {}", status.message);
-            let _ = cleanup.note(Condition::new(TERMINATING, true, "InstanceDeletionFailed", why)).await;
-            tokio::time::sleep(BACKOFF).await;
-        }
-    });
-    first_pass
+    /// Canceled once all work that does not depend on others has been tried.
+    first_pass: CancellationToken,
 }
 
-struct Cleanup {
-    definitions: Arc<Registry>,
-    /// None if the definition was never established.
-    registry: Option<Arc<Registry>>,
-    name: Str,
-    uid: Str,
+/// A running cleanup, which stops on drop.
+pub(super) struct Running {
+    /// See [`Cleanup::first_pass`].
+    pub(super) first_pass: CancellationToken,
+    again: Arc<Notify>,
+    _stop: DropGuard,
+}
+
+impl Running {
+    /// Runs the cleanup again once it has ended. It may have ended on a restored CRD that has been deleted since.
+    pub(super) fn repeat(&self) {
+        self.again.notify_one();
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.first_pass.cancel();
+    }
+}
+
+/// The state of the CRD in the store.
+enum Stored {
+    /// It waits for this cleanup.
+    Terminating(Value),
+    /// There is no CRD of that name.
+    Absent,
+    /// It has been cleaned up, restored or recreated.
+    Other,
+}
+
+/// What follows a pass.
+enum Next {
+    Stop,
+    Repeat,
+    /// Some objects have finalizers.
+    Wait,
 }
 
 impl Cleanup {
-    async fn run(&self, done: &mut Option<oneshot::Sender<()>>) -> Result<(), Status> {
-        let definition = match self.definitions.get_value("", &self.name).await {
-            Ok(definition) if Definition(&definition).uid() == self.uid => definition,
-            Ok(_) => return Ok(()),
-            Err(status) if status.is_not_found() => return Ok(()),
-            Err(status) => return Err(status),
-        };
-        if let (true, Some(registry)) = (is_true(&definition, ESTABLISHED), &self.registry) {
-            let text = "CustomResource deletion is in progress";
-            self.note(Condition::new(TERMINATING, true, "InstanceDeletionInProgress", text)).await?;
-            self.remove_all(registry, done).await?;
+    pub(super) fn new(definitions: Arc<Registry>, served: Option<&Served>, name: &str, uid: Str) -> Self {
+        let objects = served.map(|served| (served.registry().clone(), served.creates().clone()));
+        Cleanup { definitions, objects, name: name.into(), uid, first_pass: CancellationToken::new() }
+    }
+
+    /// Runs the cleanup in the background, until `stop` is canceled.
+    pub(super) fn start(self, stop: CancellationToken) -> Running {
+        let (first_pass, again) = (self.first_pass.clone(), Arc::new(Notify::new()));
+        let running = Running { first_pass, again: again.clone(), _stop: stop.clone().drop_guard() };
+        tokio::spawn(async move {
+            while stop.run_until_cancelled(self.run()).await.is_some()
+                && stop.run_until_cancelled(again.notified()).await.is_some()
+            {}
+        });
+        running
+    }
+
+    /// Runs the cleanup, retrying after errors.
+    pub(super) async fn run(&self) {
+        let mut backoff = Backoff::new();
+        loop {
+            match self.pass().await {
+                Ok(Next::Stop) => return self.first_pass.cancel(),
+                Ok(Next::Repeat) => {}
+                Ok(Next::Wait) => {
+                    self.first_pass.cancel();
+                    self.wait_for_finalizers().await;
+                }
+                Err(Status { message, .. }) => {
+                    tracing::warn!(definition = self.name.as_str(), error = message, "cannot remove custom resources");
+                    let why = format!("could not delete all custom resources: {message}");
+                    let _ = self.note(Condition::new(TERMINATING, true, "InstanceDeletionFailed", why)).await;
+                    self.first_pass.cancel();
+                    backoff.wait().await;
+                }
+            }
         }
-        self.finish().await
     }
 
-    /// Deletes the objects and waits until they are gone.
-    async fn remove_all(&self, registry: &Registry, done: &mut Option<oneshot::Sender<()>>) -> Result<(), Status> {
-        registry.ready().await?;
-        let mut follower = registry.cache().follow(Scope::All, Arc::new(Everything));
-        while let Some(followed) = follower.next().await {
-            if let Followed::Reset(_) = followed {
-                delete_each(registry).await?;
-            }
-            let left = registry.cache().read(ReadAt::Any).await;
-            let left = left.map_err(|e| Status::internal_error(e.to_string()))?;
-            if left.range(registry.prefix(), None).next().is_none() {
-                break;
-            }
-            if let Some(done) = done.take() {
-                let _ = done.send(()); // the rest waits for finalizers
+    async fn pass(&self) -> Result<Next, Status> {
+        let Some((registry, creates)) = &self.objects else { return self.finish().await };
+        creates.drain().await;
+        let listed = registry.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
+        let entries = || listed.range(registry.prefix(), None).cloned().collect();
+        match self.stored().await? {
+            Stored::Other => Ok(Next::Stop),
+            // These were created through a server that had not yet seen the CRD terminate.
+            Stored::Absent => delete_all(registry, entries()).await.map(|_| Next::Stop),
+            Stored::Terminating(definition) if !is_true(&definition, ESTABLISHED) => self.finish().await,
+            Stored::Terminating(_) => {
+                let text = "CustomResource deletion is in progress";
+                self.note(Condition::new(TERMINATING, true, "InstanceDeletionInProgress", text)).await?;
+                if listed.is_empty() { self.finish().await } else { delete_all(registry, entries()).await }
             }
         }
-        Ok(())
     }
 
-    async fn note(&self, condition: Condition) -> Result<(), Status> {
-        self.edit("status", |new| set_condition(new, &condition)).await
-    }
-
-    /// Removes the finalizer, which completes the CRD's deletion.
-    async fn finish(&self) -> Result<(), Status> {
-        self.edit("status", |new| {
-            MetaMut::of(new).remove_finalizer(CLEANUP);
-        })
-        .await
-    }
-
-    async fn edit(&self, subresource: &str, change: impl Fn(&mut Value) + Send + Sync) -> Result<(), Status> {
-        let edit = |current: &Value| {
-            let mut new = current.clone();
-            if Definition(current).uid() == self.uid {
-                change(&mut new);
-            }
-            Ok(new)
-        };
-        match self.definitions.edit("", &self.name, subresource, edit).await {
-            Ok(_) => Ok(()),
-            Err(status) if status.is_not_found() => Ok(()),
+    async fn stored(&self) -> Result<Stored, Status> {
+        match self.definitions.get_value("", &self.name).await {
+            Ok(definition) if self.is_awaited_by(&definition) => Ok(Stored::Terminating(definition)),
+            Ok(_) => Ok(Stored::Other),
+            Err(status) if status.is_not_found() => Ok(Stored::Absent),
             Err(status) => Err(status),
         }
     }
+
+    fn is_awaited_by(&self, definition: &Value) -> bool {
+        Definition(definition).uid() == self.uid && Definition(definition).awaits_cleanup()
+    }
+
+    /// Waits until no object is left, or one is not marked for deletion.
+    async fn wait_for_finalizers(&self) {
+        let Some((registry, _)) = &self.objects else { return };
+        let mut follower = registry.cache().follow(Scope::All, Arc::new(Everything));
+        while let Some(followed) = follower.next().await {
+            let is_due = match followed {
+                Followed::Reset(left) => {
+                    let is_unmarked = |entry: &CacheEntry| !entry.object().is_some_and(|object| is_marked(object));
+                    left.is_empty() || left.range(registry.prefix(), None).any(is_unmarked)
+                }
+                Followed::Event(WatchEvent::Object { kind: EventType::Deleted, .. }) => {
+                    registry.cache().synced().map_or(true, |left| left.is_empty())
+                }
+                Followed::Event(WatchEvent::Object { object, .. }) => !is_marked(&object),
+                Followed::Event(WatchEvent::Bookmark { .. }) => false,
+            };
+            if is_due {
+                return;
+            }
+        }
+    }
+
+    async fn note(&self, condition: Condition) -> Result<(), Status> {
+        self.edit(|new| set_condition(new, &condition)).await
+    }
+
+    /// Removes the finalizer, which completes the CRD's deletion.
+    async fn finish(&self) -> Result<Next, Status> {
+        let remove = |new: &mut Value| {
+            MetaMut::of(new).remove_finalizer(CLEANUP);
+        };
+        self.edit(remove).await.map(|()| Next::Stop)
+    }
+
+    /// Edits the CRD, unless it no longer waits for this cleanup.
+    async fn edit(&self, change: impl Fn(&mut Value) + Send + Sync) -> Result<(), Status> {
+        let edit = |current: &Value| {
+            // Unlike an edit that changes nothing, an error is checked against the store if the cache may lag.
+            if !self.is_awaited_by(current) {
+                return Err(Status::not_found(&self.definitions.group_resource(), &self.name));
+            }
+            let mut new = current.clone();
+            change(&mut new);
+            Ok(new)
+        };
+        match self.definitions.edit("", &self.name, "status", edit).await {
+            Err(status) if !status.is_not_found() => Err(status),
+            _ => Ok(()),
+        }
+    }
 }
 
-/// Requests deletion of every object.
-async fn delete_each(registry: &Registry) -> Result<(), Status> {
-    let snapshot = registry.cache().latest();
-    let mut objects = Vec::with_capacity(snapshot.len());
-    for entry in snapshot.range(registry.prefix(), None) {
-        objects.push(entry.object().cloned().ok_or_else(|| registry.unreadable(entry))?);
-    }
-    let results: Vec<Result<(), Status>> =
-        stream::iter(objects).map(|object| delete(registry, object)).buffer_unordered(WORKERS).collect().await;
-    results.into_iter().collect()
+/// Returns whether an object is marked for deletion.
+pub(super) fn is_marked(object: &Object) -> bool {
+    scan::text(object.bytes(), &["metadata", "deletionTimestamp"]).is_some()
 }
 
-async fn delete(registry: &Registry, object: Arc<Object>) -> Result<(), Status> {
-    let (user, options) = (User::loopback(), WriteOptions::default());
-    let mut warnings = Vec::new();
-    let mut write = Write {
-        row: &registry.row,
-        namespace: object.namespace().unwrap_or(""),
-        subresource: "",
-        user: &user,
-        audit: generic_server::audit::OFF,
-        options: &options,
-        warnings: &mut warnings,
-    };
-    match registry.delete(&mut write, object.name(), &DeleteOptions::default()).await {
-        Ok(_) => Ok(()),
-        Err(status) if status.is_not_found() => Ok(()),
-        Err(status) => Err(status),
+/// Requests the deletion of these objects. One that fails does not keep the others.
+async fn delete_all(registry: &Registry, entries: Vec<CacheEntry>) -> Result<Next, Status> {
+    let mut deletions = stream::iter(entries).map(|entry| delete(registry, entry)).buffer_unordered(WORKERS);
+    let mut next = Ok(Next::Repeat);
+    while let Some(deleted) = deletions.next().await {
+        match deleted {
+            Ok(Deleted::Marked(_)) => next = next.and(Ok(Next::Wait)),
+            Err(status) if !status.is_not_found() && !status.is_conflict() => next = next.and(Err(status)),
+            _ => {}
+        }
     }
+    next
+}
+
+/// Deletes an object. As upstream, admission is skipped: its webhooks are often uninstalled together with the CRD.
+async fn delete(registry: &Registry, entry: CacheEntry) -> Result<Deleted, Status> {
+    let object = entry.object().ok_or_else(|| registry.unreadable(&entry))?;
+    let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default();
+    let options = DeleteOptions { uid: Some(Str::from(&*uid)), ..DeleteOptions::default() };
+    registry.delete_admitted(object.namespace().unwrap_or(""), object.name(), &options).await
 }

@@ -6,17 +6,18 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, Value, meta::status::Status};
+use apimachinery::{Str, Value, codec::json, meta::status::Status};
 use async_trait::async_trait;
 use registry::{Reservation, Reserve};
 use storage::Revision;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::{
     Controller,
     naming::{self, Step},
-    state::Slot,
+    state::SlotGuard,
 };
+use crate::{definition::Definition, serving::Served};
 
 /// The maximum number of writes that follow a CRD's initial one.
 const MAX_WRITES: usize = 8;
@@ -32,7 +33,8 @@ impl Reserve for Acceptances {
         old: Option<&Value>,
         dry_run: bool,
     ) -> Result<Box<dyn Reservation>, Status> {
-        let controller = (old.is_none() && !dry_run).then(|| self.0.clone());
+        // Until the other CRDs are loaded, their names would look free.
+        let controller = (old.is_none() && !dry_run && self.0.loaded.initialized()).then(|| self.0.clone());
         Ok(Box::new(Acceptance { controller, taken: None }))
     }
 
@@ -51,7 +53,9 @@ struct Taken {
     controller: Arc<Controller>,
     name: Str,
     /// The lock that gives exclusive access to the CRD.
-    slot: OwnedMutexGuard<Slot>,
+    slot: SlotGuard,
+    /// Delays the creation of objects until the CRD is stored.
+    paused: Option<OwnedRwLockWriteGuard<()>>,
     /// Whether the write is known to have either succeeded or not happened.
     settled: bool,
 }
@@ -61,11 +65,12 @@ impl Reservation for Acceptance {
     async fn sequel(&mut self, definition: &Value) -> Vec<Value> {
         let Some(controller) = &self.controller else { return Vec::new() };
         let name = Str::from(definition.str_at(&["metadata", "name"]).unwrap_or(""));
-        let slot = controller.slots.get(&name).lock_owned().await;
-        if !slot.is_empty() || controller.crds.get(&name).is_some() {
+        let slot = controller.slots.lock(&name).await;
+        let (cache, key) = (controller.definitions.cache(), controller.definitions.key("", &name));
+        if !slot.is_empty() || !cache.synced().is_ok_and(|snapshot| snapshot.get(&key).is_none()) {
             return Vec::new(); // the store will conflict too, or the old one is not yet cleaned up
         }
-        let mut taken = Taken { controller: controller.clone(), name, slot, settled: false };
+        let mut taken = Taken { controller: controller.clone(), name, slot, paused: None, settled: false };
         let states = taken.states(definition);
         if let Some(last) = states.last() {
             taken.serve(last);
@@ -74,9 +79,9 @@ impl Reservation for Acceptance {
         states
     }
 
-    fn written(&mut self, last: Revision) {
+    fn written(&mut self, _last: Revision) {
+        // The sync that follows makes up for status updates that a remote store did not take.
         if let Some(taken) = &mut self.taken {
-            taken.slot.revision = last;
             taken.settled = true;
         }
     }
@@ -88,7 +93,6 @@ impl Reservation for Acceptance {
     async fn roll_back(mut self: Box<Self>) {
         if let Some(taken) = &mut self.taken {
             taken.controller.forget(&taken.name, &mut taken.slot);
-            taken.controller.slots.forget(&taken.name);
             taken.settled = true;
         }
     }
@@ -109,21 +113,23 @@ impl Taken {
     }
 
     fn serve(&mut self, definition: &Value) {
-        self.controller.crds.announce(&self.name, definition.clone());
+        let Controller { definitions, dependencies, tables, .. } = &*self.controller;
         // None of its objects predates the store's current revision.
-        let revision = self.controller.definitions.cache().latest().revision();
-        self.controller.serve(&self.name, &mut self.slot, definition, revision);
+        let stored = (&json::encode(definition).into(), definitions.cache().revision());
+        if let Some(served) = Served::new(Definition(definition), stored, None, dependencies) {
+            self.paused = served.creates().pause();
+            tables.set(&self.name, &served);
+            self.slot.served = Some(served);
+        }
     }
 }
 
 impl Drop for Taken {
     fn drop(&mut self) {
-        self.controller.crds.arrived(&self.name);
         if self.settled {
             return;
         }
         // The request was canceled mid-write, or the store could not report the outcome.
-        self.slot.revision = 0;
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let (controller, name) = (self.controller.clone(), self.name.clone());
             runtime.spawn(async move { controller.sync(&name).await });

@@ -8,12 +8,13 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
+    schema::structural::Tolerance,
 };
 use storage::cache::Object;
 
 use crate::definition::{
-    API_APPROVED, Approval, Condition, Definition, ESTABLISHED, NAMES_ACCEPTED, Names, approval_of, approval_problem,
-    condition, is_true, set_condition,
+    API_APPROVED, Approval, Condition, Definition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, Names, approval_of,
+    approval_problem, condition, is_true, set_condition,
 };
 
 /// A change to a definition's status.
@@ -151,6 +152,7 @@ pub(super) fn next(definition: &Value, names: &Decision) -> Step {
     naming(definition, names)
         .or_else(|| approval(definition))
         .or_else(|| establishing(definition))
+        .or_else(|| migrated(definition))
         .map_or(Step::Done, Step::Write)
 }
 
@@ -206,6 +208,21 @@ fn establishing(definition: &Value) -> Option<Edit> {
     }
     let wanted = Condition::new(ESTABLISHED, true, "InitialNamesAccepted", "the initial names have been accepted");
     Some(Box::new(move |new| set_condition(new, &wanted)))
+}
+
+/// Removes the condition that upstream sets on a v1beta1 CRD, once the CRD follows the rules of v1.
+fn migrated(definition: &Value) -> Option<Edit> {
+    condition(definition, NON_STRUCTURAL)?;
+    let view = Definition(definition);
+    let mut schemas = view.versions().filter_map(|version| version.schema());
+    if view.preserves_unknown_fields() || schemas.any(|props| Tolerance::of(props).structure) {
+        return None;
+    }
+    Some(Box::new(|new| {
+        if let Some(conditions) = new.at_mut(&["status", "conditions"]).as_array_mut() {
+            conditions.retain(|condition| condition.str_at(&["type"]) != Some(NON_STRUCTURAL));
+        }
+    }))
 }
 
 #[cfg(test)]

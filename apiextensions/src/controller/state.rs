@@ -2,64 +2,88 @@
 
 use std::{
     collections::HashMap,
+    ops::{Deref, DerefMut},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use apimachinery::Str;
+use tokio::sync::OwnedMutexGuard;
 
+use super::cleanup::Running;
 use crate::serving::Served;
 
-/// The state of one CRD. Only its holder may act on the CRD.
+/// The state of one CRD. Only its holder may change what is served.
 #[derive(Default)]
 pub(super) struct Slot {
-    /// The last fully synced revision; 0 for none.
-    pub(super) revision: u64,
+    /// The revision that is served; 0 for none.
+    pub(super) observed: u64,
+    /// The last revision that needed no write; 0 for none.
+    pub(super) synced: u64,
+    /// The versions that the CRD asks to have served.
+    pub(super) versions: Vec<Str>,
     /// The served resource.
     pub(super) served: Option<Served>,
-    /// The uid of the definition whose objects are being removed.
-    pub(super) clearing: Option<Str>,
+    /// Whether the served resource's CRD has been seen waiting for its cleanup.
+    pub(super) terminating: bool,
+    /// The removal of the objects.
+    pub(super) cleanup: Option<Running>,
 }
 
 impl Slot {
     pub(super) fn is_empty(&self) -> bool {
-        self.revision == 0 && self.served.is_none()
+        self.observed == 0 && self.served.is_none()
     }
 }
 
 /// The slots, by CRD name.
-#[derive(Default)]
-pub(super) struct Slots(Mutex<HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>>);
+#[derive(Clone, Default)]
+pub(super) struct Slots(Arc<Mutex<HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>>>);
+
+/// Exclusive access to a slot. An empty slot is dropped with its last guard.
+pub(super) struct SlotGuard {
+    slots: Slots,
+    name: Str,
+    slot: OwnedMutexGuard<Slot>,
+}
 
 impl Slots {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>> {
+    fn all(&self) -> MutexGuard<'_, HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a CRD's slot, creating it if needed.
-    pub(super) fn get(&self, name: &str) -> Arc<tokio::sync::Mutex<Slot>> {
-        let mut slots = self.lock();
-        match slots.get(name) {
-            Some(slot) => slot.clone(),
-            None => slots.entry(name.into()).or_default().clone(),
-        }
-    }
-
-    /// Returns a CRD's slot, if any.
-    pub(super) fn find(&self, name: &str) -> Option<Arc<tokio::sync::Mutex<Slot>>> {
-        self.lock().get(name).cloned()
-    }
-
-    /// Drops an empty slot that has no other waiters.
-    pub(super) fn forget(&self, name: &str) {
-        let mut slots = self.lock();
-        // Two references: the map's and the caller's.
-        if slots.get(name).is_some_and(|slot| Arc::strong_count(slot) <= 2) {
-            slots.remove(name);
-        }
+    /// Locks a CRD's slot, creating it if needed.
+    pub(super) async fn lock(&self, name: &str) -> SlotGuard {
+        let name = Str::from(name);
+        let slot = self.all().entry(name.clone()).or_default().clone();
+        SlotGuard { slots: self.clone(), name, slot: slot.lock_owned().await }
     }
 
     /// Returns all names.
     pub(super) fn names(&self) -> Vec<Str> {
-        self.lock().keys().cloned().collect()
+        self.all().keys().cloned().collect()
+    }
+}
+
+impl Deref for SlotGuard {
+    type Target = Slot;
+
+    fn deref(&self) -> &Slot {
+        &self.slot
+    }
+}
+
+impl DerefMut for SlotGuard {
+    fn deref_mut(&mut self) -> &mut Slot {
+        &mut self.slot
+    }
+}
+
+impl Drop for SlotGuard {
+    fn drop(&mut self) {
+        let mut all = self.slots.all();
+        // Two references, the map's and this one, mean that nobody is waiting.
+        if self.slot.is_empty() && Arc::strong_count(OwnedMutexGuard::mutex(&self.slot)) <= 2 {
+            all.remove(&self.name);
+        }
     }
 }

@@ -12,6 +12,8 @@ pub(crate) const NAMES_ACCEPTED: &str = "NamesAccepted";
 pub(crate) const ESTABLISHED: &str = "Established";
 /// The definition is being deleted.
 pub(crate) const TERMINATING: &str = "Terminating";
+/// The definition has properties that only v1beta1 allowed.
+pub(crate) const NON_STRUCTURAL: &str = "NonStructuralSchema";
 /// A protected group's approval annotation is valid.
 pub(crate) const API_APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 

@@ -1,7 +1,6 @@
 //! CustomResourceDefinition objects: their row, strategy, validation and accessors.
 
 mod conditions;
-mod crd_lister;
 mod row;
 mod strategy;
 mod upgrade;
@@ -9,9 +8,9 @@ mod validate;
 mod view;
 
 pub(crate) use conditions::{
-    API_APPROVED, Condition, ESTABLISHED, NAMES_ACCEPTED, TERMINATING, condition, is_true, set_condition,
+    API_APPROVED, Condition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, TERMINATING, condition, is_true,
+    set_condition,
 };
-pub(crate) use crd_lister::CrdLister;
 pub use row::row;
 pub(crate) use validate::{Approval, approval_of, approval_problem};
 pub(crate) use view::{Definition, Names, Version, storage_hash};

@@ -36,6 +36,7 @@ const TRAITS: KindTraits = KindTraits {
 fn upgrade(definition: &mut Value) {
     if definition.str_at(&["apiVersion"]) == Some("apiextensions.k8s.io/v1beta1") {
         upgrade::from_v1beta1(definition);
+        Strategy::default(&DefinitionStrategy, definition);
     }
 }
 

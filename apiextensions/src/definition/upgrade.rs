@@ -11,7 +11,7 @@ const SHARED: [(&str, &str); 4] = [
     ("selectableFields", "selectableFields"),
 ];
 
-/// Converts a v1beta1 CRD to v1, except for its apiVersion.
+/// Converts a v1beta1 CRD to v1, except for its apiVersion, and applies the defaults that only v1beta1 has.
 pub(super) fn from_v1beta1(definition: &mut Value) {
     let Some(mut spec) = definition.get("spec").filter(|spec| spec.as_object().is_some()).cloned() else { return };
     let members = spec.make_object();
@@ -32,11 +32,14 @@ pub(super) fn from_v1beta1(definition: &mut Value) {
             version.make_object().insert("additionalPrinterColumns", columns);
         }
     }
-    if members.get("preserveUnknownFields").and_then(Value::as_bool) == Some(false) {
-        members.remove("preserveUnknownFields");
+    if members.remove("preserveUnknownFields").as_ref().and_then(Value::as_bool) != Some(false) {
+        members.insert("preserveUnknownFields", true);
+    }
+    if members.get("scope").and_then(Value::as_str).is_none_or(str::is_empty) {
+        members.insert("scope", "Namespaced");
     }
     members.insert("versions", versions);
-    if let Some(conversion) = members.get("conversion").cloned() {
+    if let Some(conversion) = members.get("conversion").filter(|conversion| !conversion.is_null()).cloned() {
         members.insert("conversion", webhook(conversion));
     }
     definition.make_object().insert("spec", spec);
@@ -57,8 +60,11 @@ fn webhook(mut conversion: Value) -> Value {
     if let Some(config) = members.remove("webhookClientConfig").filter(|config| !config.is_null()) {
         webhook.set(&["clientConfig"], config);
     }
-    if let Some(versions) = members.remove("conversionReviewVersions").filter(|versions| !versions.is_null()) {
+    let versions = members.remove("conversionReviewVersions");
+    if let Some(versions) = versions.filter(|versions| versions.as_array().is_some_and(|list| !list.is_empty())) {
         webhook.set(&["conversionReviewVersions"], versions);
+    } else if members.get("strategy").and_then(Value::as_str) == Some("Webhook") {
+        webhook.set(&["conversionReviewVersions"], vec![Value::from("v1beta1")]);
     }
     if webhook.as_object().is_some_and(|webhook| !webhook.is_empty()) {
         members.insert("webhook", webhook);
@@ -83,22 +89,23 @@ mod tests {
             r#"{"spec":{"version":"v1","versions":[{"name":"v1","served":true,"storage":true},{"name":"v2"}],
                 "validation":{"openAPIV3Schema":{"type":"object"}},"subresources":{"status":{}},"preserveUnknownFields":false,
                 "additionalPrinterColumns":[{"name":"a","type":"string","JSONPath":".spec.a"}]}}"#,
-            r#"{"spec":{"versions":[
+            r#"{"spec":{"scope":"Namespaced","versions":[
                 {"name":"v1","served":true,"storage":true,"schema":{"openAPIV3Schema":{"type":"object"}},
                  "subresources":{"status":{}},"additionalPrinterColumns":[{"name":"a","type":"string","jsonPath":".spec.a"}]},
                 {"name":"v2","schema":{"openAPIV3Schema":{"type":"object"}},"subresources":{"status":{}},
                  "additionalPrinterColumns":[{"name":"a","type":"string","jsonPath":".spec.a"}]}]}}"#,
         );
         check(
-            r#"{"spec":{"version":"v1","conversion":{"strategy":"None"},"preserveUnknownFields":true}}"#,
+            r#"{"spec":{"version":"v1","conversion":{"strategy":"None"},"scope":"Cluster"}}"#,
             r#"{"spec":{"versions":[{"name":"v1","served":true,"storage":true}],"conversion":{"strategy":"None"},
-                "preserveUnknownFields":true}}"#,
+                "scope":"Cluster","preserveUnknownFields":true}}"#,
         );
         check(
             r#"{"spec":{"versions":[{"name":"v1","schema":{"x":1}}],"conversion":{"strategy":"Webhook",
-                "webhookClientConfig":{"url":"https://x"},"conversionReviewVersions":["v1"]}}}"#,
+                "webhookClientConfig":{"url":"https://x"}},"preserveUnknownFields":false}}"#,
             r#"{"spec":{"versions":[{"name":"v1","schema":{"x":1}}],"conversion":{"strategy":"Webhook",
-                "webhook":{"clientConfig":{"url":"https://x"},"conversionReviewVersions":["v1"]}}}}"#,
+                "webhook":{"clientConfig":{"url":"https://x"},"conversionReviewVersions":["v1beta1"]}},
+                "scope":"Namespaced"}}"#,
         );
         check(r#"{"spec":1}"#, r#"{"spec":1}"#);
     }

@@ -241,9 +241,8 @@ fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     errors
 }
 
-/// Returns whether unknown fields are preserved regardless of the schemas, as in v1beta1.
 fn preserves_all(definition: &Value) -> bool {
-    definition.at(&["spec", "preserveUnknownFields"]).and_then(Value::as_bool) == Some(true)
+    Definition(definition).preserves_unknown_fields()
 }
 
 fn preserves_unknown(new: &Value, old: Option<&Value>) -> Option<FieldError> {

@@ -1,8 +1,13 @@
 //! A typed view of a CRD.
 
-use apimachinery::{Str, Value, meta::GvkRef};
+use apimachinery::{
+    Str, Value,
+    meta::{GvkRef, Meta},
+};
 use aws_lc_rs::digest;
 use base64::{Engine, engine::general_purpose::STANDARD};
+
+use super::CLEANUP;
 
 /// The names of a resource, as in spec.names and status.acceptedNames.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -74,12 +79,20 @@ impl<'a> Definition<'a> {
         shared(self.0.at(&["metadata", "uid"]))
     }
 
-    pub(crate) fn generation(self) -> i64 {
-        self.0.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(0)
+    /// Returns whether the CRD is being deleted and its objects have yet to be removed.
+    pub(crate) fn awaits_cleanup(self) -> bool {
+        let is_deleting = self.0.at(&["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null());
+        is_deleting && Meta::of(self.0).finalizers().any(|finalizer| finalizer == CLEANUP)
     }
 
-    pub(crate) fn is_deleting(self) -> bool {
-        self.0.at(&["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null())
+    /// Returns whether the CRD stored under this name says what to serve. Only a damaged one does not.
+    pub(crate) fn is_well_formed(self, name: &str) -> bool {
+        name == format!("{}.{}", self.asked_names().plural, self.group()) && self.storage_version().is_some()
+    }
+
+    /// Returns whether unknown fields are preserved regardless of the schemas, as in v1beta1.
+    pub(crate) fn preserves_unknown_fields(self) -> bool {
+        self.0.at(&["spec", "preserveUnknownFields"]).and_then(Value::as_bool) == Some(true)
     }
 
     pub(crate) fn namespaced(self) -> bool {

@@ -3,30 +3,36 @@
 mod columns;
 mod conversion;
 mod conversion_response;
+mod create_gate;
 mod jsonpath;
 mod metrics;
 mod rows;
+mod schemas;
 mod strategy;
 mod tables;
 mod webhook;
 
 use std::sync::Arc;
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, meta::GroupResource};
+use bytes::Bytes;
+pub(crate) use create_gate::CreateGate;
 use generic_server::table::TableEntry;
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
 pub(crate) use tables::Tables;
 
-use self::{strategy::CustomStrategy, webhook::Webhook};
-use crate::definition::{CrdLister, Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
+use self::{schemas::Schemas, strategy::CustomStrategy, webhook::Webhook};
+use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
+
+/// The storage paths of built-in resources that have the form of a custom resource's.
+const BUILT_IN_PATHS: [&str; 2] =
+    ["apiextensions.k8s.io/customresourcedefinitions", "apiregistration.k8s.io/apiservices"];
 
 /// The dependencies for serving custom resources.
 #[derive(Clone)]
 pub(crate) struct Dependencies {
-    /// The CRD lister.
-    pub(crate) crds: Arc<CrdLister>,
     /// The storage for objects.
     pub(crate) backing: Backing,
     /// The admission chain for writes.
@@ -40,8 +46,8 @@ pub(crate) struct Dependencies {
 pub(crate) struct Served {
     uid: Str,
     group: Str,
-    /// A counter of changes that affect the rows' schemas.
-    generation: i64,
+    schemas: Arc<Schemas>,
+    creates: Arc<CreateGate>,
     names: Names,
     terminating: bool,
     registry: Arc<Registry>,
@@ -51,26 +57,37 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// Builds a CRD's served resource; `None` until its names are accepted. `revision` is the CRD's.
-    pub(crate) fn new(definition: &Value, revision: u64, dependencies: &Dependencies) -> Option<Self> {
-        if !is_true(definition, NAMES_ACCEPTED) && !is_true(definition, ESTABLISHED) {
+    /// Builds the served resource of a CRD, given its JSON and revision, and what was served for its previous spec.
+    /// Returns `None` until its names are accepted, and if its objects would be those of a built-in resource.
+    pub(crate) fn new(
+        view: Definition<'_>,
+        (text, revision): (&Bytes, u64),
+        previous: Option<&Served>,
+        dependencies: &Dependencies,
+    ) -> Option<Self> {
+        if !is_true(view.0, NAMES_ACCEPTED) && !is_true(view.0, ESTABLISHED) {
             return None;
         }
-        let view = Definition(definition);
-        let names = view.accepted_names();
-        let terminating = is_true(definition, TERMINATING);
-        let strategy = Arc::new(CustomStrategy::new(view, &dependencies.crds));
-        strategy.set_terminating(terminating);
+        let (names, terminating) = (view.accepted_names(), is_terminating(view));
+        let gate = || CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
+        let creates = previous.map_or_else(gate, |previous| previous.creates.clone());
+        creates.set_closed(terminating);
+        let schemas = Schemas::new(view, text.clone());
+        let strategy = Arc::new(CustomStrategy::new(view, &schemas, creates.clone()));
         let webhook = Webhook::of(view, &strategy, &dependencies.services, &dependencies.metrics);
         let rows = shown(rows::rows(view, &names, terminating, &strategy, webhook.as_ref()), dependencies);
         let stored = rows.iter().find(|row| row.is_storage_version())?;
+        if BUILT_IN_PATHS.contains(&stored.storage_path.as_str()) {
+            return None;
+        }
         let lister = Lister::custom(stored.clone(), &rows, revision, &dependencies.backing);
-        let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()));
+        let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()).reserving(creates.clone()));
         Some(Served {
             uid: view.uid(),
             group: view.group(),
-            generation: view.generation(),
-            entries: rows::entries(view, rows, &registry),
+            entries: rows::entries(view, rows, &registry, &schemas),
+            schemas,
+            creates,
             names,
             terminating,
             registry,
@@ -79,26 +96,33 @@ impl Served {
         })
     }
 
-    /// Applies a change to the CRD. Returns whether the rows changed.
-    pub(crate) fn update(&mut self, definition: &Value, revision: u64, dependencies: &Dependencies) -> bool {
-        let view = Definition(definition);
-        if view.generation() != self.generation {
-            if let Some(new) = Served::new(definition, revision, dependencies) {
-                let old = std::mem::replace(self, new);
-                old.stop();
-            }
-            return true;
-        }
-        let names = view.accepted_names();
-        let terminating = is_true(definition, TERMINATING);
+    /// Returns whether this is the JSON of the CRD that is served.
+    pub(crate) fn is_of(&self, text: &[u8]) -> bool {
+        self.schemas.has_text(text)
+    }
+
+    /// Returns whether a CRD with this JSON has the spec that is served.
+    pub(crate) fn has_spec_of(&self, view: Definition<'_>, text: &[u8]) -> bool {
+        self.schemas.are_of(view, text)
+    }
+
+    /// Applies a change that left the CRD's spec alone. Returns whether the rows changed.
+    pub(crate) fn update(&mut self, view: Definition<'_>, text: &Bytes, dependencies: &Dependencies) -> bool {
+        self.share(text);
+        let (names, terminating) = (view.accepted_names(), is_terminating(view));
         if names == self.names && terminating == self.terminating {
             return false;
         }
-        self.strategy.set_terminating(terminating);
+        self.creates.set_closed(terminating);
         let rows = shown(rows::rows(view, &names, terminating, &self.strategy, self.webhook.as_ref()), dependencies);
-        self.entries = rows::entries(view, rows, &self.registry);
+        self.entries = rows::entries(view, rows, &self.registry, &self.schemas);
         (self.names, self.terminating) = (names, terminating);
         true
+    }
+
+    /// Keeps this JSON of the CRD, whose spec is the one served, in place of an older copy.
+    pub(crate) fn share(&self, text: &Bytes) {
+        self.schemas.share(text.clone());
     }
 
     /// Returns the CRD's UID.
@@ -116,6 +140,11 @@ impl Served {
         &self.registry
     }
 
+    /// Returns the gate that creates pass.
+    pub(crate) fn creates(&self) -> &Arc<CreateGate> {
+        &self.creates
+    }
+
     /// Stops the watches and the cache after a grace period for in-flight requests.
     pub(crate) fn stop(self) {
         tokio::spawn(async move {
@@ -123,6 +152,10 @@ impl Served {
             self.registry.stop();
         });
     }
+}
+
+fn is_terminating(definition: Definition<'_>) -> bool {
+    is_true(definition.0, TERMINATING) || definition.awaits_cleanup()
 }
 
 /// Adjusts how rows appear in discovery to this server's feature gates.

@@ -11,7 +11,11 @@ use apimachinery::{
     meta::{GroupVersion, GroupVersionKind, GvkRef},
     request::{Verb, Verbs},
 };
-use generic_server::{discovery::compare_versions, table::TableEntry};
+use generic_server::{
+    discovery::compare_versions,
+    openapi::{Published, RowParts},
+    table::TableEntry,
+};
 use registry::{
     Registry,
     resource::{
@@ -19,7 +23,7 @@ use registry::{
     },
 };
 
-use super::{columns::Columns, conversion::Rename, strategy::CustomStrategy, webhook::Webhook};
+use super::{columns::Columns, conversion::Rename, schemas::Schemas, strategy::CustomStrategy, webhook::Webhook};
 use crate::definition::{Definition, Names, Version, storage_hash};
 
 /// The grace period for in-flight requests on a replaced registry.
@@ -87,13 +91,16 @@ pub(super) fn entries(
     definition: Definition<'_>,
     rows: Vec<Resource>,
     registry: &Arc<Registry>,
+    schemas: &Arc<Schemas>,
 ) -> Vec<Arc<TableEntry>> {
+    let schemas = schemas.clone();
+    let published: Published = Arc::new(move |row| schemas.published(&row.version));
     let entry = |row| TableEntry {
         row,
         registry: Some(registry.clone()),
         endpoints: HashMap::new(),
         after_write: None,
-        openapi: Default::default(),
+        openapi: RowParts::of(published.clone()),
     };
     let served = definition.versions().zip(rows).filter(|(version, _)| version.is_served());
     served.map(|(_, row)| Arc::new(entry(row))).collect()

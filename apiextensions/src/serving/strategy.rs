@@ -2,10 +2,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use apimachinery::{
@@ -16,29 +13,36 @@ use apimachinery::{
     },
     patch::apply::ResetFields,
     schema,
-    schema::{LazySchema, Schema, structural},
+    schema::{LazySchema, Schema},
     value::{Content, Path},
 };
 use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
-use super::rows::split;
+use super::{
+    create_gate::{CreateGate, REFUSAL},
+    rows::split,
+    schemas::{Schemas, preserving},
+};
 use crate::{
     cel_validation,
     cel_validation::RuleTree,
-    definition::{CrdLister, Definition, Version},
+    definition::{Definition, Version},
 };
 
 /// The strategy for one CRD's objects, in all versions.
 pub(super) struct CustomStrategy {
     traits: KindTraits,
     versions: Vec<Rules>,
-    terminating: AtomicBool,
+    creates: Arc<CreateGate>,
 }
 
 /// The rules of one version.
 struct Rules {
     version: Str,
+    /// The schema that objects are validated against.
     schema: LazySchema,
+    /// The schema that objects are decoded, pruned and merged by.
+    row_schema: LazySchema,
     has_status: bool,
     scale: Option<Scale>,
     /// Its `x-kubernetes-validations`, compiled on first use.
@@ -53,48 +57,43 @@ struct Scale {
 }
 
 impl CustomStrategy {
-    /// Creates the strategy for a CRD. Schemas are loaded lazily from the stored CRD; versions with identical schemas
-    /// share one.
-    pub(super) fn new<'a>(definition: Definition<'a>, crds: &Arc<CrdLister>) -> Self {
-        let name = Str::from(definition.0.str_at(&["metadata", "name"]).unwrap_or(""));
-        let mut known: HashMap<Content<'a>, LazySchema> = HashMap::new();
-        let mut schema_of = |version: Version<'a>| {
-            let props = version.schema()?;
-            if let Some(schema) = known.get(&Content(props)) {
-                return Some(schema.clone());
+    /// Creates the strategy for a CRD. Schemas are parsed on first use; versions with identical schemas share one.
+    pub(super) fn new<'a>(definition: Definition<'a>, schemas: &Arc<Schemas>, creates: Arc<CreateGate>) -> Self {
+        let lazy = |version: Str| {
+            let source = schemas.clone();
+            let schema = LazySchema::new(move || source.parse(&version));
+            let written = schema.clone();
+            match schemas.preserves_unknown_fields {
+                true => (schema, LazySchema::new(move || preserving(Schema::clone(&written)))),
+                false => (schema, written),
             }
-            let (crds, name, version) = (crds.clone(), name.clone(), version.name());
-            let schema = LazySchema::new(move || read_schema(&crds, &name, &version).unwrap_or_default());
-            known.insert(Content(props), schema.clone());
-            Some(schema)
         };
-        let versions: Vec<Rules> = definition
-            .versions()
-            .map(|version| Rules {
+        let mut known: HashMap<Option<Content<'a>>, (LazySchema, LazySchema)> = HashMap::new();
+        let rules = |version: Version<'a>| {
+            let both = known.entry(version.schema().map(Content)).or_insert_with(|| lazy(version.name()));
+            let (schema, row_schema) = both.clone();
+            Rules {
                 version: version.name(),
-                schema: schema_of(version).unwrap_or_default(),
+                schema,
+                row_schema,
                 has_status: version.has_status(),
                 scale: version.scale().map(Scale::read),
                 rules: OnceLock::new(),
-            })
-            .collect();
+            }
+        };
+        let versions: Vec<Rules> = definition.versions().map(rules).collect();
         let traits = KindTraits {
             has_status: versions.iter().any(|version| version.has_status),
             generation: Generation::Content,
             allows_unconditional_update: false,
             ..KindTraits::PLAIN
         };
-        CustomStrategy { traits, versions, terminating: AtomicBool::new(false) }
+        CustomStrategy { traits, versions, creates }
     }
 
-    /// Sets whether the CRD is being deleted.
-    pub(super) fn set_terminating(&self, terminating: bool) {
-        self.terminating.store(terminating, Ordering::Release);
-    }
-
-    /// Returns a version's schema.
+    /// Returns the schema of a version's row.
     pub(super) fn schema(&self, version: &str) -> Option<LazySchema> {
-        self.rules(version).map(|r| r.schema.clone())
+        self.rules(version).map(|r| r.row_schema.clone())
     }
 
     fn rules(&self, version: &str) -> Option<&Rules> {
@@ -105,14 +104,6 @@ impl CustomStrategy {
     fn guards_status(&self, cx: &WriteContext<'_>) -> bool {
         self.rules(cx.version).is_some_and(|r| r.has_status)
     }
-}
-
-/// Reads a version's schema from the current CRD. If it has changed since the strategy was built, the strategy is about
-/// to be replaced.
-fn read_schema(crds: &CrdLister, name: &str, version: &str) -> Option<Schema> {
-    let definition = crds.get(name)?;
-    let found = Definition(&definition).versions().find(|v| v.name() == version)?;
-    found.schema().map(structural::parse)
 }
 
 impl Scale {
@@ -351,8 +342,7 @@ impl Strategy for CustomStrategy {
     }
 
     fn refuse_create(&self) -> Option<&'static str> {
-        let terminating = self.terminating.load(Ordering::Acquire);
-        terminating.then_some("create not allowed while custom resource definition is terminating")
+        self.creates.is_closed().then_some(REFUSAL)
     }
 }
 

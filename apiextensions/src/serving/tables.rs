@@ -1,7 +1,7 @@
 //! Updates the server's resource table as CRDs are added and removed.
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -20,30 +20,18 @@ pub(crate) struct Tables {
     groups: Mutex<Groups>,
 }
 
-#[derive(Default)]
-struct Groups {
-    all: HashMap<Str, Group>,
-    /// The groups awaiting publication while it is deferred.
-    held: Option<HashSet<Str>>,
-}
+/// The rows of all CRDs, by group.
+type Groups = HashMap<Str, Group>;
 
 impl Tables {
     pub(crate) fn new(table: Arc<ArcSwap<ResourceTable>>) -> Self {
         Tables { table, groups: Mutex::default() }
     }
 
-    /// Defers publication until [`Tables::release`], to batch many changes.
-    pub(crate) fn hold(&self) {
-        self.lock().held.get_or_insert_default();
-    }
-
-    /// Publishes the deferred changes.
-    pub(crate) fn release(&self) {
-        let mut groups = self.lock();
-        let mut table = ResourceTable::clone(&self.table.load());
-        for group in groups.held.take().into_iter().flatten() {
-            table = table.with_group(&group, groups.entries(&group, &table));
-        }
+    /// Publishes the rows set so far in one step, and marks the table as loaded. Later changes appear immediately.
+    pub(crate) fn publish_all(&self) {
+        let groups = self.lock();
+        let table = groups.keys().fold(self.table.load().to_loaded(), |table, group| with(&table, &groups, group));
         self.table.store(Arc::new(table));
     }
 
@@ -54,39 +42,35 @@ impl Tables {
     /// Serves the rows of the CRD `name`, replacing its previous ones.
     pub(crate) fn set(&self, name: &str, served: &Served) {
         let mut groups = self.lock();
-        groups.all.entry(served.group.clone()).or_default().insert(name.into(), served.entries.clone());
-        self.publish(&mut groups, &served.group);
+        groups.entry(served.group.clone()).or_default().insert(name.into(), served.entries.clone());
+        self.publish(&groups, &served.group);
     }
 
     /// Stops serving the CRD's rows.
     pub(crate) fn remove(&self, name: &str, served: &Served) {
         let mut groups = self.lock();
-        if let Some(group) = groups.all.get_mut(&served.group) {
+        if let Some(group) = groups.get_mut(&served.group) {
             group.remove(name);
             if group.is_empty() {
-                groups.all.remove(&served.group);
+                groups.remove(&served.group);
             }
         }
-        self.publish(&mut groups, &served.group);
+        self.publish(&groups, &served.group);
     }
 
-    fn publish(&self, groups: &mut Groups, group: &Str) {
-        if let Some(held) = &mut groups.held {
-            held.insert(group.clone());
-            return;
-        }
+    fn publish(&self, groups: &Groups, group: &Str) {
         let table = self.table.load();
-        let table = table.with_group(group, groups.entries(group, &table));
-        self.table.store(Arc::new(table));
+        if table.is_loaded() {
+            self.table.store(Arc::new(with(&table, groups, group)));
+        }
     }
 }
 
-impl Groups {
-    /// Returns a group's rows: the permanent built-in ones and those of its CRDs.
-    fn entries(&self, group: &Str, table: &ResourceTable) -> Vec<Arc<TableEntry>> {
-        let before = table.group(group).into_iter().flat_map(|rows| rows.entries());
-        let fixed = before.filter(|entry| entry.row.built_in);
-        let custom = self.all.get(group).into_iter().flat_map(|g| g.values().flatten());
-        fixed.chain(custom).cloned().collect()
+/// Returns the table with a group's current rows. No request reaches a CRD in a built-in group, and its rows would
+/// shadow the built-in ones for other readers, so it gets none.
+fn with(table: &ResourceTable, groups: &Groups, group: &Str) -> ResourceTable {
+    if table.is_reserved(group) {
+        return table.clone();
     }
+    table.with_group(group, groups.get(group).into_iter().flat_map(|g| g.values().flatten()).cloned().collect())
 }

@@ -1,0 +1,112 @@
+//! The schemas of a served CRD, parsed on first use.
+
+use std::sync::Arc;
+
+use apimachinery::{
+    Value,
+    codec::{json, scan, scan::Step},
+    schema::{Schema, Shape, structural, structural::Tolerance},
+};
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+
+use crate::definition::Definition;
+
+/// The JSON of a CRD whose spec is the one being served. It is replaced by later states with the same spec, so that it
+/// shares the watch cache's memory. The cache itself may hold an older or newer spec, or none.
+pub(super) struct Schemas {
+    text: ArcSwap<Bytes>,
+    /// `spec.preserveUnknownFields`, which only v1beta1 could turn on.
+    pub(super) preserves_unknown_fields: bool,
+}
+
+impl Schemas {
+    /// Wraps a CRD's JSON, which `definition` was decoded from.
+    pub(super) fn new(definition: Definition<'_>, text: Bytes) -> Arc<Self> {
+        let preserves_unknown_fields = definition.preserves_unknown_fields();
+        Arc::new(Schemas { text: ArcSwap::from_pointee(text), preserves_unknown_fields })
+    }
+
+    pub(super) fn has_text(&self, text: &[u8]) -> bool {
+        self.text.load()[..] == *text
+    }
+
+    /// Returns whether a CRD has the same spec. The generation cannot tell, because a restore turns it back.
+    pub(super) fn are_of(&self, definition: Definition<'_>, text: &[u8]) -> bool {
+        let own = self.text.load();
+        let spec = scan::field(&own, &["spec"]);
+        spec == scan::field(text, &["spec"])
+            || spec.and_then(|spec| json::decode(spec).ok()).as_ref() == definition.0.get("spec")
+    }
+
+    /// Replaces the JSON with that of a CRD with the same spec.
+    pub(super) fn share(&self, text: Bytes) {
+        self.text.store(Arc::new(text));
+    }
+
+    /// Parses a version's schema as written.
+    pub(super) fn parse(&self, version: &str) -> Schema {
+        let definition = json::decode(&self.text.load()).expect("the text was decoded or encoded before");
+        let found = Definition(&definition).versions().find(|v| v.name() == version);
+        found.and_then(|version| version.schema()).map(structural::parse).unwrap_or_default()
+    }
+
+    /// Returns a version's schema for the OpenAPI documents.
+    pub(super) fn published(&self, version: &str) -> Option<Bytes> {
+        let text = self.text.load();
+        let mut versions =
+            (0..).map_while(|i| scan::at(&text, &[Step::Member("spec"), Step::Member("versions"), Step::Item(i)]));
+        let found = versions.find(|v| scan::text(v, &["name"]).is_some_and(|name| name == version))?;
+        let schema = scan::field(found, &["schema", "openAPIV3Schema"])?;
+        if !self.preserves_unknown_fields {
+            return Some(text.slice_ref(schema));
+        }
+        // Clients must not reject unknown fields either, and cannot use a schema that is not structural.
+        let mut props = json::decode(schema).ok()?;
+        let Tolerance { types: false, structure: false, .. } = Tolerance::of(&props) else { return None };
+        props.set(&["x-kubernetes-preserve-unknown-fields"], Value::Bool(true));
+        Some(json::encode(&props).into())
+    }
+}
+
+/// Returns a schema that prunes neither unknown fields nor nulls, at any depth.
+pub(super) fn preserving(mut schema: Schema) -> Schema {
+    preserve(&mut schema);
+    schema
+}
+
+fn preserve(schema: &mut Schema) {
+    (schema.preserve_unknown_fields, schema.nullable) = (true, true);
+    match &mut schema.shape {
+        Shape::Object(object) => {
+            let object = Arc::make_mut(object);
+            object.fields.iter_mut().for_each(|field| preserve(&mut field.schema));
+            object.additional.iter_mut().for_each(|additional| preserve(Arc::make_mut(additional)));
+        }
+        Shape::Map(child) | Shape::List(child) => preserve(Arc::make_mut(child)),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use apimachinery::schema::read_custom;
+
+    use super::*;
+
+    #[test]
+    fn preserving_schema_prunes_nothing() {
+        let read = |text: &str| json::decode(text.as_bytes()).expect("JSON");
+        let object = read(r#"{"spec":{"a":null,"list":[{"x":{"y":1}}],"map":{"k":{"x":null}},"z":[{"z":1}]},"b":{}}"#);
+        for props in [
+            "{}",
+            r#"{"properties":{"spec":{"properties":{"a":{"type":"string"}}}}}"#,
+            r#"{"properties":{"spec":{"properties":{"list":{"type":"array"},"map":{"additionalProperties":true}}}}}"#,
+            r#"{"properties":{"spec":{"properties":{"list":{"items":{"properties":{"x":{}}}},"z":{"type":"object"}}}}}"#,
+        ] {
+            let mut decoded = object.clone();
+            let unknown = read_custom(&preserving(structural::parse(&read(props))), &mut decoded).expect("decodes");
+            assert_eq!((decoded, unknown), (object.clone(), Vec::new()), "{props}");
+        }
+    }
+}
