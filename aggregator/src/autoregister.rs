@@ -12,11 +12,12 @@ use apimachinery::{
 use arc_swap::ArcSwap;
 use generic_server::{
     discovery::priority,
-    table::ResourceTable,
-    tasks::{Task, TaskResult},
+    table::{Lookup, ResourceTable, confirm},
+    tasks::{Task, TaskContext, TaskResult},
 };
-use registry::Registry;
-use storage::cache::{Everything, Followed, Object, Scope, WatchEvent};
+use registry::{Registry, options::DeleteOptions, read_error};
+use storage::cache::{Everything, Followed, Object, Scope, Snapshot, WatchEvent};
+use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::row::GROUP;
 
@@ -27,6 +28,9 @@ const CUSTOM: &str = "true";
 /// The interval at which tables are compared with the objects.
 const TICK: Duration = Duration::from_millis(200);
 
+/// The longest delay before unfinished work is retried.
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+
 /// Registers the local group versions and keeps them registered, reconciling only what changes.
 pub(crate) fn registration(
     registry: Arc<Registry>,
@@ -35,43 +39,13 @@ pub(crate) fn registration(
 ) -> Task {
     let task = Task::new("kube-apiserver-autoregistration", move |cx| {
         let local = Local::new(registry.clone(), &core, custom.clone());
-        async move {
-            local.registry.cache().ready().await?;
-            let mut follower = local.registry.cache().follow(Scope::All, Arc::new(Everything));
-            let mut seen = local.custom.load_full();
-            let mut begun = false;
-            loop {
-                tokio::select! {
-                    () = cx.cancelled() => return Ok(()),
-                    next = follower.next() => match next {
-                        None => return Ok(()),
-                        Some(Followed::Reset(_)) => {
-                            local.settle_all().await?;
-                            begun = true;
-                            cx.ready();
-                        }
-                        Some(Followed::Event(WatchEvent::Object { object, .. })) => {
-                            local.settle(&group_version(object.name())).await?;
-                        }
-                        Some(Followed::Event(WatchEvent::Bookmark { .. })) => {}
-                    },
-                    () = tokio::time::sleep(TICK), if begun => {
-                        let now = local.custom.load_full();
-                        if !Arc::ptr_eq(&now, &seen) {
-                            local.follow(&seen, &now).await?;
-                            seen = now;
-                        }
-                    }
-                }
-            }
-        }
+        async move { cx.cancel_token().run_until_cancelled(local.run(&cx)).await.unwrap_or(Ok(())) }
     });
-    // Until then the custom resource groups are unknown, and their APIServices would look stale.
     task.after("crd-informer-synced")
 }
 
 /// Parses an APIService name into its group version.
-fn group_version(name: &str) -> GroupVersion {
+pub(crate) fn group_version(name: &str) -> GroupVersion {
     let (version, group) = name.split_once('.').unwrap_or((name, ""));
     GroupVersion::new(group, version)
 }
@@ -89,55 +63,91 @@ impl Local {
         Local { registry, built_in, custom }
     }
 
-    /// Reconciles everything, at startup and when changes may have been missed.
-    async fn settle_all(&self) -> TaskResult {
-        let custom: HashSet<GroupVersion> = versions(&self.custom.load()).collect();
-        for wanted in self.built_in.iter().chain(custom.difference(&self.built_in)) {
-            self.settle(wanted).await?;
-        }
-        let snapshot = self.registry.cache().latest();
-        let ours = snapshot.range(self.registry.prefix(), None).filter_map(|e| e.object());
-        let ours = ours.filter(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)).map(|o| group_version(o.name()));
-        let stale: Vec<GroupVersion> = ours.filter(|found| !custom.contains(found)).collect();
-        for gone in stale {
-            self.settle(&gone).await?;
-        }
-        Ok(())
-    }
-
-    /// Reconciles the versions of the groups that differ between two tables.
-    async fn follow(&self, before: &ResourceTable, now: &ResourceTable) -> TaskResult {
-        for group in now.changed_groups(before) {
-            let of = |table: &ResourceTable| -> HashSet<Str> {
-                table.group(&group).into_iter().flat_map(|rows| rows.versions().cloned()).collect()
+    /// Follows the APIServices and the table of custom resources.
+    async fn run(&self, cx: &TaskContext) -> TaskResult {
+        self.registry.cache().ready().await?;
+        let mut follower = self.registry.cache().follow(Scope::All, Arc::new(Everything));
+        let mut seen = self.custom.load_full();
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut unfinished, mut backoff, mut retry_at) = (HashSet::new(), TICK, Instant::now());
+        loop {
+            let (mut due, is_all) = tokio::select! {
+                next = follower.next() => match next {
+                    None => return Ok(()),
+                    Some(Followed::Reset(snapshot)) => (self.all(&snapshot), true),
+                    Some(Followed::Event(WatchEvent::Object { object, .. })) => {
+                        (HashSet::from([group_version(object.name())]), false)
+                    }
+                    Some(Followed::Event(WatchEvent::Bookmark { .. })) => continue,
+                },
+                _ = ticks.tick() => {
+                    let before = std::mem::replace(&mut seen, self.custom.load_full());
+                    (changed(&before, &seen), false)
+                }
             };
-            for version in of(before).union(&of(now)) {
-                self.settle(&GroupVersion::new(group.clone(), version.clone())).await?;
+            if unfinished.is_empty() {
+                backoff = TICK;
+            } else if Instant::now() >= retry_at {
+                due.extend(unfinished.drain());
+                backoff = (backoff * 2).min(MAX_BACKOFF);
+            }
+            for wanted in due {
+                let settled = self.settle(&wanted).await.inspect_err(|error| {
+                    let name = format!("{}.{}", wanted.version, wanted.group);
+                    tracing::warn!(apiservice = name, %error, "cannot bring a local APIService up to date");
+                    cx.ready(); // requests are served without it
+                });
+                if settled != Ok(true) && unfinished.insert(wanted) {
+                    retry_at = Instant::now() + backoff;
+                }
+            }
+            if is_all {
+                cx.ready();
             }
         }
-        Ok(())
     }
 
-    /// Creates, repairs or deletes the APIService of a group version as needed.
-    async fn settle(&self, wanted: &GroupVersion) -> TaskResult {
+    /// Returns every group version that has or needs a managed APIService.
+    fn all(&self, snapshot: &Snapshot) -> HashSet<GroupVersion> {
+        let ours = snapshot.range(self.registry.prefix(), None).filter_map(|e| e.object());
+        let ours = ours.filter(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)).map(|o| group_version(o.name()));
+        ours.chain(versions(&self.custom.load())).chain(self.built_in.iter().cloned()).collect()
+    }
+
+    /// Creates, repairs or deletes the APIService of a group version as needed. Returns false if it has to be checked
+    /// again although nothing may signal a change.
+    async fn settle(&self, wanted: &GroupVersion) -> Result<bool, Status> {
         let GroupVersion { group, version } = wanted;
         if self.built_in.contains(wanted) {
-            return self.ensure(wanted, BUILT_IN).await;
+            return self.ensure(wanted, BUILT_IN).await.map(|()| true);
         }
         if group != GROUP && self.custom.load().has_version(group, version) {
-            return self.ensure(wanted, CUSTOM).await;
+            return self.ensure(wanted, CUSTOM).await.map(|()| true);
         }
         let name = format!("{version}.{group}");
-        let snapshot = self.registry.cache().latest();
-        let found = snapshot.get(&self.registry.key("", &name)).and_then(|e| e.object());
-        if found.is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)) {
-            done(self.registry.delete_as_server("", &name).await)?;
+        let Some(found) = self.cached(&name)?.filter(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)) else {
+            return Ok(true);
+        };
+        // The table may lag. As upstream, a CRD keeps its APIService even if its names are not accepted.
+        if confirm(std::slice::from_ref(&self.custom), Lookup::Version(group, version)).await? {
+            return Ok(false);
         }
-        Ok(())
+        let options = DeleteOptions {
+            uid: scan::text(found.bytes(), &["metadata", "uid"]).map(|uid| Str::from(&*uid)),
+            resource_version: Some(found.revision().to_string().into()),
+            ..DeleteOptions::default()
+        };
+        done(self.registry.delete_as_server_if("", &name, &options).await).map(|()| true)
+    }
+
+    fn cached(&self, name: &str) -> Result<Option<Arc<Object>>, Status> {
+        let snapshot = self.registry.cache().synced().map_err(|error| read_error(&error))?;
+        Ok(snapshot.get(&self.registry.key("", name)).and_then(|e| e.object()).cloned())
     }
 
     /// Creates the APIService, or restores the fields this controller owns.
-    async fn ensure(&self, GroupVersion { group, version }: &GroupVersion, label: &str) -> TaskResult {
+    async fn ensure(&self, GroupVersion { group, version }: &GroupVersion, label: &str) -> Result<(), Status> {
         let name = format!("{version}.{group}");
         let priority = priority(group, version);
         let mut spec = object! {
@@ -146,11 +156,10 @@ impl Local {
         if !group.is_empty() {
             spec.make_object().insert("group", group);
         }
-        let snapshot = self.registry.cache().latest();
-        let found = snapshot.get(&self.registry.key("", &name)).and_then(|e| e.object());
+        let found = self.cached(&name)?;
         // Detect an up-to-date object without decoding it.
         let as_wanted = |o: &Arc<Object>| scan::field(o.bytes(), &["spec"]) == Some(&json::encode(&spec)[..]);
-        if found.is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(label) && as_wanted(o)) {
+        if found.as_ref().is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(label) && as_wanted(o)) {
             return Ok(());
         }
         let found = found.map(|o| self.registry.decode(o.bytes())).transpose()?;
@@ -164,6 +173,9 @@ impl Local {
         }
         if found.get("spec") != Some(&spec) {
             let edit = |current: &Value| {
+                if current.get("metadata") != found.get("metadata") {
+                    return Err(Status::stale(&self.registry.group_resource(), &name)); // a user may own it by now
+                }
                 let mut new = current.clone();
                 new.set(&["spec"], spec.clone());
                 new.set(&["metadata", "labels", AUTOMANAGED], label);
@@ -174,7 +186,7 @@ impl Local {
         Ok(())
     }
 
-    async fn make(&self, name: &str, label: &str, spec: Value) -> TaskResult {
+    async fn make(&self, name: &str, label: &str, spec: Value) -> Result<(), Status> {
         let labels = object! { AUTOMANAGED => label };
         let service = object! {
             "kind" => "APIService", "apiVersion" => "apiregistration.k8s.io/v1",
@@ -185,6 +197,16 @@ impl Local {
     }
 }
 
+/// Returns the versions of the groups that differ between two tables.
+fn changed(before: &ResourceTable, now: &ResourceTable) -> HashSet<GroupVersion> {
+    let mut changed = HashSet::new();
+    for group in now.changed_groups(before) {
+        let rows = [before, now].into_iter().filter_map(|table| table.group(&group));
+        changed.extend(rows.flat_map(|rows| rows.versions()).map(|v| GroupVersion::new(group.clone(), v.clone())));
+    }
+    changed
+}
+
 /// Returns the group versions that have rows.
 fn versions(table: &ResourceTable) -> impl Iterator<Item = GroupVersion> {
     let rows = table.groups().filter_map(|rows| Some((rows, rows.entries().first()?.row.group.clone())));
@@ -193,10 +215,10 @@ fn versions(table: &ResourceTable) -> impl Iterator<Item = GroupVersion> {
 }
 
 /// Ignores errors caused by concurrent writes; the next reconciliation picks those up.
-fn done<T>(result: Result<T, Status>) -> TaskResult {
+fn done<T>(result: Result<T, Status>) -> Result<(), Status> {
     match result {
         Ok(_) => Ok(()),
         Err(status) if status.is_already_exists() || status.is_not_found() || status.is_conflict() => Ok(()),
-        Err(status) => Err(status.into()),
+        Err(status) => Err(status),
     }
 }

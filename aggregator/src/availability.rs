@@ -62,19 +62,20 @@ async fn check(registry: &Arc<Registry>, backends: &Backends, backend: &Backend)
     if let (Err(why), Ok(())) = (&found, &**backend.state.load()) {
         metrics::lost(&backend.name(), why.reason);
     }
-    if found.is_ok() {
-        if backend.state.load().is_err() || backend.resources.load().is_none() {
-            if let Some(resources) = remote_discovery::fetch(backend).await {
-                backend.resources.store(Some(Arc::new(resources)));
-            }
-            backends.changed();
-        }
-    } else if backend.state.load().is_ok() {
-        backends.changed();
+    let mut changed = found.is_ok() != backend.state.load().is_ok();
+    if found.is_ok()
+        && (changed || backend.resources.load().is_none())
+        && let Some(resources) = remote_discovery::fetch(backend).await
+    {
+        backend.resources.store(Some(Arc::new(resources)));
+        changed = true;
     }
     let condition = condition(&found);
     backend.state.store(Arc::new(found));
-    write(registry, &backend.name(), condition).await;
+    if changed {
+        backends.changed();
+    }
+    write(registry, backend, condition).await;
 }
 
 /// Probes the server by requesting its group version.
@@ -101,10 +102,14 @@ fn condition(found: &Result<(), Unavailable>) -> Value {
     object! { "type" => "Available", "status" => status, "reason" => reason, "message" => message }
 }
 
-/// Writes the condition if it has changed.
-async fn write(registry: &Arc<Registry>, name: &str, condition: Value) {
+/// Writes the condition if it has changed, and if the APIService still names the server that was checked.
+async fn write(registry: &Arc<Registry>, backend: &Backend, condition: Value) {
+    let name = &backend.name();
     let edit = |current: &Value| {
         let mut new = current.clone();
+        if current.get("spec") != Some(&backend.spec) {
+            return Ok(new);
+        }
         let mut conditions: Vec<Value> =
             current.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default().to_vec();
         let old = conditions.iter().position(|c| c.str_at(&["type"]) == Some("Available"));

@@ -1,4 +1,4 @@
-//! Maintains one backend per remote APIService, in sync with the objects.
+//! One backend per remote APIService.
 
 use std::{
     collections::HashMap,
@@ -11,14 +11,12 @@ use std::{
 use apimachinery::{Str, Value, meta::GroupVersion};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use generic_server::{discovery::Resources, endpoint::Endpoint, tasks::Task};
+use generic_server::{discovery::Resources, endpoint::Endpoint};
 use outbound::{
     Asker, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable, egress::Network,
 };
-use registry::Lister;
-use storage::cache::{Everything, Followed, Scope, WatchEvent};
 
-use crate::autoregister::AUTOMANAGED;
+use crate::autoregister::group_version;
 
 /// One remote APIService.
 pub(crate) struct Backend {
@@ -28,7 +26,7 @@ pub(crate) struct Backend {
     pub(crate) group_priority: i64,
     pub(crate) version_priority: i64,
     /// The spec it was built from.
-    spec: Value,
+    pub(crate) spec: Value,
     /// The client, or an error if the caBundle is invalid and nothing can be trusted.
     pub(crate) client: Result<HttpsClient, String>,
     /// Problems found in its certificates.
@@ -92,6 +90,7 @@ pub(crate) struct Backends {
     all: ArcSwap<HashMap<GroupVersion, Arc<Backend>>>,
     /// The user-registered local APIServices.
     local: ArcSwap<Vec<LocalVersion>>,
+    unreadable: ArcSwap<Vec<GroupVersion>>,
     generation: AtomicU64,
 }
 
@@ -105,7 +104,7 @@ pub(crate) struct LocalVersion {
 }
 
 impl LocalVersion {
-    fn read(spec: &Value) -> Self {
+    pub(crate) fn read(spec: &Value) -> Self {
         let text = |key: &str| Str::from(spec.str_at(&[key]).unwrap_or(""));
         let number = |key: &str| spec.get(key).and_then(Value::as_i64).unwrap_or(0);
         LocalVersion {
@@ -120,7 +119,7 @@ impl LocalVersion {
 impl Backends {
     pub(crate) fn new(resolver: Arc<Resolver>, proxy: Identity, proxied: Proxied) -> Self {
         let (all, local, generation) = (ArcSwap::default(), ArcSwap::default(), AtomicU64::new(0));
-        Backends { resolver, proxy, proxied, all, local, generation }
+        Backends { resolver, proxy, proxied, all, local, unreadable: ArcSwap::default(), generation }
     }
 
     /// Returns the remote server for a group version, if any.
@@ -137,11 +136,24 @@ impl Backends {
         self.all.load().values().cloned().collect()
     }
 
-    /// Returns whether the named APIService was user-managed at the last sync.
-    fn knows(&self, name: &str) -> bool {
-        let (version, group) = name.split_once('.').unwrap_or((name, ""));
-        self.all.load().contains_key(&GroupVersion::new(group, version))
-            || self.local.load().iter().any(|own| own.group == group && own.version == version)
+    /// Returns whether the named APIService was user-managed or unreadable at the last sync.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        let wanted = group_version(name);
+        self.all.load().contains_key(&wanted)
+            || self.local.load().iter().any(|own| own.group == wanted.group && own.version == wanted.version)
+            || self.unreadable.load().contains(&wanted)
+    }
+
+    /// Returns the group versions whose APIService cannot be decoded.
+    pub(crate) fn unreadable(&self) -> Arc<Vec<GroupVersion>> {
+        self.unreadable.load_full()
+    }
+
+    pub(crate) fn set_unreadable(&self, unreadable: Vec<GroupVersion>) {
+        if **self.unreadable.load() != unreadable {
+            self.unreadable.store(Arc::new(unreadable));
+            self.changed();
+        }
     }
 
     /// Returns the user-registered local group versions.
@@ -149,7 +161,7 @@ impl Backends {
         self.local.load_full()
     }
 
-    fn set_local(&self, local: Vec<LocalVersion>) {
+    pub(crate) fn set_local(&self, local: Vec<LocalVersion>) {
         if **self.local.load() != local {
             self.local.store(Arc::new(local));
             self.changed();
@@ -167,11 +179,10 @@ impl Backends {
     }
 
     /// Syncs the backends with the APIServices. A backend with an unchanged spec is kept, with its connections.
-    fn set(&self, services: impl Iterator<Item = Value>) {
+    pub(crate) fn set(&self, specs: &[Value]) {
         let before = self.all.load_full();
         let mut after = HashMap::new();
-        for service in services {
-            let Some(spec) = service.get("spec") else { continue };
+        for spec in specs {
             let text = |key: &str| spec.str_at(&[key]).unwrap_or_default();
             let key = GroupVersion::new(text("group"), text("version"));
             let kept = before.get(&key).filter(|b| b.spec == *spec).cloned();
@@ -186,44 +197,6 @@ impl Backends {
             self.changed();
         }
     }
-}
-
-/// Keeps the backends in sync with the APIServices.
-pub(crate) fn follow(registry: Arc<Lister>, backends: Arc<Backends>) -> Task {
-    Task::new("start-kube-aggregator-informers", move |cx| {
-        let (registry, backends) = (registry.clone(), backends.clone());
-        async move {
-            let mut follower = registry.cache().follow(Scope::All, Arc::new(Everything));
-            loop {
-                let next = tokio::select! {
-                    () = cx.cancelled() => return Ok(()),
-                    next = follower.next() => next,
-                };
-                match next {
-                    None => return Ok(()),
-                    // Automanaged APIServices have no backend, and there may be thousands of them.
-                    Some(Followed::Event(WatchEvent::Object { object, .. }))
-                        if object.labels().get(AUTOMANAGED).is_some() && !backends.knows(object.name()) =>
-                    {
-                        continue;
-                    }
-                    Some(_) => {}
-                }
-                let snapshot = registry.cache().latest();
-                // Skip the automanaged majority without decoding them.
-                let others = snapshot
-                    .range(registry.prefix(), None)
-                    .filter_map(|e| e.object())
-                    .filter(|o| o.labels().get(AUTOMANAGED).is_none())
-                    .filter_map(|o| registry.decode(o.bytes()).ok());
-                let (remote, local): (Vec<Value>, Vec<Value>) =
-                    others.partition(|o| o.at(&["spec", "service"]).is_some_and(|s| !s.is_null()));
-                backends.set(remote.into_iter());
-                backends.set_local(local.iter().filter_map(|o| o.get("spec")).map(LocalVersion::read).collect());
-                cx.ready();
-            }
-        }
-    })
 }
 
 /// Builds a client that uses the APIService's trust settings and presents the front proxy's certificate.

@@ -1,9 +1,9 @@
 //! The aggregator, first in the server chain: APIServices, proxying to aggregated servers, and discovery for the whole
 //! chain.
 //!
-//! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves; `backends`
-//! tracks the remote servers, `proxy` forwards requests to them, `availability` probes them, and `remote_discovery`
-//! fetches what they serve; `peers` covers the other API servers on the same store.
+//! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves;
+//! `registered` reads the remote servers into `backends`, `proxy` forwards requests to them, `availability` probes them,
+//! and `remote_discovery` fetches what they serve; `peers` covers the other API servers on the same store.
 //!
 //! ```
 //! let row = aggregator::api_services();
@@ -18,6 +18,7 @@ mod metrics;
 mod peers;
 mod printer;
 mod proxy;
+mod registered;
 mod remote_discovery;
 mod row;
 mod rules;
@@ -40,6 +41,7 @@ pub use metrics::Availability;
 use outbound::{ClientError, Identity, Resolver};
 pub use peers::PeerOptions;
 use peers::Peers;
+use registered::Registered;
 use registry::{Backing, Listers, Registries, Registry, admission::Admission};
 pub use row::api_services;
 
@@ -94,8 +96,10 @@ pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> 
     let registries = Registries::new(&Listers::start(&rows, options.backing), options.admission);
     let registry = registries.of(row::GROUP, "apiservices").clone();
     let entries = entries(rows, &options.backing.settings, &registries, &Endpoints::new());
-    options.table.store(Arc::new(ResourceTable::new(entries)));
     let backends = Arc::new(Backends::new(options.resolver, options.client, proxied));
+    let registered = Arc::new(Registered { services: registry.lister().clone(), backends: backends.clone() });
+    options.table.store(Arc::new(ResourceTable::new(entries).loading(registered.clone())));
+    options.custom.rcu(|custom| custom.behind(&[&options.table.load(), &options.core.load()]));
     let tables = vec![options.table.clone(), options.core.clone(), options.custom.clone()];
     let mut discovery = Discovery::new(tables.clone(), backends.clone(), options.address.clone());
     if !features.is_on("AggregatedDiscoveryRemoveBetaType") {
@@ -103,7 +107,7 @@ pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> 
     }
     let mut tasks = vec![
         autoregister::registration(registry.clone(), options.core, options.custom),
-        backends::follow(registry.lister().clone(), backends.clone()),
+        registered.follow(options.table.clone()),
         availability::control(registry.clone(), backends.clone()),
     ];
     let peers = options.peers.map(|peers| peers::build(peers, options.backing, tables.clone(), backends.clone()));
@@ -137,7 +141,7 @@ impl RemoteGroups for Everybody {
     }
 
     fn others(&self) -> Vec<Group> {
-        self.peers.groups()
+        [self.backends.others(), self.peers.groups()].concat()
     }
 }
 

@@ -57,8 +57,9 @@ impl Collector for Availability {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let gauges = IntGaugeVec::new(Opts::new(NAME, HELP), &["name"]).expect("constant names are valid");
-        let services = self.services.latest();
-        for service in services.range(self.services.prefix(), None).filter_map(|entry| entry.object()) {
+        let synced = self.services.synced();
+        let entries = synced.iter().flat_map(|services| services.range(self.services.prefix(), None));
+        for service in entries.filter_map(|entry| entry.object()) {
             let unavailable = json::decode(service.bytes()).is_ok_and(|value| is_unavailable(&value));
             gauges.with_label_values(&[service.name()]).set(unavailable.into());
         }

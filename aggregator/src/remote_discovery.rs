@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use apimachinery::{Value, codec::json};
+use apimachinery::{Value, codec::json, meta::GroupVersion};
 use bytes::Bytes;
 use generic_server::{
     discovery::{Freshness, Group, Resources, Version},
@@ -92,9 +92,27 @@ impl RemoteGroups for Backends {
                 name: backend.version.clone(),
                 priority: backend.version_priority,
                 resources: backend.resources.load_full(),
-                freshness: if backend.state.load().is_ok() { Freshness::Current } else { Freshness::Stale },
+                freshness: match backend.state.load().is_ok() && backend.resources.load().is_some() {
+                    true => Freshness::Current,
+                    false => Freshness::Stale,
+                },
             }],
         });
         local.chain(remote).collect()
+    }
+
+    /// Lists the versions whose APIService is unreadable as stale, so that clients do not take them for removed.
+    fn others(&self) -> Vec<Group> {
+        let stale = |GroupVersion { group, version }: &GroupVersion| Group {
+            name: group.clone(),
+            priority: 0,
+            versions: vec![Version {
+                name: version.clone(),
+                priority: 0,
+                resources: None,
+                freshness: Freshness::Stale,
+            }],
+        };
+        self.unreadable().iter().map(stale).collect()
     }
 }

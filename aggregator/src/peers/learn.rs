@@ -36,7 +36,7 @@ const IDENTITY: (&str, &str) = ("apiserver.kubernetes.io/identity", "kube-apiser
 
 /// Keeps the peers' discovery data up to date.
 pub(super) fn task(peers: Arc<Peers>) -> Task {
-    Task::new("peer-discovery-workers", move |cx| {
+    let task = Task::new("peer-discovery-workers", move |cx| {
         let peers = peers.clone();
         async move {
             peers.leases.ready().await?;
@@ -44,7 +44,10 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
             let mut pause = SOON;
             loop {
                 let asked = peers.holders();
-                let is_complete = peers.learn(&asked).await;
+                let is_complete = match &asked {
+                    Some(holders) => peers.learn(holders).await,
+                    None => false,
+                };
                 cx.ready();
                 pause = if is_complete { AGAIN } else { (pause * 2).min(AGAIN) };
                 let again = tokio::time::sleep(pause);
@@ -65,18 +68,20 @@ pub(super) fn task(peers: Arc<Peers>) -> Task {
                 }
             }
         }
-    })
+    });
+    // Until both are loaded, custom resources and aggregated groups would look like a peer's own.
+    task.after("crd-informer-synced").after("start-kube-aggregator-informers")
 }
 
 impl Peers {
-    /// Returns the other servers that have a lease, with the lease holders.
-    fn holders(&self) -> BTreeSet<(Str, String)> {
-        let snapshot = self.leases.cache().latest();
+    /// Returns the other servers that have a lease, with the lease holders; `None` while that is unknown.
+    fn holders(&self) -> Option<BTreeSet<(Str, String)>> {
+        let snapshot = self.leases.cache().synced().ok()?;
         let leases = snapshot.range(&self.leases.namespace_prefix(NAMESPACE), None).filter_map(|entry| entry.object());
         let others = leases.filter(|o| o.labels().get(IDENTITY.0) == Some(IDENTITY.1) && o.name() != self.name);
         let holder = |lease: &Value| lease.str_at(&["spec", "holderIdentity"]).map(str::to_owned);
         let held = others.filter_map(|o| Some((Str::from(o.name()), holder(&self.leases.decode(o.bytes()).ok()?)?)));
-        held.collect()
+        Some(held.collect())
     }
 
     /// Queries all peers. Returns whether all responded.

@@ -1,0 +1,144 @@
+//! Reads the user-managed APIServices into the backends, and confirms that a group version without one has none.
+
+use std::sync::Arc;
+
+use apimachinery::{
+    Value,
+    codec::json,
+    meta::{GroupVersion, names, status::Status},
+};
+use arc_swap::ArcSwap;
+use async_trait::async_trait;
+use generic_server::{
+    table::{Lookup, ResourceTable, TableSource},
+    tasks::Task,
+};
+use registry::{Lister, read_error};
+use storage::cache::{CacheEntry, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
+
+use crate::{
+    autoregister::{AUTOMANAGED, group_version},
+    backends::{Backends, LocalVersion},
+};
+
+/// The stored APIServices, as the source of the backends.
+pub(crate) struct Registered {
+    pub(crate) services: Arc<Lister>,
+    pub(crate) backends: Arc<Backends>,
+}
+
+/// What a stored APIService stands for.
+enum Registration {
+    /// A group version that this server registers itself.
+    Automanaged,
+    /// A user's registration of a local group version, with its spec.
+    Local(Value),
+    /// An aggregated server, with its spec.
+    Remote(Value),
+    Unreadable,
+}
+
+impl Registration {
+    fn of(entry: &CacheEntry) -> Self {
+        let Some(object) = entry.object() else { return Registration::Unreadable };
+        if object.labels().get(AUTOMANAGED).is_some() {
+            return Registration::Automanaged; // there may be thousands, so they are not decoded
+        }
+        let decoded = json::decode(object.bytes()).unwrap_or_default();
+        let text = |key: &str| decoded.str_at(&["spec", key]).unwrap_or_default();
+        match decoded.get("spec").cloned() {
+            Some(spec) if GroupVersion::new(text("group"), text("version")) == version_of(entry) => {
+                let is_remote = spec.get("service").is_some_and(|service| !service.is_null());
+                if is_remote { Registration::Remote(spec) } else { Registration::Local(spec) }
+            }
+            _ => Registration::Unreadable,
+        }
+    }
+}
+
+fn version_of(entry: &CacheEntry) -> GroupVersion {
+    group_version(entry.key().rsplit('/').next().unwrap_or_default())
+}
+
+impl Registered {
+    /// Returns the task that keeps the backends in sync, and marks the aggregator's table as loaded once they are.
+    pub(crate) fn follow(self: Arc<Self>, table: Arc<ArcSwap<ResourceTable>>) -> Task {
+        Task::new("start-kube-aggregator-informers", move |cx| {
+            let (registered, table) = (self.clone(), table.clone());
+            async move {
+                let cache = registered.services.cache();
+                let mut follower = cache.follow(Scope::All, Arc::new(Everything));
+                while let Some(followed) = cx.cancel_token().run_until_cancelled(follower.next()).await.flatten() {
+                    if let Followed::Event(WatchEvent::Object { object, .. }) = followed
+                        && object.labels().get(AUTOMANAGED).is_some()
+                        && !registered.backends.knows(object.name())
+                    {
+                        continue;
+                    }
+                    // A cache that is being rebuilt sends its full state when it is done.
+                    let Ok(snapshot) = cache.synced() else { continue };
+                    registered.sync(&snapshot);
+                    if !table.load().is_loaded() {
+                        table.store(Arc::new(table.load().to_loaded()));
+                    }
+                    cx.ready();
+                }
+                Ok(())
+            }
+        })
+    }
+
+    fn sync(&self, snapshot: &Snapshot) {
+        let (mut local, mut remote, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+        for entry in snapshot.range(self.services.prefix(), None) {
+            match Registration::of(entry) {
+                Registration::Automanaged => {}
+                Registration::Local(spec) => local.push(LocalVersion::read(&spec)),
+                Registration::Remote(spec) => remote.push(spec),
+                Registration::Unreadable => {
+                    tracing::warn!(key = &**entry.key(), "cannot read an APIService");
+                    unreadable.push(version_of(entry));
+                }
+            }
+        }
+        self.backends.set_unreadable(unreadable);
+        self.backends.set(&remote);
+        self.backends.set_local(local);
+    }
+
+    /// Reads the APIServices that may cover a lookup, with at most one consistent read.
+    async fn candidates(&self, lookup: Lookup<'_>) -> Result<Vec<CacheEntry>, Status> {
+        if lookup.group().into_iter().chain(lookup.version()).any(|name| !names::dns1123_subdomain(name).is_empty()) {
+            return Ok(Vec::new());
+        }
+        let cache = self.services.cache();
+        if let (Some(group), Some(version)) = (lookup.group(), lookup.version()) {
+            let entry = cache.get(&self.services.key("", &format!("{version}.{group}")), ReadAt::Latest).await;
+            return Ok(entry.map_err(|error| read_error(&error))?.into_iter().collect());
+        }
+        let all = cache.read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
+        let in_group = |entry: &&CacheEntry| {
+            lookup.group().is_none_or(|group| entry.key().ends_with(group) && version_of(entry).group == group)
+        };
+        Ok(all.range(self.services.prefix(), None).filter(in_group).cloned().collect())
+    }
+}
+
+#[async_trait]
+impl TableSource for Registered {
+    async fn refresh(&self, lookup: Lookup<'_>) -> Result<bool, Status> {
+        let mut covered = false;
+        for entry in self.candidates(lookup).await? {
+            let GroupVersion { group, version } = version_of(&entry);
+            let unavailable = |why| Err(Status::service_unavailable(format!("APIService \"{version}.{group}\" {why}")));
+            match Registration::of(&entry) {
+                Registration::Automanaged | Registration::Local(_) => {}
+                Registration::Remote(_) if self.backends.get(&group, &version).is_some() => covered = true,
+                // There is no point in waiting: a new backend is unavailable until it has been checked.
+                Registration::Remote(_) => return unavailable("has not been checked yet"),
+                Registration::Unreadable => return unavailable("cannot be read"),
+            }
+        }
+        Ok(covered)
+    }
+}
