@@ -1,0 +1,98 @@
+"""Runs seeds, each in network and process namespaces of its own, and prints their outcomes and figures."""
+
+import argparse
+import json
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from .client import Json
+from .deployment import Topology
+
+PACKAGE = Path(__file__).resolve().parent
+SEED_TIMEOUT = 900
+# Whatever a seed starts ends with its process namespace, and can reach nothing but its own loopback interface.
+ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
+ISOLATE += ["sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "-"]
+
+
+def seed_list(text: str) -> list[int]:
+    """Parses `1,4-6`."""
+    ranges = [part.partition("-") for part in text.split(",")]
+    return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Parses the command line."""
+    parser = argparse.ArgumentParser(prog="python3 -m chaos", description=__doc__)
+    parser.add_argument("server", type=Path, help="the kube-apiserver binary to test")
+    parser.add_argument("--seeds", type=seed_list, default="1-6", help="such as 7 or 1-100; a seed fixes the topology")
+    parser.add_argument("--faults", default="4", help="the number of faults per seed, or their names, with commas")
+    parser.add_argument("--jobs", type=int, default=1, help="the number of seeds that run at once")
+    parser.add_argument("--max-recovery", type=float, help="fail if a server takes more seconds to survive a member")
+    return parser.parse_args()
+
+
+def run_seed(seed: int, arguments: argparse.Namespace, peers: str) -> Json:
+    """Runs a seed, and keeps its logs if it fails."""
+    directory, start = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-")), time.monotonic()
+    command = [sys.executable, "-B", "-m", "chaos.run", str(seed), str(directory)]
+    command += [str(arguments.server.resolve()), peers, arguments.faults]
+    try:
+        ended = subprocess.run(
+            ISOLATE + command, cwd=PACKAGE.parent, capture_output=True, text=True, timeout=SEED_TIMEOUT, check=False
+        )
+        error = f"exit status {ended.returncode}: {ended.stderr[-1000:]}" if ended.returncode else None
+    except subprocess.TimeoutExpired:
+        error = f"not finished after {SEED_TIMEOUT} s"
+    file = directory / "result.json"
+    result: Json = json.loads(file.read_text()) if file.exists() else {"violations": [], "counts": {}, "recoveries": []}
+    violations = result["violations"]
+    violations += [("error", error)] if error else []
+    for how, seconds in result["recoveries"]:
+        if arguments.max_recovery is not None and seconds > arguments.max_recovery:
+            violations.append(("availability", f"recovery took {seconds:.1f} s: {how}"))
+    outcome = f"FAILED, logs in {directory}" if violations else "ok"
+    lines = [f"seed {seed} ({Topology.of_seed(seed)}), {time.monotonic() - start:.0f} s: {outcome}"]
+    for check, count in Counter(check for check, _ in violations).items():
+        lines.append(f"    {check} ({count}): {next(text for known, text in violations if known == check)}")
+    print("\n".join(lines), flush=True)
+    for path in [path for path in directory.iterdir() if path.is_dir()] if violations else [directory]:
+        shutil.rmtree(path)
+    return result
+
+
+def print_figures(results: list[Json]) -> None:
+    """Prints what the seeds did in total, and the recovery times."""
+    counts: Counter[str] = Counter()
+    recoveries: defaultdict[str, list[float]] = defaultdict(list)
+    for result in results:
+        counts.update(result["counts"])
+        for how, seconds in result["recoveries"]:
+            recoveries[how].append(seconds)
+    for name, count in sorted(counts.items()):
+        print(f"{count:>9,} {name}")
+    for how, times in sorted(recoveries.items()):
+        print(f"recovery ({how}): median {statistics.median(times):.1f} s, max {max(times):.1f} s, of {len(times)}")
+
+
+def main() -> int:
+    """Returns the exit status."""
+    arguments = parse_arguments()
+    peers = subprocess.check_output([PACKAGE.parent.parent / "tools/go-peers"], text=True).strip()
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        results = list(pool.map(lambda seed: run_seed(seed, arguments, peers), arguments.seeds))
+    print_figures(results)
+    failed = sum(bool(result["violations"]) for result in results)
+    print(f"chaos: {len(results) - failed} passed, {failed} failed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,181 @@
+"""A whole control plane: its store, servers, balancer and controllers."""
+
+import json
+import random
+import signal
+import subprocess
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+from .client import ADMIN_TOKEN, Client, Endpoint
+from .network import HOST, Network
+from .processes import ApiServer, EtcdMember, Process
+
+SNAPSHOT_PATH = "/debug/storage/snapshot"
+
+
+@dataclass(frozen=True)
+class Topology:
+    """The processes of a run."""
+
+    servers: str  # "etcd": three of ours; "mixed": two of ours and a Go server; "embedded": one, without etcd
+    controllers: str  # "kube-controller-manager" or "built-in"
+    etcd_scheme: str
+
+    @staticmethod
+    def of_seed(seed: int) -> "Topology":
+        """Any twelve consecutive seeds cover all combinations."""
+        servers = ("etcd", "mixed", "embedded")[seed % 3]
+        return Topology(servers, ("kube-controller-manager", "built-in")[seed % 2], ("http", "https")[seed // 6 % 2])
+
+    def __str__(self) -> str:
+        tls = " (TLS)" if self.etcd_scheme == "https" and self.servers != "embedded" else ""
+        return f"{self.servers}{tls}, {self.controllers}"
+
+
+class Deployment:
+    """Starts and holds the processes of one topology."""
+
+    def __init__(self, topology: Topology, directory: Path, binary: Path, peers: Path) -> None:
+        self.directory = directory
+        self.kubectl = peers / "kubectl"
+        self.network = Network()
+        self._write_credentials()
+        self.members = [] if topology.servers == "embedded" else self._members(topology.etcd_scheme)
+        self.servers: list[ApiServer] = []
+        for i in range(len(self.members) or 1):
+            is_go = topology.servers == "mixed" and i == 2
+            name = "go" if is_go else f"server{i}"
+            flags = self._storage_flags(name, topology.etcd_scheme)
+            if not is_go:
+                flags += [f"--data-dir={name}", *(["--controllers=*"] if topology.controllers == "built-in" else [])]
+            program = peers / "kube-apiserver" if is_go else binary
+            self.servers.append(ApiServer(name, directory, program, flags, is_go=is_go))
+        self.ours = [server for server in self.servers if not server.endpoint.is_go]
+        self.balancer_port = self.network.balancer(self._backends)
+        self.managers = [] if topology.controllers == "built-in" else [self._manager(peers)]
+        self.processes: list[Process] = [*self.members, *self.servers, *self.managers]
+
+    def _write_credentials(self) -> None:
+        """Writes one self-signed certificate and key for every purpose, and the administrator's token."""
+        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
+        subject = f"-subj /CN=chaos -addext subjectAltName=IP:{HOST}"
+        subprocess.run(f"{command} {subject}".split(), cwd=self.directory, check=True, capture_output=True)
+        (self.directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
+
+    def _members(self, scheme: str) -> list[EtcdMember]:
+        members = [EtcdMember(f"etcd{i}", self.directory) for i in range(3)]
+        names: dict[int, str] = {}
+        for member in members:
+            names[self.network.peer_link(member.name, member.peer_port, names)] = member.name
+        for member in members:
+            member.configure({name: f"http://{HOST}:{port}" for port, name in names.items()}, scheme)
+        return members
+
+    def _storage_flags(self, name: str, scheme: str) -> list[str]:
+        if not self.members:
+            return ["--etcd-compaction-interval=5s"]
+        ports = [self.network.link(name, member.name, member.client_port) for member in self.members]
+        flags = ["--etcd-servers=" + ",".join(f"{scheme}://{HOST}:{port}" for port in ports)]
+        if scheme == "https":
+            flags += ["--etcd-cafile=tls.crt", "--etcd-certfile=tls.crt", "--etcd-keyfile=tls.key"]
+        return flags
+
+    def _manager(self, peers: Path) -> Process:
+        """As under kubeadm, the controller manager talks to one server directly, whether that is ready or not."""
+        manager = Process("kube-controller-manager", self.directory)
+        manager.arguments = [
+            str(peers / "kube-controller-manager"),
+            f"--kubeconfig={self.kubeconfig('manager', self.servers[0].endpoint.port)}",
+            "--service-account-private-key-file=tls.key",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--kube-api-qps=100",
+        ]
+        return manager
+
+    def kubeconfig(self, name: str, port: int) -> Path:
+        """Writes an administrator's kubeconfig for a port."""
+        cluster = {"server": f"https://{HOST}:{port}", "insecure-skip-tls-verify": True}
+        config = {
+            "clusters": [{"name": name, "cluster": cluster}],
+            "users": [{"name": name, "user": {"token": ADMIN_TOKEN}}],
+            "contexts": [{"name": name, "context": {"cluster": name, "user": name}}],
+            "current-context": name,
+        }
+        path = self.directory / f"{name}.kubeconfig"
+        path.write_text(json.dumps(config))
+        return path
+
+    def _backends(self) -> list[int]:
+        healthy = [server.endpoint.port for server in self.servers if server.healthy]
+        return random.sample(healthy, len(healthy))
+
+    def _check_health(self, server: ApiServer) -> None:
+        client = Client(timeout=2)
+        while True:
+            server.healthy = server.is_ready(client)
+            time.sleep(0.4)
+
+    def endpoints(self) -> list[Endpoint]:
+        """Returns the servers to send requests to: ours in any state, and the Go server while it is ready."""
+        return [server.endpoint for server in self.servers if server.healthy or not server.endpoint.is_go]
+
+    def start(self) -> None:
+        """Starts the store and the servers."""
+        for server in self.servers:
+            threading.Thread(target=self._check_health, args=[server], daemon=True).start()
+        for process in [*self.members, *self.servers]:
+            process.start()
+        if late := self.wait_ready():
+            raise RuntimeError(f"not ready after the first start: {late}")
+
+    def heal(self) -> None:
+        """Ends every fault."""
+        self.network.heal()
+        for process in self.processes:
+            process.send(signal.SIGCONT)
+            process.start()
+
+    def wait_ready(self) -> list[str]:
+        """Waits for all members and servers, and returns the names of those that do not become ready."""
+        late = [member.name for member in self.members if not member.wait_until(member.revision)]
+        return late + [server.name for server in self.servers if not server.wait_until(server.is_ready)]
+
+    def save(self) -> None:
+        """Takes a snapshot of the store."""
+        file = self.directory / "snapshot"
+        if self.members:
+            # A member's snapshot holds what it has applied and committed to its database, which it does every 100 ms.
+            self.members[0].wait_until(self.members[0].revision)
+            time.sleep(0.3)
+            self.members[0].save(file)
+            return
+        response = Client(timeout=60).request(self.servers[0].endpoint, "GET", SNAPSHOT_PATH)
+        if not response.ok:
+            raise RuntimeError(f"snapshot: {response}")
+        file.write_bytes(response.body["message"].encode("latin-1"))
+
+    def restore(self) -> None:
+        """Restores the snapshot under our running servers. The Go programs cannot follow that, and are left stopped."""
+        file = self.directory / "snapshot"
+        for process in self.processes:
+            if process not in self.ours:
+                process.end()
+        for server in self.servers:
+            server.healthy &= server in self.ours
+        for member in self.members:
+            member.restore(file)
+        for member in self.members:
+            member.start()
+        if not self.members:
+            response = Client(timeout=60).request(self.servers[0].endpoint, "PUT", SNAPSHOT_PATH, file.read_bytes())
+            if not response.ok:
+                raise RuntimeError(f"restore: {response}")
+
+    def close(self) -> None:
+        """Kills all processes."""
+        for process in self.processes:
+            process.end()
