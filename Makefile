@@ -1,8 +1,11 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
+.PHONY: chaos chaos-short cluster
 
 OPERATOR = integration-tests/operator/Cargo.toml
-PYTHON_SUITE = KUBEBUILDER_ASSETS="$${CARGO_TARGET_DIR:-$(CURDIR)/target}/debug" \
+TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
+CHAOS = PYTHONPATH=integration-tests python3 -B
+PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 
 # Builds and runs the server locally, with its data and a kubeconfig in ./data.
@@ -13,7 +16,8 @@ run:
 envtest-assets:
 	tools/envtest-assets
 
-# Installs the test dependencies other than Rust and a C compiler: etcd, kubectl, helm, the Python client.
+# Installs the test dependencies other than Rust and a C compiler: etcd, kubectl, helm, the Python client, and
+# stock Kubernetes programs.
 deps:
 	tools/install-test-deps
 
@@ -39,6 +43,25 @@ soak: deps
 	SOAK=1 cargo test --profile $(PROFILE) -p integration-tests --test suite durability:: -- --nocapture
 	SOAK=1 cargo test --profile $(PROFILE) -p integration-tests --test suite envtest:: -- --nocapture --test-threads=1
 
+# Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute.
+SEEDS = 1-100
+JOBS = 2
+chaos: deps
+	cargo build --release
+	$(CHAOS) -m chaos "$(TARGET)/release/kube-apiserver" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
+
+# Tests the checks of `make chaos`, and runs one seed of each topology against the debug build.
+chaos-short: deps
+	$(CHAOS) -m unittest discover integration-tests/chaos/tests
+	cargo build --workspace
+	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
+
+# Runs workloads on a kubeadm cluster through server swaps, restarts and etcd faults. Needs root and Debian.
+cluster: deps
+	cargo build --release
+	integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
+	STORE=embedded integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
+
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
 fuzz:
 	bash .ci/fuzz
@@ -52,7 +75,8 @@ scenarios:
 linear:
 	bash .ci/linear
 
-lint:
+lint: deps
+	bash .ci/lint-scripts
 	cargo fmt --all --check
 	cargo fmt --manifest-path $(OPERATOR) --check
 	cargo clippy --workspace --all-targets -- -D warnings
