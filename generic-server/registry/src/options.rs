@@ -188,6 +188,12 @@ pub struct DeleteOptions {
 }
 
 impl DeleteOptions {
+    /// Returns options whose preconditions hold only while the object is stored exactly as it was read.
+    pub fn if_unchanged(object: &Value) -> Self {
+        let text = |key| object.str_at(&["metadata", key]).map(Str::from);
+        DeleteOptions { uid: text("uid"), resource_version: text("resourceVersion"), ..DeleteOptions::default() }
+    }
+
     /// Reads the options from a DeleteOptions body or, without one, from the query. The option to delete unreadable
     /// objects applies only if the server allows that.
     pub fn read(query: &Query, body: Option<Value>, deletes_unreadable: bool) -> Result<Self, Status> {

@@ -1,7 +1,15 @@
 //! Read access to one stored resource: its watch cache, its keys, and its objects in all versions. Read-only components
 //! need nothing else, and it is available before writes are possible.
+//!
+//! The reads that decisions rest on ([`Lister::synced`], [`Lister::current`], [`Lister::find`], [`Lister::objects`])
+//! never report an unsynced cache, an unreachable store or an unreadable object as absence. They fail with a 503 that
+//! asks the client to retry.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use apimachinery::{
     Str, Value,
@@ -13,11 +21,14 @@ use apimachinery::{
 };
 use storage::{
     Error as StoreError, Store,
-    cache::{Cache, CacheEntry, CacheError, CacheOptions, Object, ReadAt},
+    cache::{Cache, CacheEntry, CacheError, CacheOptions, Object, ReadAt, Snapshot},
 };
 
 use super::{Backing, RegistrySettings, StoredForm, versions::ConversionLocks};
 use crate::resource::Resource;
+
+/// How long a decision waits for the store to confirm what the cache says.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Read access to one stored resource. All versions of a resource share one lister, which uses the storage version.
 pub struct Lister {
@@ -98,11 +109,48 @@ impl Lister {
 
     /// Waits for the cache to sync, up to the read timeout.
     pub async fn ready(&self) -> Result<(), Status> {
-        if self.cache().is_live() {
-            return Ok(());
+        self.synced().await.map(drop)
+    }
+
+    /// Returns the cached state, waiting up to the read timeout for the cache to sync. It may lag behind a remote store.
+    pub async fn synced(&self) -> Result<Snapshot, Status> {
+        self.cache().synced_in_time().await.map_err(|error| self.unknown(error))
+    }
+
+    /// Returns a state that includes every write acknowledged before the call, by any server.
+    pub async fn current(&self) -> Result<Snapshot, Status> {
+        self.confirmed(self.cache().read(ReadAt::Latest)).await
+    }
+
+    /// Returns a snapshot's objects in a namespace, or all of them if it is empty. Unreadable ones are errors.
+    pub fn objects<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+        namespace: &str,
+    ) -> impl Iterator<Item = Result<&'a Arc<Object>, Status>> + use<'a> {
+        snapshot.range(&self.namespace_prefix(namespace), None).map(|entry| self.readable(entry))
+    }
+
+    /// Returns an entry's object, or an error if it cannot be decrypted or decoded.
+    pub fn readable<'e>(&self, entry: &'e CacheEntry) -> Result<&'e Arc<Object>, Status> {
+        match entry {
+            CacheEntry::Object(object) => Ok(object),
+            CacheEntry::Broken(broken) => {
+                let name = broken.key.strip_prefix(self.prefix()).unwrap_or_default();
+                Err(self.unknown(format_args!("{name:?} is unreadable: {}", broken.error)))
+            }
         }
-        let read = self.cache().read(ReadAt::Any).await;
-        read.map(|_| ()).map_err(|e| read_error(&e))
+    }
+
+    async fn confirmed<T>(&self, read: impl Future<Output = Result<T, CacheError>>) -> Result<T, Status> {
+        match Box::pin(tokio::time::timeout(CONFIRM_TIMEOUT, read)).await {
+            Ok(read) => read.map_err(|error| self.unknown(error)),
+            Err(_) => Err(self.unknown("the store did not answer in time")),
+        }
+    }
+
+    fn unknown(&self, why: impl fmt::Display) -> Status {
+        Status::service_unavailable(format!("cannot read {}: {why}", self.group_resource())).with_retry_after(1)
     }
 
     /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
@@ -172,11 +220,26 @@ impl Lister {
     /// need the object to exist but tolerate a stale copy.
     pub async fn find(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
         let key = self.key(namespace, name);
-        let entry = match self.cache().peek(&key) {
-            (None, false) => self.entry(&key, ReadAt::Latest).await?,
-            (entry, _) => entry,
+        let is_current = self.cache().is_current();
+        let entry = match self.cache().synced().map(|snapshot| snapshot.get(&key).cloned()) {
+            Ok(entry) if entry.is_some() || is_current => entry,
+            _ => return Box::pin(self.find_in_store(namespace, name)).await,
         };
-        Ok(entry.and_then(|entry| entry.object().cloned()))
+        entry.map(|entry| self.readable(&entry).cloned()).transpose()
+    }
+
+    /// Looks up an object in the store itself. Caches receive a transaction one after another, so only this proves that
+    /// an object is missing after a change to another resource has been seen.
+    pub async fn find_in_store(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+        let key = self.key(namespace, name);
+        let (found, _) = self.confirmed(async { self.store.get(&key).await.map_err(CacheError::Store) }).await?;
+        found.map(|stored| self.readable(&self.cache().entry_of(stored)).cloned()).transpose()
+    }
+
+    /// Like [`Lister::find_in_store`], but decodes the object.
+    pub async fn value_in_store(&self, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
+        let found = self.find_in_store(namespace, name).await?;
+        found.map(|object| self.decode(object.bytes())).transpose()
     }
 
     /// Returns an object's latest state, decoded in the storage version.
@@ -187,8 +250,8 @@ impl Lister {
 
     /// Counts the objects, querying the store if no cache is live.
     pub async fn count(&self) -> Result<usize, StoreError> {
-        match self.cache.get().filter(|cache| cache.is_live()) {
-            Some(cache) => Ok(cache.latest().len()),
+        match self.cache.get().filter(|cache| cache.is_live()).and_then(|cache| cache.synced().ok()) {
+            Some(snapshot) => Ok(snapshot.len()),
             None => self.store.count(&self.prefix).await,
         }
     }

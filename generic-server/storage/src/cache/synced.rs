@@ -43,7 +43,24 @@ impl Cache {
         }
     }
 
-    /// Returns the latest snapshot, with no freshness guarantee (empty until the cache is ready).
+    /// Like [`Cache::synced`], but first waits for the initial list, up to the read timeout.
+    pub async fn synced_in_time(&self) -> Result<Snapshot, CacheError> {
+        match self.synced() {
+            Err(CacheError::NotReady) => {
+                Box::pin(self.ready_in_time()).await;
+                self.synced()
+            }
+            known => known,
+        }
+    }
+
+    /// Returns whether a snapshot taken after this call includes every acknowledged write. Never true of a remote store.
+    pub fn is_current(&self) -> bool {
+        self.delivered().is_some()
+    }
+
+    /// Returns the latest snapshot, with no freshness guarantee. It is empty until the cache is ready, so prefer
+    /// [`Cache::synced`].
     pub fn latest(&self) -> Snapshot {
         self.peek_all().0
     }
