@@ -38,8 +38,8 @@ use storage::{Store, cache::Cache};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admission_chain, auditing, authorization, config::Config, controllers::controllers, encryption, health::Healths,
-    identity, pages, pki::Pki, remotes, stores, tracer, tracer::Exporting, version,
+    admission_chain, auditing, authorization, config::Config, controllers::controllers, encryption, health,
+    health::Healths, identity, pages, pki::Pki, remotes, stores, tracer, tracer::Exporting, version,
 };
 
 /// The server chain, ready to serve, and the components that must shut down with it.
@@ -136,10 +136,13 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let caches: Vec<_> = listers.map(|lister| lister.cache().clone()).collect();
     let own = assembly.storage_tasks(&storage, &caches, &core.registries, &aggregator)?;
     let tasks = [core.tasks, extensions.tasks, aggregator.tasks, own, controllers];
-    let tasks = Tasks::start(tasks.into_iter().flatten().collect::<Vec<_>>()).context("tasks")?;
+    let ready = CancellationToken::new();
+    let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone()).context("tasks")?;
 
-    let front = assembly.pages(&storage, &access, crds, &tasks, caches).attach(aggregator.builder);
-    let pipeline = assembly.pipeline(front, steps, access, &tasks);
+    let pages = assembly.pages(&storage, &access, crds, &tasks, caches);
+    let announce = health::announce_readiness(pages.checks.readyz.clone(), tasks.clone(), ready.clone());
+    tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(announce));
+    let pipeline = assembly.pipeline(pages.attach(aggregator.builder), steps, access, ready);
     slot.open(&pipeline);
     let (store, others) = (storage.stores.main.clone(), storage.stores.others());
     Ok(Chain { listener, pipeline, tasks, auditor, exporting, store, others })
@@ -264,6 +267,7 @@ impl<'a> Assembly<'a> {
     ) -> Result<Vec<Task>> {
         let Assembly { config, metrics, tables, .. } = self;
         let observed = observe_storage(metrics.registry(), &storage.stores.main, tables, aggregator)?;
+        let observed = observed.with_overrides(storage.stores.others());
         let mut tasks = vec![
             observed.task(config.storage.count_period, config.storage.size_period),
             storage_readiness(caches.to_vec(), config.storage.initialization_timeout),
@@ -294,11 +298,25 @@ impl<'a> Assembly<'a> {
             embedded: storage.stores.embedded.clone(),
             tables: tables.all(),
             openapi: OpenApi::new(tables.all(), pages::published(crds.clone()), described),
-            checks: Healths { config, lifecycle, store, encryption: encryption.as_ref(), tasks }.checks(caches),
+            checks: Healths {
+                config,
+                lifecycle,
+                store,
+                overrides: storage.stores.others(),
+                encryption: encryption.as_ref(),
+                tasks,
+            }
+            .checks(caches),
         }
     }
 
-    fn pipeline(&self, front: Arc<GenericServer>, steps: Steps, access: Access, tasks: &Tasks) -> Arc<Pipeline> {
+    fn pipeline(
+        &self,
+        front: Arc<GenericServer>,
+        steps: Steps,
+        access: Access,
+        ready: CancellationToken,
+    ) -> Arc<Pipeline> {
         let Assembly { config, metrics, .. } = self;
         Arc::new(Pipeline {
             front,
@@ -309,7 +327,7 @@ impl<'a> Assembly<'a> {
             authorizer: access.authorizer,
             authorizes_selectors: config.features.is_on("AuthorizeWithSelectors"),
             concurrency: concurrency(config, access.flow_control, self.tables.all()),
-            ready: config.requests.refused_until_ready.then(|| first_ready(tasks)),
+            ready: config.requests.refused_until_ready.then_some(ready),
             cors: steps.cors,
             request_timeout: request_timeout(config),
             compress: config.features.is_on("APIResponseCompression"),
@@ -325,17 +343,6 @@ fn listen(bind: &BindOptions) -> Result<Listener> {
     Listener::bind(bind).map_err(|error| {
         anyhow::anyhow!("cannot listen on {}:{}: {}", bind.address, bind.port, crate::plain_io_error(&error))
     })
-}
-
-/// Returns a token that is canceled when all tasks first become ready.
-fn first_ready(tasks: &Tasks) -> CancellationToken {
-    let (ready, tasks) = (CancellationToken::new(), tasks.clone());
-    let told = ready.clone();
-    tokio::spawn(async move {
-        tasks.wait_ready().await;
-        told.cancel();
-    });
-    ready
 }
 
 /// Returns whether CBOR is enabled.

@@ -1,13 +1,16 @@
 //! Checks of `/healthz`, `/livez` and `/readyz`.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use generic_server::{
-    health::{CachesFilled, Check, Health, KmsProvider, NotShuttingDown, Slis, StoreAnswers, TasksReady},
+    health::{
+        CachesFilled, Check, Health, KmsProvider, NotShuttingDown, Slis, StoreAnswers, StoreReadable, TasksReady,
+    },
     tasks::Tasks,
     transport::Lifecycle,
 };
 use storage::{Store, cache::Cache, encrypt::Encryption};
+use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 
@@ -59,11 +62,16 @@ const HOOKS: [(&str, &[&str]); 32] = [
 /// The hook that precedes upstream's check that the built-in APIs are registered.
 const AUTOREGISTRATION: &str = "kube-apiserver-autoregistration";
 
+/// How often readiness is checked until the server first becomes ready.
+const READY_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Inputs to the health endpoints.
 pub(crate) struct Healths<'a> {
     pub(crate) config: &'a Config,
     pub(crate) lifecycle: &'a Lifecycle,
     pub(crate) store: &'a Arc<dyn Store>,
+    /// The stores of `--etcd-servers-overrides`.
+    pub(crate) overrides: Vec<Arc<dyn Store>>,
     pub(crate) encryption: Option<&'a Arc<Encryption>>,
     pub(crate) tasks: &'a Tasks,
 }
@@ -81,7 +89,12 @@ impl Healths<'_> {
     /// Builds all health endpoints. `caches` must be synced before the server is ready.
     pub(crate) fn checks(&self, caches: Vec<Arc<Cache>>) -> Checks {
         let slis = Arc::new(Slis::new());
-        Checks { healthz: self.healthz(&slis), livez: self.livez(&slis), readyz: self.readyz(&slis, caches), slis }
+        Checks {
+            healthz: self.healthz(&slis),
+            livez: self.livez(&slis, caches.clone()),
+            readyz: self.readyz(&slis, caches),
+            slis,
+        }
     }
 
     fn healthz(&self, slis: &Arc<Slis>) -> Arc<Health> {
@@ -89,16 +102,17 @@ impl Healths<'_> {
         Arc::new(self.hooks(health).counted(slis.clone()))
     }
 
-    fn livez(&self, slis: &Arc<Slis>) -> Arc<Health> {
-        let health = self.hooks(self.store_answers(Health::new("livez").alive()));
+    fn livez(&self, slis: &Arc<Slis>, caches: Vec<Arc<Cache>>) -> Arc<Health> {
+        let timeout = self.config.storage.health_timeout;
+        let health = self.each_store(Health::new("livez").alive(), "", |store| StoreReadable(store, timeout));
+        let health = self.hooks(health).lenient_once_synced(caches);
         Arc::new(health.lenient_for(self.config.requests.livez_grace_period).counted(slis.clone()))
     }
 
     fn readyz(&self, slis: &Arc<Slis>, caches: Vec<Arc<Cache>>) -> Arc<Health> {
-        let ready = StoreAnswers(self.store.clone(), self.config.storage.ready_timeout);
+        let health = self.store_answers(self.providers(Health::new("readyz")));
         let health = self
-            .store_answers(self.providers(Health::new("readyz")))
-            .with("etcd-readiness", Arc::new(ready))
+            .each_store(health, "-readiness", |store| StoreAnswers(store, self.config.storage.ready_timeout))
             .with("informer-sync", Arc::new(CachesFilled(caches)));
         let not_ending = Arc::new(NotShuttingDown(self.lifecycle.clone()));
         Arc::new(self.hooks(health).last("shutdown", not_ending).counted(slis.clone()))
@@ -111,7 +125,20 @@ impl Healths<'_> {
     }
 
     fn store_answers(&self, health: Health) -> Health {
-        health.with("etcd", Arc::new(StoreAnswers(self.store.clone(), self.config.storage.health_timeout)))
+        self.each_store(health, "", |store| StoreAnswers(store, self.config.storage.health_timeout))
+    }
+
+    /// Adds a check of the main store and one of each override, with `kind` in their names.
+    fn each_store<C: Check + 'static>(
+        &self,
+        health: Health,
+        kind: &str,
+        check: impl Fn(Arc<dyn Store>) -> C,
+    ) -> Health {
+        let health = health.with(format!("etcd{kind}"), Arc::new(check(self.store.clone())));
+        self.overrides.iter().enumerate().fold(health, |health, (at, store)| {
+            health.with(format!("etcd-override{kind}-{at}"), Arc::new(check(store.clone())))
+        })
     }
 
     /// Adds a check for each upstream hook and each task that matches no hook.
@@ -130,6 +157,15 @@ impl Healths<'_> {
         let known: Vec<&str> = HOOKS.iter().flat_map(|(_, tasks)| tasks.iter().copied()).collect();
         health.tasks(self.tasks.clone(), known)
     }
+}
+
+/// Cancels `ready` when `/readyz` first passes.
+pub(crate) async fn announce_readiness(readyz: Arc<Health>, tasks: Tasks, ready: CancellationToken) {
+    tasks.wait_started().await;
+    while !readyz.passes().await {
+        tokio::time::sleep(READY_INTERVAL).await;
+    }
+    ready.cancel();
 }
 
 /// Returns a single check if the KMS providers are reloadable or all use v2, otherwise one per provider.

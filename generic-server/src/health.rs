@@ -73,6 +73,8 @@ pub struct Health {
     slis: Option<Arc<Slis>>,
     /// The time until which starting tasks count as healthy.
     grace: Option<Instant>,
+    /// The caches after whose initial sync starting and failed tasks count as healthy.
+    loaded: Option<Vec<Arc<storage::cache::Cache>>>,
 }
 
 impl Health {
@@ -88,6 +90,7 @@ impl Health {
             last: Vec::new(),
             slis: None,
             grace: None,
+            loaded: None,
         }
     }
 
@@ -119,6 +122,24 @@ impl Health {
         self
     }
 
+    /// Ignores tasks that are not ready once these caches have synced. What keeps a task back after that is a write that
+    /// is refused or slow, which restarting the server does not cure.
+    #[must_use]
+    pub fn lenient_once_synced(mut self, caches: Vec<Arc<storage::cache::Cache>>) -> Self {
+        self.loaded = Some(caches);
+        self
+    }
+
+    /// Returns whether every check passes, without counting the results in metrics.
+    pub async fn passes(&self) -> bool {
+        self.results(|_| true).await.iter().all(|(_, result)| result.is_ok())
+    }
+
+    fn is_lenient(&self) -> bool {
+        self.grace.is_some_and(|until| Instant::now() < until)
+            || self.loaded.as_ref().is_some_and(|caches| caches.iter().all(|cache| cache.synced().is_ok()))
+    }
+
     /// Returns the tasks that have a check under their own name.
     fn own(&self) -> impl Iterator<Item = TaskStatus> {
         let all = self.tasks.iter().flat_map(Tasks::status);
@@ -140,7 +161,7 @@ impl Health {
     }
 
     /// Runs the `wanted` checks. The others are listed but not awaited, because one of them may hang.
-    async fn run(&self, wanted: impl Fn(&str) -> bool + Send + Sync) -> Vec<(String, Result<(), Unhealthy>)> {
+    async fn results(&self, wanted: impl Fn(&str) -> bool + Send + Sync) -> Vec<(String, Result<(), Unhealthy>)> {
         let mut results = Vec::new();
         for (name, check) in &self.checks {
             let result = if wanted(name) { check.check().await } else { Ok(()) };
@@ -157,12 +178,19 @@ impl Health {
         for (name, check) in &self.last {
             results.push((name.clone(), check.check().await));
         }
-        if self.grace.is_some_and(|until| Instant::now() < until) {
-            let of_tasks = results
-                .iter_mut()
-                .filter(|(_, result)| matches!(result, Err(Unhealthy::Starting | Unhealthy::Task(_))));
+        let mut of_tasks = results
+            .iter_mut()
+            .filter(|(_, result)| matches!(result, Err(Unhealthy::Starting | Unhealthy::Task(_))))
+            .peekable();
+        if of_tasks.peek().is_some() && self.is_lenient() {
             of_tasks.for_each(|(_, result)| *result = Ok(()));
         }
+        results
+    }
+
+    /// Runs the `wanted` checks and counts their results.
+    async fn run(&self, wanted: impl Fn(&str) -> bool + Send + Sync) -> Vec<(String, Result<(), Unhealthy>)> {
+        let results = self.results(&wanted).await;
         if let Some(slis) = &self.slis {
             results
                 .iter()
@@ -175,8 +203,9 @@ impl Health {
     async fn all(&self, request: &Request) -> Response {
         let excluded: Vec<&str> = request.query.all("exclude").collect();
         let (mut report, mut failed) = (String::new(), Vec::new());
-        for (name, result) in self.run(|name| !excluded.contains(&name)).await {
-            if excluded.contains(&name.as_str()) {
+        let is_excluded = |name: &str| excluded.contains(&name) || excluded.contains(&group_of(name));
+        for (name, result) in self.run(|name| !is_excluded(name)).await {
+            if is_excluded(&name) {
                 report.push_str(&format!("[+]{name} excluded: ok\n"));
                 continue;
             }
@@ -204,6 +233,15 @@ impl Health {
             Some((_, Ok(()))) => text(StatusCode::OK, "ok"),
             Some((_, Err(why))) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n")),
         }
+    }
+}
+
+/// Returns the name that excludes a check along with others: those of the main etcd cover every override.
+fn group_of(name: &str) -> &str {
+    match name.strip_prefix("etcd-override-") {
+        Some(rest) if rest.starts_with("readiness-") => "etcd-readiness",
+        Some(_) => "etcd",
+        None => name,
     }
 }
 
@@ -267,6 +305,23 @@ impl Check for StoreAnswers {
     async fn check(&self) -> Result<(), Unhealthy> {
         let answer = tokio::time::timeout(self.1, self.0.health()).await;
         Ok(answer.map_err(|_| Unhealthy::StoreTimeout(self.1))??)
+    }
+}
+
+/// A check that the store can be read within the given timeout, even if it is full and refuses writes.
+pub struct StoreReadable(pub Arc<dyn storage::Store>, pub Duration);
+
+#[async_trait]
+impl Check for StoreReadable {
+    async fn check(&self) -> Result<(), Unhealthy> {
+        let read = async {
+            match self.0.health().await {
+                Err(error @ storage::Error::Timeout(_)) => Err(error),
+                Err(error) => self.0.revision().await.map(drop).map_err(|_| error),
+                Ok(()) => Ok(()),
+            }
+        };
+        Ok(tokio::time::timeout(self.1, read).await.map_err(|_| Unhealthy::StoreTimeout(self.1))??)
     }
 }
 

@@ -22,10 +22,11 @@ pub(crate) fn system_namespaces(registry: Arc<Registry>) -> Task {
             Ok(())
         }
     })
+    .best_effort()
 }
 
 async fn ensure(registry: &Registry, name: &str) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    if registry.cache().latest().get(&registry.key("", name)).is_some() {
+    if registry.cache().synced()?.get(&registry.key("", name)).is_some() {
         return Ok(());
     }
     let namespace = object! {

@@ -29,6 +29,8 @@ pub struct Task {
     after: Vec<String>,
     restart: Restart,
     ends_early: bool,
+    is_best_effort: bool,
+    follows_readiness: bool,
     run: Run,
 }
 
@@ -45,6 +47,8 @@ impl Task {
             after: Vec::new(),
             restart: Restart::OnFailure,
             ends_early: false,
+            is_best_effort: false,
+            follows_readiness: false,
             run: Box::new(move |context| Box::pin(run(context))),
         }
     }
@@ -60,6 +64,21 @@ impl Task {
     #[must_use]
     pub fn ending_early(mut self) -> Self {
         self.ends_early = true;
+        self
+    }
+
+    /// Counts the task as ready once it has failed, while it is retried. For tasks that the server can serve without,
+    /// whose writes a webhook or a full store may refuse.
+    #[must_use]
+    pub fn best_effort(mut self) -> Self {
+        self.is_best_effort = true;
+        self
+    }
+
+    /// Delays the start until the server is ready ([`Tasks::start_with_readiness`]). The task has no health check.
+    #[must_use]
+    pub fn after_readiness(mut self) -> Self {
+        self.follows_readiness = true;
         self
     }
 

@@ -43,7 +43,12 @@ pub struct Tasks(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
+    /// The tasks that readiness depends on.
     states: Vec<(String, watch::Receiver<State>)>,
+    /// The tasks that depend on readiness.
+    later: Vec<watch::Receiver<State>>,
+    /// Canceled once the server is ready.
+    ready: CancellationToken,
     cancel: CancellationToken,
     /// A child of `cancel`, for tasks that end early.
     early: CancellationToken,
@@ -56,6 +61,16 @@ impl Tasks {
     /// # Errors
     /// Names are duplicated or missing, or dependencies form a cycle. No task is started in that case.
     pub fn start(tasks: Vec<Task>) -> Result<Self, TasksError> {
+        let ready = CancellationToken::new();
+        ready.cancel();
+        Self::start_with_readiness(tasks, ready)
+    }
+
+    /// Like [`Self::start`], but holds back the tasks marked with [`Task::after_readiness`] until `ready` is canceled.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn start_with_readiness(tasks: Vec<Task>, ready: CancellationToken) -> Result<Self, TasksError> {
         check(&tasks)?;
         let cancel = CancellationToken::new();
         let early = cancel.child_token();
@@ -68,15 +83,17 @@ impl Tasks {
             senders.push(sender);
         }
         // Tasks appear in readyz in declaration order.
-        let shown = tasks.iter().map(|task| (task.name.clone(), states[&task.name].clone())).collect();
+        let (later, shown): (Vec<_>, Vec<_>) = tasks.iter().partition(|task| task.follows_readiness);
+        let shown = shown.iter().map(|task| (task.name.clone(), states[&task.name].clone())).collect();
+        let later = later.iter().map(|task| states[&task.name].clone()).collect();
         for (task, state) in tasks.into_iter().zip(senders) {
             let after = task.after.iter().map(|name| states[name].clone()).collect();
             let cancel = if task.ends_early { early.clone() } else { cancel.clone() };
             let context = TaskContext { state, cancel };
-            running.spawn(supervise(task, after, context));
+            running.spawn(supervise(task, after, ready.clone(), context));
         }
         running.close();
-        Ok(Self(Arc::new(Inner { states: shown, cancel, early, running })))
+        Ok(Self(Arc::new(Inner { states: shown, later, ready, cancel, early, running })))
     }
 
     /// Returns the status of every task, in declaration order.
@@ -98,8 +115,17 @@ impl Tasks {
         self.0.states.iter().all(|(_, state)| *state.borrow() == State::Ready)
     }
 
-    /// Waits until all tasks are ready.
+    /// Waits until the server and all tasks are ready.
     pub async fn wait_ready(&self) {
+        self.wait_started().await;
+        self.0.ready.cancelled().await;
+        for state in &self.0.later {
+            wait_ready(state.clone()).await;
+        }
+    }
+
+    /// Waits until the tasks that have health checks are ready.
+    pub async fn wait_started(&self) {
         for (_, state) in &self.0.states {
             wait_ready(state.clone()).await;
         }
@@ -153,11 +179,14 @@ fn check(tasks: &[Task]) -> Result<(), TasksError> {
     }
 }
 
-async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, context: TaskContext) {
+async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, ready: CancellationToken, context: TaskContext) {
     let cancel = context.cancel.clone();
     let prerequisites = async {
         for state in after {
             wait_ready(state).await;
+        }
+        if task.follows_readiness {
+            ready.cancelled().await;
         }
     };
     if cancel.run_until_cancelled(prerequisites).await.is_none() {
@@ -176,7 +205,7 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, context: Task
         context.state.send_if_modified(|state| {
             let is_ready = *state == State::Ready;
             if !is_ready {
-                *state = State::Failed(reason.clone());
+                *state = if task.is_best_effort { State::Ready } else { State::Failed(reason.clone()) };
             }
             !is_ready
         });

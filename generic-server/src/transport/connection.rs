@@ -48,6 +48,9 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(32);
 /// connections they cost a few hundred wakeups per second.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEP_ALIVE_RETRIES: u32 = 9;
+/// How long an HTTP/1.1 connection may still bring a request after the listener has closed. A client cannot retry a
+/// write that it sent on a connection that was just being closed, so it is told in a response instead.
+const LAST_REQUEST: Duration = Duration::from_millis(500);
 /// The per-stream receive window, large enough for most request bodies.
 const STREAM_WINDOW: u32 = 256 * 1024;
 /// The per-connection receive window: large enough to keep streams busy, small enough for ten thousand connections.
@@ -181,7 +184,12 @@ pub async fn serve<S, F>(
         tokio::spawn(async move {
             let _guard = guard;
             let stop = server.lifecycle.stopped_listening().clone();
-            let admitted = stop.run_until_cancelled(strangers.admit(remote.ip())).await.flatten();
+            // A connection that was accepted is served even during shutdown, unless it has to queue.
+            let admitted = tokio::select! {
+                biased;
+                admitted = strangers.admit(remote.ip()) => admitted,
+                () = stop.cancelled() => None,
+            };
             let Some(visit) = admitted else { return };
             let guest = visit.guest();
             let close = server.lifecycle.close_connections().clone();
@@ -357,12 +365,15 @@ where
         }
         let in_use = used.begin();
         Box::pin(async move {
-            let response = match refuse(&request) {
+            let mut response = match refuse(&request) {
                 Some(refusal) => refusal,
                 None => respond(&server, request, peer, in_use).await,
             };
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {
                 used.hand_over();
+            } else if server.lifecycle.not_ready().is_cancelled() {
+                // The client moves to another server between two requests.
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response)
         })
@@ -370,10 +381,14 @@ where
     let stream = TokioIo::new(Heads::new(stream, Arc::clone(&usage)));
     let mut connection = pin!(http.serve_connection(stream, service).with_upgrades());
     let mut told = None;
+    let closing = || async {
+        stop.cancelled().await;
+        Box::pin(tokio::time::sleep(LAST_REQUEST)).await;
+    };
     loop {
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(Into::into),
-            () = stop.cancelled(), if told.is_none() => {}
+            () = closing(), if told.is_none() => {}
             idle = usage.overdue(told) => if !idle || told.is_some() {
                 return Ok(());
             },

@@ -7,13 +7,13 @@ use std::{hash::BuildHasher as _, net::IpAddr, sync::Arc};
 use apimachinery::{
     Value,
     meta::{
-        Meta, Status,
+        Status,
         ip::{Cidr, Family, family},
     },
     object,
 };
-use registry::{Lister, Registry, features::Features, options::DeleteOptions, read_error};
-use storage::cache::{ReadAt, Snapshot};
+use registry::{Lister, Registry, features::Features, options::DeleteOptions};
+use storage::cache::Snapshot;
 
 use super::{bitmaps::AddressMap, range::Usable};
 
@@ -46,6 +46,19 @@ pub(crate) enum AddressError {
     /// The allocation could not be persisted.
     #[error("{}", .0.message)]
     Failed(Box<Status>),
+}
+
+impl AddressError {
+    /// Returns the response if the allocation failed only because the store or a cache is unavailable. The service has
+    /// not been written, so its client may safely retry.
+    pub(crate) fn retry_status(&self) -> Option<Status> {
+        let is_temporary = match self {
+            AddressError::Failed(status) => matches!(status.code, 429 | 503 | 504),
+            _ => false,
+        };
+        let message = || format!("failed to allocate a serviceIP: {self}");
+        is_temporary.then(|| Status::service_unavailable(message()).with_retry_after(1))
+    }
 }
 
 impl From<Status> for AddressError {
@@ -137,10 +150,23 @@ impl Addresses {
         &self.objects
     }
 
-    /// Returns this family's CIDRs that are available for allocation.
-    fn ranges(&self, wanted: Family) -> Vec<Cidr> {
-        let snapshot = self.ranges.cache().latest();
-        let objects = snapshot.range(self.ranges.prefix(), None).filter_map(|entry| entry.object());
+    /// Returns this family's CIDRs that are available for allocation. If the cached ones are not `enough`, the store is
+    /// asked, since another server may have just added one.
+    async fn ranges(&self, wanted: Family, enough: impl Fn(&[Cidr]) -> bool) -> Result<Vec<Cidr>, Status> {
+        let cached = self.ranges_in(&self.ranges.synced().await?, wanted);
+        if enough(&cached) {
+            return Ok(cached);
+        }
+        let current = self.ranges.current().await?;
+        let stored = self.ranges_in(&current, wanted);
+        if !enough(&stored) {
+            self.ranges.objects(&current, "").try_for_each(|range| range.map(drop))?;
+        }
+        Ok(stored)
+    }
+
+    fn ranges_in(&self, snapshot: &Snapshot, wanted: Family) -> Vec<Cidr> {
+        let objects = self.ranges.objects(snapshot, "").flatten();
         let ready = objects.filter_map(|o| self.ranges.decode(o.bytes()).ok()).filter(is_ready);
         let mut cidrs = Vec::new();
         for range in ready {
@@ -152,8 +178,8 @@ impl Addresses {
     }
 
     /// Returns whether an address is in an allocatable range.
-    pub(super) fn covers(&self, ip: IpAddr) -> bool {
-        self.ranges(family(ip)).iter().any(|cidr| Usable::of(*cidr).is_some_and(|usable| usable.contains(ip)))
+    pub(super) async fn covers(&self, ip: IpAddr) -> Result<bool, Status> {
+        Ok(fits(&self.ranges(family(ip), |ranges| fits(ranges, ip)).await?, ip))
     }
 
     /// Allocates this address to the service.
@@ -162,7 +188,7 @@ impl Addresses {
         if self.kept == AllocationRecords::Bitmaps {
             return map.ok_or(AddressError::NoRange)?.take(ip).await;
         }
-        if !self.covers(ip) {
+        if !self.covers(ip).await? {
             return Err(AddressError::NoRange);
         }
         let map = map.filter(|map| map.contains(ip));
@@ -183,7 +209,11 @@ impl Addresses {
             (Some(map), _) => {
                 // If the bitmap is full or cannot be updated, fall back to the other ranges.
                 while let Ok(ip) = map.take_next().await {
-                    let noted = if self.covers(ip) { self.note(owner, ip).await } else { Err(AddressError::NoRange) };
+                    let noted = match self.covers(ip).await {
+                        Ok(true) => self.note(owner, ip).await,
+                        Ok(false) => Err(AddressError::NoRange),
+                        Err(status) => Err(status.into()),
+                    };
                     match noted {
                         Err(AddressError::Taken) => {} // now marked in the bitmap
                         Err(error) => {
@@ -201,20 +231,19 @@ impl Addresses {
 
     /// Allocates any address that has no object yet.
     async fn take_noted(&self, owner: &Owner, wanted: Family) -> Result<IpAddr, AddressError> {
-        let (known, is_latest) = self.objects.cache().peek_all();
-        match self.take_free(owner, wanted, &known).await {
-            // Released addresses may still be in the cache.
-            Err(AddressError::Full) if !is_latest => {
-                let stored = self.objects.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
-                self.take_free(owner, wanted, &stored).await
+        let ranges = self.ranges_in(&self.ranges.synced().await?, wanted);
+        match self.take_free(owner, &ranges, &self.objects.synced().await?).await {
+            // Released addresses may still be in the cache, and new ranges not yet.
+            Err(AddressError::Full) => {
+                let ranges = self.ranges(wanted, |_| false).await?;
+                self.take_free(owner, &ranges, &self.objects.current().await?).await
             }
             done => done,
         }
     }
 
-    /// Allocates an address that is not in `known`.
-    async fn take_free(&self, owner: &Owner, wanted: Family, known: &Snapshot) -> Result<IpAddr, AddressError> {
-        let ranges = self.ranges(wanted);
+    /// Allocates an address of these ranges that is not in `known`.
+    async fn take_free(&self, owner: &Owner, ranges: &[Cidr], known: &Snapshot) -> Result<IpAddr, AddressError> {
         for usable in ranges.iter().filter_map(|cidr| Usable::of(*cidr)) {
             for (tried, ip) in usable.from(random()).enumerate() {
                 if tried % YIELD_AFTER == YIELD_AFTER - 1 {
@@ -234,25 +263,25 @@ impl Addresses {
     }
 
     /// Checks that an address may be requested, without allocating it.
-    pub(crate) fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
+    pub(crate) async fn look(&self, ip: IpAddr) -> Result<(), AddressError> {
         if self.kept == AllocationRecords::Bitmaps {
             return self.map(family(ip)).ok_or(AddressError::NoRange)?.look(ip);
         }
-        let ranges = self.ranges(family(ip));
-        let fits = |cidr: &Cidr| Usable::of(*cidr).is_some_and(|usable| usable.contains(ip));
+        let ranges = self.ranges(family(ip), |ranges| fits(ranges, ip)).await?;
         match ranges.first() {
             None => Err(AddressError::NoRange),
-            Some(_) if ranges.iter().any(fits) => Ok(()),
+            Some(_) if fits(&ranges, ip) => Ok(()),
             Some(first) => Err(AddressError::Outside(ip, format!("{}/{}", first.network(), first.prefix))),
         }
     }
 
     /// Returns the placeholder address for a dry run.
-    pub(crate) fn look_next(&self, wanted: Family) -> Result<IpAddr, AddressError> {
+    pub(crate) async fn look_next(&self, wanted: Family) -> Result<IpAddr, AddressError> {
         if self.kept == AllocationRecords::Bitmaps {
             return self.map(wanted).map(AddressMap::network).ok_or(AddressError::Full);
         }
-        self.ranges(wanted).first().map(|cidr| cidr.network()).ok_or(AddressError::Full)
+        let ranges = self.ranges(wanted, |ranges| !ranges.is_empty()).await?;
+        ranges.first().map(|cidr| cidr.network()).ok_or(AddressError::Full)
     }
 
     /// Records the address's owner.
@@ -287,10 +316,8 @@ impl Addresses {
     /// Deletes an address's object if the service owns it.
     async fn remove(&self, owner: &Owner, ip: IpAddr) {
         let name = ip.to_string();
-        let version = match self.objects.get_value("", &name).await {
-            Ok(object) if Owner::named_by(&object).as_ref() == Some(owner) => {
-                Meta::of(&object).resource_version().into()
-            }
+        let object = match self.objects.get_value("", &name).await {
+            Ok(object) if Owner::named_by(&object).as_ref() == Some(owner) => object,
             Ok(_) => return,
             Err(status) if status.is_not_found() => return,
             Err(status) => {
@@ -299,7 +326,7 @@ impl Addresses {
             }
         };
         // The address may be reallocated before the delete takes effect.
-        let options = DeleteOptions { resource_version: Some(version), ..DeleteOptions::default() };
+        let options = DeleteOptions::if_unchanged(&object);
         match self.objects.delete_as_server_if("", &name, &options).await {
             Ok(_) => {}
             Err(status) if status.is_not_found() => {}
@@ -307,6 +334,10 @@ impl Addresses {
             Err(status) => tracing::warn!(ip = name, error = status.message, "an address could not be given back"),
         }
     }
+}
+
+fn fits(ranges: &[Cidr], ip: IpAddr) -> bool {
+    ranges.iter().any(|cidr| Usable::of(*cidr).is_some_and(|usable| usable.contains(ip)))
 }
 
 fn family_label(ip: IpAddr) -> &'static str {

@@ -195,8 +195,9 @@ impl Map {
     }
 }
 
+/// A bitmap is changed before its service is written, so the client may retry whatever became of the change.
 fn unavailable(error: StoreError) -> Status {
-    Status::service_unavailable(error.to_string())
+    Status::service_unavailable(error.to_string()).with_retry_after(1)
 }
 
 /// Parses the range and bits of a stored JSON or protobuf object.

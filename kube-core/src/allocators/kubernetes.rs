@@ -1,14 +1,17 @@
 //! Maintains the `kubernetes` service in the `default` namespace, through which pods reach the API servers.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
-
-use apimachinery::{
-    Value, array,
-    meta::ip::{Cidr, Family, family},
-    object,
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
+
+use apimachinery::{Value, array, meta::ip::Cidr, object};
 use generic_server::tasks::{Task, TaskResult};
-use registry::{Backing, Registry};
+use registry::{Backing, Registry, options::DeleteOptions};
 
 use super::{NetworkSettings, Reconciler, endpoint_leases::EndpointLeases, range::Usable};
 
@@ -17,6 +20,8 @@ const NAME: &str = "kubernetes";
 const HTTPS: i64 = 443;
 /// The interval between a server's heartbeats.
 const PERIOD: Duration = Duration::from_secs(10);
+/// The delay after the first failed heartbeat. It doubles up to [`PERIOD`], which is less than a lease lasts.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// The registries used to publish the service.
 #[derive(Clone)]
@@ -26,32 +31,88 @@ pub(super) struct Published {
     pub(super) slices: Arc<Registry>,
 }
 
-/// Reconciles the service and its endpoints.
-pub(super) fn task(published: Published, backing: &Backing, settings: NetworkSettings) -> Task {
-    let servers = Arc::new(EndpointLeases::new(backing));
-    let task = Task::new("bootstrap-controller", move |cx| {
-        let (published, servers, settings) = (published.clone(), servers.clone(), settings.clone());
+/// Returns the task that maintains the service, and the one that lists this server in its endpoints while it is ready.
+pub(super) fn tasks(published: Published, backing: &Backing, mut settings: NetworkSettings) -> (Task, Task) {
+    if settings.reconciler != Reconciler::None && !is_endpoint(settings.address) {
+        let address = settings.address;
+        tracing::warn!(%address, "the advertise address cannot be an endpoint of the kubernetes service");
+        settings.reconciler = Reconciler::None;
+    }
+    let shared = Arc::new((published, EndpointLeases::new(backing), settings));
+    let (of_service, has_begun) = (shared.clone(), AtomicBool::new(false));
+    let service = Task::new("bootstrap-controller", move |cx| {
+        let (shared, is_first_run) = (of_service.clone(), !has_begun.swap(true, Ordering::Relaxed));
         async move {
+            let (published, servers, settings) = &*shared;
             for registry in [&published.services, &published.endpoints, &published.slices] {
                 registry.cache().ready().await?;
             }
+            if is_first_run && let Err(error) = published.withdraw_stale(servers, settings).await {
+                tracing::warn!(%error, "cannot remove this server's stale endpoint");
+            }
             loop {
-                published.keep(&servers, &settings).await?;
+                published.keep_service(settings).await?;
                 cx.ready();
                 tokio::select! {
-                    () = cx.cancelled() => return published.leave(&servers, &settings).await,
+                    () = cx.cancelled() => return Ok(()),
                     () = tokio::time::sleep(PERIOD) => {}
                 }
             }
         }
     });
+    let endpoints = Task::new("kubernetes-service-endpoints", move |cx| {
+        let shared = shared.clone();
+        async move {
+            let (published, servers, settings) = &*shared;
+            let mut retry = RETRY;
+            loop {
+                let pause = match published.join(servers, settings).await {
+                    Ok(()) => {
+                        retry = RETRY;
+                        PERIOD
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "cannot update the endpoints of the kubernetes service");
+                        let pause = retry;
+                        retry = PERIOD.min(retry * 2);
+                        pause
+                    }
+                };
+                cx.ready();
+                tokio::select! {
+                    () = cx.cancelled() => return published.leave(servers, settings).await,
+                    () = tokio::time::sleep(pause) => {}
+                }
+            }
+        }
+    });
     // The address must leave the endpoints before the listener closes, so that clients move during the shutdown delay.
-    task.after("start-system-namespaces-controller").ending_early()
+    let endpoints = endpoints.after("bootstrap-controller").after_readiness().ending_early();
+    (service.after("start-system-namespaces-controller").best_effort(), endpoints)
+}
+
+/// Returns whether validation accepts an address as an endpoint.
+fn is_endpoint(address: IpAddr) -> bool {
+    let is_link_local = match address {
+        IpAddr::V4(v4) => v4.is_link_local(),
+        IpAddr::V6(v6) => v6.is_unicast_link_local(),
+    };
+    !(is_link_local || address.is_loopback() || address.is_unspecified())
 }
 
 impl Published {
-    async fn keep(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
-        self.keep_service(settings).await?;
+    /// Removes the address that a killed predecessor left behind, so that no client is sent here before the server is
+    /// ready. The last address stays, since clients have nowhere else to go.
+    async fn withdraw_stale(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
+        let known = self.known_addresses().await?;
+        match known.len() > 1 && known.contains(&settings.address.to_string()) {
+            true => self.leave(servers, settings).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Adds this server, or renews its lease.
+    async fn join(&self, servers: &EndpointLeases, settings: &NetworkSettings) -> TaskResult {
         let own = settings.address.to_string();
         let addresses = match settings.reconciler {
             Reconciler::None => return Ok(()),
@@ -130,13 +191,16 @@ impl Published {
 
     /// Publishes the servers' addresses where they are out of date.
     async fn keep_endpoints(&self, addresses: &[String], settings: &NetworkSettings) -> TaskResult {
+        // One server's unusable address must not keep the others from being published.
+        let addresses: Vec<&String> =
+            addresses.iter().filter(|address| address.parse().is_ok_and(is_endpoint)).collect();
         let of = |address: &String| object! { "ip" => address.as_str() };
         let port = object! { "name" => "https", "port" => i64::from(settings.port), "protocol" => "TCP" };
         let subsets = if addresses.is_empty() {
             Value::from(Vec::<Value>::new())
         } else {
             array![object! {
-                "addresses" => addresses.iter().map(of).collect::<Vec<_>>(), "ports" => array![port.clone()],
+                "addresses" => addresses.iter().copied().map(of).collect::<Vec<_>>(), "ports" => array![port.clone()],
             }]
         };
         let endpoints = object! {
@@ -154,14 +218,18 @@ impl Published {
                 "addresses" => array![address.as_str()], "conditions" => object! { "ready" => true },
             }
         };
+        // A slice has one family. Servers must agree on it while the cluster moves to the other: IPv4 while any has that.
+        let is_v6 = |address: &&String| address.contains(':');
+        let all_v6 = if addresses.is_empty() { settings.address.is_ipv6() } else { addresses.iter().all(is_v6) };
+        let of_family = addresses.iter().copied().filter(|address| is_v6(address) == all_v6);
         let slice = object! {
             "kind" => "EndpointSlice", "apiVersion" => "discovery.k8s.io/v1",
             "metadata" => object! {
                 "name" => NAME, "namespace" => NAMESPACE,
                 "labels" => object! { "kubernetes.io/service-name" => NAME },
             },
-            "addressType" => if family(settings.address) == Family::V4 { "IPv4" } else { "IPv6" },
-            "endpoints" => addresses.iter().map(ready).collect::<Vec<_>>(),
+            "addressType" => if all_v6 { "IPv6" } else { "IPv4" },
+            "endpoints" => of_family.map(ready).collect::<Vec<_>>(),
             "ports" => array![port],
         };
         put(&self.slices, slice, &["endpoints", "ports"]).await
@@ -193,6 +261,12 @@ async fn put(registry: &Arc<Registry>, wanted: Value, members: &[&str]) -> TaskR
         }
         Err(status) => return Err(status.into()),
     };
+    if current.get("addressType") != wanted.get("addressType") {
+        // The address type of a slice is immutable.
+        registry.delete_as_server_if(NAMESPACE, NAME, &DeleteOptions::if_unchanged(&current)).await?;
+        registry.create_as_server(wanted).await?;
+        return Ok(());
+    }
     let same = |member: &&str| {
         let (now, then) = (current.get(member).unwrap_or(&Value::Null), wanted.get(member).unwrap_or(&Value::Null));
         now.semantic_eq(then)

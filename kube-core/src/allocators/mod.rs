@@ -19,7 +19,7 @@ use apimachinery::meta::ip::{Cidr, Family, family};
 use bitmaps::AddressMap;
 use generic_server::tasks::Task;
 pub(crate) use ports::{NodePorts, PortChange, PortError};
-use registry::{Backing, Registries, Registry};
+use registry::{Backing, Lister, Registries, Registry};
 
 /// Operator settings for service networking.
 #[derive(Clone, Debug)]
@@ -67,6 +67,8 @@ pub(crate) struct Network {
     pub(crate) ports: NodePorts,
     /// The registry of endpoints, which are deleted with their service.
     pub(crate) endpoints: Arc<Registry>,
+    /// The services, which are consulted before anything is released.
+    pub(crate) services: Arc<Lister>,
 }
 
 /// Builds the allocators.
@@ -81,6 +83,7 @@ pub(crate) fn network(settings: &NetworkSettings, backing: &Backing, registries:
         addresses: Addresses::new(objects, ranges, kept, maps),
         ports: NodePorts::new(backing, settings.node_ports),
         endpoints: registry("", "endpoints"),
+        services: registry("", "services").lister().clone(),
     })
 }
 
@@ -99,8 +102,8 @@ pub(crate) fn tasks(
         endpoints: registry("", "endpoints"),
         slices: registry("discovery.k8s.io", "endpointslices"),
     };
-    let kubernetes = kubernetes::task(published, backing, settings.clone());
-    let mut tasks = vec![repair::ports(network.clone(), services.clone(), events.clone(), metrics)];
+    let (kubernetes, endpoints) = kubernetes::tasks(published, backing, settings.clone());
+    let mut tasks = vec![repair::ports(network.clone(), services.clone(), events.clone(), metrics), endpoints];
     if network.addresses.kept() == AllocationRecords::Bitmaps {
         tasks.push(repair::maps(network.clone(), services, events));
         tasks.push(kubernetes.after("start-service-ip-repair-controllers"));

@@ -23,7 +23,7 @@ const AGAIN: Duration = Duration::from_secs(1800);
 pub(crate) fn task(config_maps: &Arc<Registry>) -> Task {
     let config_maps = config_maps.clone();
     let run = move |cx| keep(config_maps.clone(), cx);
-    Task::new("start-legacy-token-tracking-controller", run).after("start-system-namespaces-controller")
+    Task::new("start-legacy-token-tracking-controller", run).after("start-system-namespaces-controller").best_effort()
 }
 
 async fn keep(config_maps: Arc<Registry>, cx: TaskContext) -> TaskResult {
@@ -40,7 +40,7 @@ async fn keep(config_maps: Arc<Registry>, cx: TaskContext) -> TaskResult {
                 None => return Ok(()),
             },
         }
-        let snapshot = config_maps.cache().latest();
+        let snapshot = config_maps.cache().synced()?;
         let current = snapshot.get(&config_maps.key(NAMESPACE, NAME)).and_then(|entry| entry.object());
         missing = current.is_none();
         match current {

@@ -11,7 +11,7 @@ use apimachinery::{
     },
 };
 use generic_server::tasks::{Task, TaskContext, TaskResult};
-use registry::{Registry, options::DeleteOptions};
+use registry::{Lister, Registry, options::DeleteOptions};
 use storage::cache::{Everything, Followed, Scope, Snapshot, WatchEvent};
 use tokio::time::Instant;
 
@@ -26,6 +26,8 @@ use crate::allocators::{
 const GRACE: Duration = Duration::from_secs(60);
 /// The delay before checking a change, since the matching write is often still in flight.
 const SETTLE: Duration = Duration::from_secs(1);
+/// The delay before an object whose check failed is checked again.
+const RETRY: Duration = Duration::from_secs(5);
 const OF_SERVICE: &str = "ClusterIPAllocation";
 const OF_ADDRESS: &str = "IPAddressAllocation";
 
@@ -65,44 +67,52 @@ impl Repair {
                 return Ok(());
             }
         }
-        self.look_at_all();
+        self.look_at_all()?;
         let mut sweep = tokio::time::interval_at(Instant::now() + PERIOD, PERIOD);
         loop {
             while let Some(key) = self.due.pop(Instant::now()) {
-                self.look_at(key).await?;
+                if let Err(error) = self.look_at(key.clone()).await {
+                    tracing::warn!(?key, %error, "cannot repair an address allocation");
+                    self.due.add(key, Instant::now() + RETRY);
+                    // The store may be gone, and the remaining checks must not delay a shutdown.
+                    if cx.cancel_token().is_cancelled() {
+                        return Ok(());
+                    }
+                }
             }
             cx.ready();
             tokio::select! {
                 () = cx.cancelled() => return Ok(()),
                 () = self.due.wait() => {}
-                _ = sweep.tick() => self.look_at_all(),
+                _ = sweep.tick() => self.look_at_all()?,
                 next = of_services.next() => match next {
                     Some(Followed::Event(event)) => self.note_service(&event),
-                    Some(Followed::Reset(_)) => self.look_at_all(),
+                    Some(Followed::Reset(_)) => self.look_at_all()?,
                     None => return Ok(()),
                 },
                 next = of_addresses.next() => match next {
                     Some(Followed::Event(event)) => self.note_address(&event),
-                    Some(Followed::Reset(_)) => self.look_at_all(),
+                    Some(Followed::Reset(_)) => self.look_at_all()?,
                     None => return Ok(()),
                 },
             }
         }
     }
 
-    fn look_at_all(&mut self) {
+    fn look_at_all(&mut self) -> TaskResult {
         let now = Instant::now();
         let names = |registry: &Registry, snapshot: &Snapshot| -> Vec<(String, String)> {
             let objects = snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object());
             objects.map(|o| (o.namespace().unwrap_or_default().to_owned(), o.name().to_owned())).collect()
         };
-        for (namespace, name) in names(&self.services, &self.services.cache().latest()) {
+        for (namespace, name) in names(&self.services, &self.services.cache().synced()?) {
             self.due.add(Key::Service(namespace, name), now);
         }
         let addresses = self.network.addresses.objects();
-        for (_, name) in names(addresses, &addresses.cache().latest()) {
+        for (_, name) in names(addresses, &addresses.cache().synced()?) {
             self.due.add(Key::Address(name), now);
         }
+        Ok(())
     }
 
     fn note_service(&mut self, event: &WatchEvent) {
@@ -135,22 +145,18 @@ impl Repair {
         }
     }
 
-    /// Returns the cached service.
-    fn service(&self, owner: &Owner) -> Option<Value> {
-        let snapshot = self.services.cache().latest();
-        let entry = snapshot.get(&self.services.key(&owner.namespace, &owner.name))?;
-        self.services.decode(entry.object()?.bytes()).ok()
+    /// Returns the cached service. That it is missing proves nothing; see [`Self::still_holds`].
+    async fn service(&self, owner: &Owner) -> Result<Option<Value>, Status> {
+        cached(&self.services, &owner.namespace, &owner.name).await
     }
 
     /// Returns the cached object for an address.
-    fn address(&self, name: &str) -> Option<Value> {
-        let objects = self.network.addresses.objects();
-        let snapshot = objects.cache().latest();
-        objects.decode(snapshot.get(&objects.key("", name))?.object()?.bytes()).ok()
+    async fn address(&self, name: &str) -> Result<Option<Value>, Status> {
+        cached(self.network.addresses.objects(), "", name).await
     }
 
     async fn look_at_service(&mut self, owner: &Owner) -> TaskResult {
-        let Some(service) = self.service(owner) else { return Ok(()) };
+        let Some(service) = self.service(owner).await? else { return Ok(()) };
         for ip in Service(&service).addresses() {
             self.look_at_held(&service, owner, ip).await?;
         }
@@ -163,13 +169,13 @@ impl Repair {
             Family::V4 => "IPv4",
             Family::V6 => "IPv6",
         };
-        if !self.network.addresses.covers(ip) {
+        if !self.network.addresses.covers(ip).await? {
             let note =
                 format!("Cluster IP [{of}]: {ip} is not within any configured Service CIDR; please recreate service");
             self.events.make(service, ("ClusterIPOutOfRange", OF_SERVICE), note).await;
             return Ok(());
         }
-        let Some(address) = self.address(&ip.to_string()) else {
+        let Some(address) = self.address(&ip.to_string()).await? else {
             // The cache may be stale: a service is deleted before its address is released.
             if !self.still_holds(owner, ip).await? {
                 return Ok(());
@@ -185,13 +191,14 @@ impl Repair {
         if named.as_ref() == Some(owner) {
             return if is_labelled(&address) { Ok(()) } else { self.replace(owner, ip, &address).await };
         }
-        let theirs = named.as_ref().and_then(|other| self.service(other));
-        if theirs.is_some_and(|theirs| Service(&theirs).addresses().any(|held| held == ip)) {
-            let note = format!("Cluster IP [{of}]:{ip} was assigned to multiple services; please recreate service");
-            self.events.make(service, ("ClusterIPAlreadyAllocated", OF_SERVICE), note).await;
+        if !self.still_holds(owner, ip).await? {
             return Ok(());
         }
-        if !self.still_holds(owner, ip).await? {
+        if let Some(other) = &named
+            && self.still_holds(other, ip).await?
+        {
+            let note = format!("Cluster IP [{of}]:{ip} was assigned to multiple services; please recreate service");
+            self.events.make(service, ("ClusterIPAlreadyAllocated", OF_SERVICE), note).await;
             return Ok(());
         }
         let note = format!(
@@ -204,11 +211,8 @@ impl Repair {
 
     /// Returns whether the service holds the address according to the store.
     async fn still_holds(&self, owner: &Owner, ip: IpAddr) -> Result<bool, Status> {
-        match self.services.get_value(&owner.namespace, &owner.name).await {
-            Ok(service) => Ok(Service(&service).addresses().any(|held| held == ip)),
-            Err(status) if status.is_not_found() => Ok(false),
-            Err(status) => Err(status),
-        }
+        let service = self.services.value_in_store(&owner.namespace, &owner.name).await?;
+        Ok(service.is_some_and(|service| Service(&service).addresses().any(|held| held == ip)))
     }
 
     /// Records the address's owner. Returns false if another server won the race.
@@ -229,9 +233,8 @@ impl Repair {
 
     /// Deletes an address's object unless it has changed since it was read.
     async fn remove(&self, address: &Value) -> Result<bool, Status> {
-        let text = |key| address.str_at(&["metadata", key]).unwrap_or_default();
-        let options = DeleteOptions { resource_version: Some(text("resourceVersion").into()), ..Default::default() };
-        match self.network.addresses.objects().delete_admitted("", text("name"), &options).await {
+        let name = address.str_at(&["metadata", "name"]).unwrap_or_default();
+        match self.network.addresses.objects().delete_admitted("", name, &DeleteOptions::if_unchanged(address)).await {
             Ok(_) => Ok(true),
             Err(status) if status.is_not_found() || status.code == 409 => Ok(false),
             Err(status) => Err(status),
@@ -240,7 +243,7 @@ impl Repair {
 
     /// Checks that an address allocated for a service still belongs to one.
     async fn look_at_address(&mut self, name: &str) -> TaskResult {
-        let Some(address) = self.address(name).filter(is_ours) else { return Ok(()) };
+        let Some(address) = self.address(name).await?.filter(is_ours) else { return Ok(()) };
         let Some(owner) = Owner::named_by(&address) else {
             let named = address.at(&["spec", "parentRef"]).map(apimachinery::patch::go_format).unwrap_or_default();
             let note = format!(
@@ -251,11 +254,12 @@ impl Repair {
             return Ok(());
         };
         let Some(ip) = parse_sloppy(name) else { return Ok(()) };
-        let service = self.service(&owner);
+        let service = self.service(&owner).await?;
         if service.as_ref().is_some_and(|service| Service(service).addresses().any(|held| held == ip)) {
             return Ok(());
         }
-        if let Some(holder) = all(&self.services).find(|s| Service(s).addresses().any(|held| held == ip)) {
+        let (services, is_complete) = all(&self.services).await?;
+        if let Some(holder) = services.into_iter().find(|s| Service(s).addresses().any(|held| held == ip)) {
             return self.look_at_held(&holder, &Owner::of(&holder), ip).await;
         }
         let age = age(&address);
@@ -266,6 +270,9 @@ impl Repair {
         if self.still_holds(&owner, ip).await? {
             return Ok(());
         }
+        if !is_complete {
+            return Ok(()); // checked again in the next sweep
+        }
         let of = format!("IPAddress: {name} for Service {}/{}", owner.namespace, owner.name);
         let (reason, note) = match service {
             None => ("IPAddressNotAllocated", format!("{of} appears to have leaked: cleaning up")),
@@ -275,6 +282,11 @@ impl Repair {
         self.remove(&address).await?;
         Ok(())
     }
+}
+
+async fn cached(lister: &Lister, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
+    let snapshot = lister.synced().await?;
+    snapshot.get(&lister.key(namespace, name)).map(|entry| lister.decode(lister.readable(entry)?.bytes())).transpose()
 }
 
 /// Returns whether an address was allocated for a service.

@@ -44,7 +44,11 @@ async fn repair(
     for map in network.addresses.maps() {
         states.insert(map.family(), (map, map.map().read().await?, map.map().free().clone()));
     }
-    for service in all(services) {
+    let (services, is_complete) = all(services).await?;
+    if !is_complete {
+        leaks.clear();
+    }
+    for service in services {
         for ip in Service(&service).addresses() {
             let of = family_name(family(ip));
             let number = AddressMap::number(ip);

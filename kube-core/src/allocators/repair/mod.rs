@@ -10,7 +10,7 @@ mod ports;
 use std::time::Duration;
 
 pub(super) use addresses::task as addresses;
-use apimachinery::Value;
+use apimachinery::{Value, meta::Status};
 pub(super) use bitmaps::task as maps;
 pub(super) use ports::task as ports;
 use registry::Lister;
@@ -18,9 +18,12 @@ use registry::Lister;
 /// The interval between full repair passes.
 const PERIOD: Duration = Duration::from_secs(3 * 60);
 
-/// Returns every decodable object in a registry.
-fn all(registry: &Lister) -> impl Iterator<Item = Value> + use<> {
-    let snapshot = registry.cache().latest();
-    let found = snapshot.range(registry.prefix(), None).filter_map(|e| e.object().cloned());
-    found.filter_map(|o| registry.decode(o.bytes()).ok()).collect::<Vec<_>>().into_iter()
+/// Returns the readable services as the store has them now, and whether that is all of them. If not, nothing may be
+/// released: an unreadable service could hold it.
+async fn all(services: &Lister) -> Result<(Vec<Value>, bool), Status> {
+    let snapshot = services.current().await?;
+    let found = services.objects(&snapshot, "").flatten();
+    let found: Vec<Value> = found.filter_map(|service| services.decode(service.bytes()).ok()).collect();
+    let is_complete = found.len() == snapshot.len();
+    Ok((found, is_complete))
 }

@@ -44,7 +44,11 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, event
     const ACTION: &str = "PortAllocation";
     let stored = network.ports.taken().await?;
     let mut held = network.ports.empty();
-    for service in all(services) {
+    let (services, is_complete) = all(services).await?;
+    if !is_complete {
+        *leaks = Leaks::default();
+    }
+    for service in services {
         // A service may use one port for several protocols, but it appears only once here.
         for port in Service(&service).held_ports() {
             let (reason, note) = match held.take(port) {

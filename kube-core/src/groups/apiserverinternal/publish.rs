@@ -43,6 +43,7 @@ pub fn storage_versions(registry: &Arc<Registry>, tables: RestMapper, host: &str
         }
     })
     .after("start-kube-apiserver-identity-lease-controller")
+    .best_effort()
 }
 
 /// Returns this server's entry for each resource, by object name. Resources that share storage have one entry, under

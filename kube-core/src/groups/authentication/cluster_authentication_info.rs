@@ -46,7 +46,9 @@ pub struct ClusterAuthenticationInfo {
 pub(crate) fn task(config_maps: &Arc<Registry>, trust: ClusterAuthenticationInfo) -> Task {
     let (config_maps, trust) = (config_maps.clone(), Arc::new(trust));
     let run = move |cx| keep(config_maps.clone(), trust.clone(), cx);
-    Task::new("start-cluster-authentication-info-controller", run).after("start-system-namespaces-controller")
+    Task::new("start-cluster-authentication-info-controller", run)
+        .after("start-system-namespaces-controller")
+        .best_effort()
 }
 
 async fn keep(config_maps: Arc<Registry>, trust: Arc<ClusterAuthenticationInfo>, cx: TaskContext) -> TaskResult {
@@ -67,7 +69,7 @@ async fn keep(config_maps: Arc<Registry>, trust: Arc<ClusterAuthenticationInfo>,
 
 async fn publish(config_maps: &Arc<Registry>, trust: &ClusterAuthenticationInfo) -> TaskResult {
     let now = Timestamp::now().seconds();
-    let snapshot = config_maps.cache().latest();
+    let snapshot = config_maps.cache().synced()?;
     let current = snapshot.get(&config_maps.key(NAMESPACE, NAME)).and_then(|entry| entry.object());
     let Some(current) = current else {
         let config_map = object! {

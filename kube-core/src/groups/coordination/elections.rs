@@ -91,8 +91,9 @@ impl Elections {
 
     /// Returns all candidates, grouped by lease and sorted by name.
     fn all(&self) -> BTreeMap<(Str, Str), Vec<Candidate>> {
-        let snapshot = self.candidates.cache().latest();
         let mut all: BTreeMap<(Str, Str), Vec<Candidate>> = BTreeMap::new();
+        // The task starts once the cache has synced, and ends when it stops.
+        let Ok(snapshot) = self.candidates.cache().synced() else { return all };
         for object in snapshot.range(self.candidates.prefix(), None).filter_map(|entry| entry.object()) {
             let Ok(value) = self.candidates.decode(object.bytes()) else { continue };
             let candidate = Candidate::of(&value);
@@ -115,7 +116,7 @@ impl Elections {
         let message = |status: Status| status.message.to_string();
         let now = election::now();
         candidates.retain(|candidate| !candidate.has_expired(now));
-        let found = self.lease(namespace, lease).map_err(message)?;
+        let found = self.lease(namespace, lease).await.map_err(message)?;
         match election::step(now, found.as_ref(), &candidates)? {
             Step::Wait => Ok(()),
             Step::Ask(names) => {
@@ -130,10 +131,8 @@ impl Elections {
         }
     }
 
-    fn lease(&self, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
-        let snapshot = self.leases.cache().latest();
-        let entry = snapshot.get(&self.leases.key(namespace, name));
-        entry.and_then(|entry| entry.object()).map(|object| self.leases.decode(object.bytes())).transpose()
+    async fn lease(&self, namespace: &str, name: &str) -> Result<Option<Value>, Status> {
+        self.leases.find(namespace, name).await?.map(|object| self.leases.decode(object.bytes())).transpose()
     }
 
     async fn ask(&self, namespace: &str, name: &str, now: i64) -> Result<(), Status> {
@@ -169,14 +168,20 @@ impl Elections {
         let now = election::now();
         for ((namespace, _), candidates) in self.all() {
             for candidate in candidates.into_iter().filter(|candidate| candidate.has_expired(now)) {
-                let options = DeleteOptions::default();
-                match self.candidates.delete_admitted(&namespace, &candidate.name, &options).await {
-                    Err(status) if !status.is_not_found() => {
-                        tracing::warn!(%namespace, candidate = %candidate.name, error = %status.message, "cannot remove");
-                    }
-                    _ => {}
+                if let Err(status) = self.remove_expired(&namespace, &candidate.name, now).await {
+                    tracing::warn!(%namespace, candidate = %candidate.name, error = %status.message, "cannot remove");
                 }
             }
+        }
+    }
+
+    /// Removes a candidate if the store confirms that it has expired.
+    async fn remove_expired(&self, namespace: &str, name: &str, now: i64) -> Result<(), Status> {
+        let stored = self.candidates.value_in_store(namespace, name).await?;
+        let Some(expired) = stored.filter(|stored| Candidate::of(stored).has_expired(now)) else { return Ok(()) };
+        match self.candidates.delete_admitted(namespace, name, &DeleteOptions::if_unchanged(&expired)).await {
+            Err(status) if !status.is_not_found() && !status.is_conflict() => Err(status),
+            _ => Ok(()),
         }
     }
 }

@@ -70,7 +70,7 @@ pub(crate) fn tasks(leases: &Arc<Registry>, host: &Str, address: Option<SocketAd
             }
         }
     });
-    [renew.after("start-system-namespaces-controller"), collect]
+    [renew.after("start-system-namespaces-controller").best_effort(), collect.best_effort()]
 }
 
 /// Returns the server's name for metrics and its lease: `apiserver-` followed by 26 alphanumeric characters derived
@@ -125,7 +125,7 @@ impl Lease {
 }
 
 async fn collect(leases: &Registry) -> Result<(), Status> {
-    let snapshot = leases.cache().latest();
+    let snapshot = leases.synced().await?;
     let now = Timestamp::now().seconds();
     for entry in snapshot.range(&leases.namespace_prefix(NAMESPACE), None) {
         let Some(object) = entry.object().filter(|o| o.labels().get(IDENTITY_LABEL) == Some(IDENTITY)) else {
@@ -136,9 +136,7 @@ async fn collect(leases: &Registry) -> Result<(), Status> {
             continue;
         }
         // Delete only the observed revision, since the server may have come back.
-        let version = object.revision().to_string();
-        let options = DeleteOptions { resource_version: Some(version.into()), ..Default::default() };
-        match leases.delete_admitted(NAMESPACE, object.name(), &options).await {
+        match leases.delete_admitted(NAMESPACE, object.name(), &DeleteOptions::if_unchanged(&lease)).await {
             Ok(_) => tracing::info!(lease = object.name(), "a server that has not renewed its lease is forgotten"),
             Err(status) if status.is_not_found() || status.code == 409 => {}
             Err(status) => return Err(status),

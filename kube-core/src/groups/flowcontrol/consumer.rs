@@ -14,7 +14,7 @@ use generic_server::{
     tasks::{Task, TaskResult},
 };
 use registry::Registry;
-use storage::cache::{Everything, Scope};
+use storage::cache::{CacheError, Everything, Scope};
 use tokio::time::MissedTickBehavior;
 
 use super::{bootstrap, producer::PRODUCER};
@@ -48,20 +48,21 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
             }
         }
     };
-    Task::new("priority-and-fairness-config-consumer", run).after(PRODUCER)
+    Task::new("priority-and-fairness-config-consumer", run).after(PRODUCER).best_effort()
 }
 
 async fn digest(schemas: &Arc<Registry>, levels: &Arc<Registry>, control: &FlowControl) -> TaskResult {
-    let all = |registry: &Arc<Registry>| -> Vec<Value> {
-        let snapshot = registry.cache().latest();
+    let all = |registry: &Arc<Registry>| -> Result<Vec<Value>, CacheError> {
+        let snapshot = registry.cache().synced()?;
+        // Requests that an unreadable schema would match fall to a later one, and at last to the catch-all.
         let objects = snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object());
-        objects.filter_map(|object| registry.decode(object.bytes()).ok()).collect()
+        Ok(objects.filter_map(|object| registry.decode(object.bytes()).ok()).collect())
     };
     let text = |object: &Value, key: &str| object.str_at(&["metadata", key]).unwrap_or("").to_owned();
-    let found_levels = with_mandatory(all(levels), &text, bootstrap::levels());
+    let found_levels = with_mandatory(all(levels)?, &text, bootstrap::levels());
     let uids: HashMap<String, String> =
         found_levels.iter().map(|level| (text(level, "name"), text(level, "uid"))).collect();
-    let found = all(schemas);
+    let found = all(schemas)?;
     let level_of =
         |schema: &Value| schema.str_at(&["spec", "priorityLevelConfiguration", "name"]).unwrap_or("").to_owned();
     let effective = with_mandatory(found.clone(), &text, bootstrap::schemas());

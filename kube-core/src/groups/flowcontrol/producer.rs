@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Value, object};
 use generic_server::tasks::{Task, TaskResult};
-use registry::Registry;
+use registry::{Registry, options::DeleteOptions};
 
 use super::bootstrap;
 
@@ -41,15 +41,15 @@ async fn ensure_all(registry: &Arc<Registry>, wanted: Vec<(&'static str, Value)>
     for (name, spec) in &wanted {
         ensure(registry, name, spec).await?;
     }
-    let snapshot = registry.cache().latest();
+    let snapshot = registry.cache().synced()?;
     for object in snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object()) {
         let object = registry.decode(object.bytes())?;
         let name = object.str_at(&["metadata", "name"]).unwrap_or("");
         // Delete objects that an older version created and this one does not define.
         if auto_update(&object) == Some(true) && !wanted.iter().any(|(known, _)| *known == name) {
-            match registry.delete_as_server("", name).await {
+            match registry.delete_as_server_if("", name, &DeleteOptions::if_unchanged(&object)).await {
                 Ok(_) => {}
-                Err(status) if status.is_not_found() => {}
+                Err(status) if status.is_not_found() || status.is_conflict() => {} // judged again next time
                 Err(status) => return Err(status.into()),
             }
         }
@@ -58,7 +58,7 @@ async fn ensure_all(registry: &Arc<Registry>, wanted: Vec<(&'static str, Value)>
 }
 
 async fn ensure(registry: &Arc<Registry>, name: &'static str, spec: &Value) -> TaskResult {
-    let current = registry.cache().latest().get(&registry.key("", name)).and_then(|entry| entry.object().cloned());
+    let current = registry.cache().synced()?.get(&registry.key("", name)).and_then(|entry| entry.object().cloned());
     let Some(current) = current else {
         let row = &registry.row;
         let object = object! {

@@ -14,7 +14,7 @@ use apimachinery::{
     },
 };
 use async_trait::async_trait;
-use registry::{Reservation, Reserve};
+use registry::{Reservation, Reserve, options::DeleteOptions};
 
 use super::{dependent_fields, ip_families};
 use crate::allocators::{
@@ -74,16 +74,11 @@ impl Reserve for Pools {
 
     async fn release(&self, service: &Value) {
         let owner = Owner::of(service);
-        for ip in Service(service).addresses() {
-            self.0.addresses.release(&owner, ip).await;
-        }
+        let addresses: Vec<IpAddr> = Service(service).addresses().collect();
         let ports: Vec<i64> = Service(service).held_ports().into_iter().collect();
-        self.0.ports.release(&ports).await;
-        // A later service with the same name must not inherit these endpoints.
-        match self.0.endpoints.delete_as_server(&owner.namespace, &owner.name).await {
-            Ok(_) => {}
-            Err(status) if status.is_not_found() => {}
-            Err(status) => tracing::warn!(?owner, error = status.message, "endpoints outlive their service"),
+        release(&self.0, &owner, &addresses, &ports).await;
+        if let Err(status) = remove_endpoints(&self.0, &owner).await {
+            tracing::warn!(?owner, error = status.message, "endpoints outlive their service");
         }
     }
 }
@@ -91,23 +86,49 @@ impl Reserve for Pools {
 #[async_trait]
 impl Reservation for Taken {
     async fn commit(self: Box<Self>) {
-        if self.dry_run {
-            return;
+        if !self.dry_run {
+            release(&self.network, &self.owner, &self.old_addresses, &self.old_ports).await;
         }
-        for ip in &self.old_addresses {
-            self.network.addresses.release(&self.owner, *ip).await;
-        }
-        self.network.ports.release(&self.old_ports).await;
     }
 
     async fn roll_back(self: Box<Self>) {
-        if self.dry_run {
-            return;
+        if !self.dry_run {
+            release(&self.network, &self.owner, &self.addresses, &self.ports).await;
         }
-        for ip in &self.addresses {
-            self.network.addresses.release(&self.owner, *ip).await;
+    }
+}
+
+/// Releases the addresses and ports that the stored service does not hold: a restore may have brought it back. If the
+/// store cannot tell, they are left to the repair tasks.
+async fn release(network: &Network, owner: &Owner, addresses: &[IpAddr], ports: &[i64]) {
+    if addresses.is_empty() && ports.is_empty() {
+        return;
+    }
+    let stored = match network.services.value_in_store(&owner.namespace, &owner.name).await {
+        Ok(stored) => stored.unwrap_or_default(),
+        Err(status) => return tracing::warn!(?owner, error = status.message, "cannot release addresses and ports"),
+    };
+    for ip in addresses {
+        if !Service(&stored).addresses().any(|held| held == *ip) {
+            network.addresses.release(owner, *ip).await;
         }
-        self.network.ports.release(&self.ports).await;
+    }
+    let held = Service(&stored).held_ports();
+    let ports: Vec<i64> = ports.iter().copied().filter(|port| !held.contains(port)).collect();
+    network.ports.release(&ports).await;
+}
+
+/// Deletes a deleted service's endpoints, which a later service with the same name must not inherit.
+async fn remove_endpoints(network: &Network, Owner { namespace, name }: &Owner) -> Result<(), Status> {
+    let Some(endpoints) = network.endpoints.value_in_store(namespace, name).await? else { return Ok(()) };
+    // If that service exists already, these endpoints may be its own.
+    if network.services.find_in_store(namespace, name).await?.is_some() {
+        return Ok(());
+    }
+    let options = DeleteOptions { resource_version: None, ..DeleteOptions::if_unchanged(&endpoints) };
+    match network.endpoints.delete_as_server_if(namespace, name, &options).await {
+        Err(status) if !status.is_not_found() && !status.is_conflict() => Err(status),
+        _ => Ok(()),
     }
 }
 
@@ -164,7 +185,8 @@ impl Taken {
                 self.certain(ip).await.map_err(|error| {
                     let shown = ip_families::list(ips.iter().map(String::as_str));
                     let why = format!("failed to allocate IP {}: {error}", ips[i]);
-                    invalid(new, vec![FieldError::invalid("spec.clusterIPs", shown, why)])
+                    let refusal = || invalid(new, vec![FieldError::invalid("spec.clusterIPs", shown, why)]);
+                    error.retry_status().unwrap_or_else(refusal)
                 })?;
             }
         }
@@ -177,15 +199,19 @@ impl Taken {
 
     async fn any(&mut self, family: Family) -> Result<IpAddr, Status> {
         let pool = &self.network.addresses;
-        let ip = if self.dry_run { pool.look_next(family) } else { pool.take_next(&self.owner, family).await };
-        let ip = ip.map_err(|error| Status::internal_error(format!("failed to allocate a serviceIP: {error}")))?;
+        let ip = if self.dry_run { pool.look_next(family).await } else { pool.take_next(&self.owner, family).await };
+        let ip = ip.map_err(|error| {
+            error
+                .retry_status()
+                .unwrap_or_else(|| Status::internal_error(format!("failed to allocate a serviceIP: {error}")))
+        })?;
         self.addresses.push(ip);
         Ok(ip)
     }
 
     async fn certain(&mut self, ip: IpAddr) -> Result<(), AddressError> {
         let pool = &self.network.addresses;
-        if self.dry_run { pool.look(ip) } else { pool.take(&self.owner, ip).await }?;
+        if self.dry_run { pool.look(ip).await } else { pool.take(&self.owner, ip).await }?;
         self.addresses.push(ip);
         Ok(())
     }

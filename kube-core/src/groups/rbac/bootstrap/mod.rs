@@ -9,7 +9,7 @@ use std::sync::Arc;
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use generic_server::tasks::{Task, TaskResult};
-use registry::{Registry, features::Features};
+use registry::{Registry, features::Features, options::DeleteOptions};
 
 use super::authorizer::{Coverage, Rule};
 
@@ -108,7 +108,7 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
     let text = |key: &str| Str::from(wanted.str_at(&["metadata", key]).unwrap_or_default());
     let (namespace, name) = (text("namespace"), text("name"));
     let key = registry.key(&namespace, &name);
-    let found = registry.cache().latest().get(&key).and_then(|entry| entry.object().cloned());
+    let found = registry.synced().await?.get(&key).and_then(|entry| entry.object().cloned());
     let Some(found) = found else {
         return match registry.create_as_server(wanted).await {
             Err(status) if !status.is_already_exists() => Err(status),
@@ -116,9 +116,9 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
         };
     };
     let old = registry.decode(found.bytes())?;
-    if old.get("roleRef") != wanted.get("roleRef") {
+    if old.get("roleRef") != wanted.get("roleRef") && !has_opted_out(&old) {
         // A binding's role reference is immutable, so recreate the binding.
-        registry.delete_as_server(&namespace, &name).await?;
+        registry.delete_as_server_if(&namespace, &name, &DeleteOptions::if_unchanged(&old)).await?;
         return registry.create_as_server(wanted).await.map(|_| ());
     }
     if mended(&old, &wanted).is_none() {
@@ -128,9 +128,13 @@ async fn ensure(registry: Arc<Registry>, wanted: Value) -> Result<(), Status> {
     registry.edit(&namespace, &name, "", edit).await.map(|_| ())
 }
 
+fn has_opted_out(object: &Value) -> bool {
+    object.str_at(&["metadata", "annotations", AUTOUPDATE]) == Some("false")
+}
+
 /// Returns the object with missing parts added; `None` if it is complete or has opted out.
 fn mended(current: &Value, wanted: &Value) -> Option<Value> {
-    if current.str_at(&["metadata", "annotations", AUTOUPDATE]) == Some("false") {
+    if has_opted_out(current) {
         return None;
     }
     let mut mended = current.clone();
