@@ -21,6 +21,7 @@ use crate::{
     authz_cache::CachingAuthorizer,
     conditions::Verdict,
     matching::{Labelled, Matched, brings_namespace, is_exempt},
+    params::ParamError,
     rest_mapper::RestMapper,
     source::{Binding, Hook, Policy},
 };
@@ -159,11 +160,14 @@ impl Engine {
     }
 
     /// Returns the evaluation steps for `hooks`, in order.
+    ///
+    /// # Errors
+    /// 503 if the namespace or a parameter cannot be read yet. That is no fault of a policy, so no failure policy applies.
     pub(crate) async fn plan<'h, W>(
         &self,
         found: &mut MatchedWrite<'_>,
         hooks: &'h [Hook<W>],
-    ) -> Vec<EvaluationStep<'h, W>> {
+    ) -> Result<Vec<EvaluationStep<'h, W>>, Status> {
         let mut steps = Vec::new();
         for Hook { policy, bindings } in hooks {
             if !policy.matches.may_match(&found.subject) {
@@ -177,12 +181,16 @@ impl Engine {
                     continue;
                 }
             };
-            let params = match policy.param_kind.as_ref().map(|kind| kind.find(&self.tables)).transpose() {
-                Ok(params) => params,
-                Err(why) => {
-                    steps.push(EvaluationStep::Misconfigured(policy, None, why));
-                    continue;
-                }
+            let params = match &policy.param_kind {
+                None => None,
+                Some(kind) => match kind.find(&self.tables).await {
+                    Ok(entry) => Some(entry),
+                    Err(ParamError::Unavailable(status)) => return Err(status),
+                    Err(ParamError::Misconfigured(why)) => {
+                        steps.push(EvaluationStep::Misconfigured(policy, None, why));
+                        continue;
+                    }
+                },
             };
             for binding in bindings {
                 let is_bound = match &binding.matches {
@@ -191,19 +199,25 @@ impl Engine {
                 };
                 let found_params = match (is_bound, &params, &binding.param_ref) {
                     (Ok(false), ..) => continue,
-                    (Err(why), ..) => Err(why),
+                    (Err(why), ..) => Err(why.into()),
                     (Ok(true), Some(entry), Some(param)) => param.collect(entry, found.subject.namespace).await,
                     (Ok(true), ..) => Ok(vec![Value::Null]),
                 };
                 match found_params {
-                    Err(why) => steps.push(EvaluationStep::Misconfigured(policy, Some(binding), why)),
+                    Err(ParamError::Unavailable(status)) => return Err(status),
+                    Err(ParamError::Misconfigured(why)) => {
+                        steps.push(EvaluationStep::Misconfigured(policy, Some(binding), why))
+                    }
                     Ok(params) => steps.extend(params.into_iter().map(|param| {
                         EvaluationStep::Evaluate(Invocation { policy, binding, matched: matched.clone(), param })
                     })),
                 }
             }
         }
-        steps
+        match &found.namespace {
+            Some(Err(status)) if !steps.is_empty() && status.retry_after().is_some() => Err(status.clone()),
+            _ => Ok(steps),
+        }
     }
 
     /// Returns whether the rules and selectors match the write, and as which resource.

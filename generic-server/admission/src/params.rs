@@ -5,11 +5,11 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{GvkRef, selector::LabelSelector},
+    meta::{GvkRef, Status, selector::LabelSelector},
 };
 use generic_server::table::TableEntry;
 use registry::{Lister, VersionForm};
-use storage::cache::Object;
+use storage::cache::{Object, Snapshot};
 
 use crate::rest_mapper::RestMapper;
 
@@ -31,6 +31,20 @@ pub(crate) struct ParamRef {
     deny: bool,
 }
 
+/// The reason a binding's parameters cannot be collected.
+pub(crate) enum ParamError {
+    /// A problem with the binding or the stored objects, in upstream's words. The failure policy applies.
+    Misconfigured(String),
+    /// The objects are not known yet, so the write has to be retried.
+    Unavailable(Status),
+}
+
+impl<T: Into<String>> From<T> for ParamError {
+    fn from(why: T) -> Self {
+        ParamError::Misconfigured(why.into())
+    }
+}
+
 impl ParamKind {
     /// Reads the parameter kind from a policy spec.
     pub(crate) fn of(spec: &Value) -> Option<Self> {
@@ -42,13 +56,11 @@ impl ParamKind {
     }
 
     /// Returns the table entry for this kind.
-    ///
-    /// # Errors
-    /// Returns upstream's message if the kind does not exist.
-    pub(crate) fn find(&self, tables: &RestMapper) -> Result<Arc<TableEntry>, String> {
-        tables.kind(GvkRef::new(&self.group, &self.version, &self.kind)).ok_or_else(|| {
+    pub(crate) async fn find(&self, tables: &RestMapper) -> Result<Arc<TableEntry>, ParamError> {
+        let found = tables.find_kind(GvkRef::new(&self.group, &self.version, &self.kind)).await;
+        found.map_err(ParamError::Unavailable)?.ok_or_else(|| {
             let ParamKind { group, version, kind } = self;
-            format!("failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'")
+            format!("failed to find resource referenced by paramKind: '{group}/{version}, Kind={kind}'").into()
         })
     }
 }
@@ -68,10 +80,7 @@ impl ParamRef {
     }
 
     /// Returns the parameter objects in the entry's version. `namespace` is that of the write.
-    ///
-    /// # Errors
-    /// Returns upstream's message for a problem with the binding or the stored objects.
-    pub(crate) async fn collect(&self, entry: &TableEntry, namespace: &str) -> Result<Vec<Value>, String> {
+    pub(crate) async fn collect(&self, entry: &TableEntry, namespace: &str) -> Result<Vec<Value>, ParamError> {
         let registry = entry.registry.as_ref().expect("only stored kinds are found");
         let namespace = match (entry.row.namespaced, self.namespace.as_str()) {
             (false, "") => "",
@@ -83,19 +92,12 @@ impl ParamRef {
             (true, "") => namespace,
             (true, given) => given,
         };
-        registry.ready().await.map_err(|status| status.message)?;
-        let snapshot = registry.cache().latest();
-        let objects: Vec<Arc<Object>> = match &self.selector {
-            None => snapshot
-                .get(&registry.key(namespace, &self.name))
-                .and_then(|e| e.object().cloned())
-                .into_iter()
-                .collect(),
-            Some(selector) => {
-                let entries = snapshot.range(&registry.namespace_prefix(namespace), None);
-                entries.filter_map(|e| e.object().cloned()).filter(|o| selects(selector, o)).collect()
-            }
-        };
+        let mut objects =
+            self.select(registry, &registry.synced().await.map_err(ParamError::Unavailable)?, namespace)?;
+        if objects.is_empty() && self.deny {
+            // Another server may have just created them.
+            objects = self.select(registry, &registry.current().await.map_err(ParamError::Unavailable)?, namespace)?;
+        }
         if objects.is_empty() && self.deny {
             return Err("no params found for policy binding with `Deny` parameterNotFoundAction".into());
         }
@@ -104,6 +106,21 @@ impl ParamRef {
             params.push(read(registry, entry, object).await?);
         }
         Ok(params)
+    }
+
+    fn select(&self, lister: &Lister, snapshot: &Snapshot, namespace: &str) -> Result<Vec<Arc<Object>>, String> {
+        let objects: Result<Vec<_>, Status> = match &self.selector {
+            None => {
+                let entry = snapshot.get(&lister.key(namespace, &self.name));
+                entry.into_iter().map(|entry| lister.readable(entry).cloned()).collect()
+            }
+            Some(selector) => {
+                let may_match =
+                    |object: &Result<&Arc<Object>, Status>| object.as_ref().map_or(true, |o| selects(selector, o));
+                lister.objects(snapshot, namespace).filter(may_match).map(|object| object.cloned()).collect()
+            }
+        };
+        objects.map_err(|status| status.message)
     }
 }
 

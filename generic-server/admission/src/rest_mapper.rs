@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use apimachinery::meta::{GvkRef, GvrRef};
+use apimachinery::meta::{GvkRef, GvrRef, Status};
 use arc_swap::ArcSwap;
-use generic_server::table::{ResourceTable, TableEntry};
+use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm};
 use registry::resource::Resource;
 
 /// The resource tables of all servers, which change at runtime.
@@ -24,6 +24,18 @@ impl RestMapper {
             let rows = table.group(kind.group)?.entries();
             rows.iter().find(|entry| entry.row.gvk() == kind && entry.registry.is_some()).cloned()
         })
+    }
+
+    /// Like [`RestMapper::kind`], but confirms against the store that a kind is missing.
+    ///
+    /// # Errors
+    /// 503 if that cannot be decided now.
+    pub async fn find_kind(&self, kind: GvkRef<'_>) -> Result<Option<Arc<TableEntry>>, Status> {
+        if let Some(entry) = self.kind(kind) {
+            return Ok(Some(entry));
+        }
+        Box::pin(confirm(&self.0, Lookup::Version(kind.group, kind.version))).await?;
+        Ok(self.kind(kind))
     }
 
     /// Returns the entries in other versions or groups that serve a row's objects through the same subresource.

@@ -7,7 +7,6 @@ use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Str, Value,
-    codec::json,
     meta::{Meta, status::Status},
 };
 use arc_swap::ArcSwapOption;
@@ -160,14 +159,13 @@ impl<W: PolicyProgram> PolicySource<W> {
     /// `None` if there are none. Only manifest policies apply to policies themselves, to prevent lockout.
     ///
     /// # Errors
-    /// 503 or similar until the caches have synced.
+    /// 503 until the caches have synced, and while a binding or its policy is unreadable.
     pub(crate) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks<W>>, Status> {
         let files = manifest::current(self.files.as_ref());
         if is_of_policies(row) {
             return Ok(files);
         }
-        self.bindings.ready().await?;
-        let bindings = self.bindings.cache().latest();
+        let bindings = self.bindings.synced().await?;
         if bindings.is_empty() {
             // Release the policies compiled for deleted bindings.
             if self.state.load().is_some() {
@@ -175,12 +173,11 @@ impl<W: PolicyProgram> PolicySource<W> {
             }
             return Ok(files);
         }
-        self.policies.ready().await?;
-        let hooks = self.of(&bindings, &self.policies.cache().latest(), files).await;
+        let hooks = self.of(&bindings, &self.policies.synced().await?, files).await?;
         Ok((!hooks.is_empty()).then_some(hooks))
     }
 
-    async fn of(&self, bindings: &Snapshot, policies: &Snapshot, files: Option<Hooks<W>>) -> Hooks<W> {
+    async fn of(&self, bindings: &Snapshot, policies: &Snapshot, files: Option<Hooks<W>>) -> Result<Hooks<W>, Status> {
         let as_pointer = |files: &Option<Hooks<W>>| files.as_ref().map(Arc::as_ptr);
         let shows = |state: &State<W>| {
             let same_files = as_pointer(&state.files) == as_pointer(&files);
@@ -189,19 +186,19 @@ impl<W: PolicyProgram> PolicySource<W> {
         if let Some(state) = &*self.state.load()
             && shows(state)
         {
-            return state.hooks.clone();
+            return Ok(state.hooks.clone());
         }
         let _compiling = self.compiling.lock().await;
         let before = self.state.load_full();
         if let Some(state) = before.as_ref().filter(|state| shows(state)) {
-            return state.hooks.clone();
+            return Ok(state.hooks.clone());
         }
         // Estimate the work per binding as an equivalent object size in bytes.
         let compile = || self.compile(bindings, policies, files.clone(), before.as_deref());
-        let state = offload::once(bindings.len() << 10, compile);
+        let state = offload::once(bindings.len() << 10, compile)?;
         let hooks = state.hooks.clone();
         self.state.store(Some(Arc::new(state)));
-        hooks
+        Ok(hooks)
     }
 
     fn compile(
@@ -210,16 +207,18 @@ impl<W: PolicyProgram> PolicySource<W> {
         policies: &Snapshot,
         files: Option<Hooks<W>>,
         before: Option<&State<W>>,
-    ) -> State<W> {
-        let found = bindings.range(self.bindings.prefix(), None).filter_map(|entry| entry.object());
-        let found = found.filter_map(|object| json::decode(object.bytes()).ok());
+    ) -> Result<State<W>, Status> {
+        let found =
+            self.bindings.objects(bindings, "").map(|object| Ok(Binding::of(&self.bindings.decode(object?.bytes())?)));
+        let found: Vec<Binding> = found.collect::<Result<_, Status>>()?;
         let selectors = selector_support(&self.policies);
         let mut compiled = HashMap::new();
         let mut hooks = Vec::new();
-        for (name, bindings) in by_policy(found.map(|binding| Binding::of(&binding))) {
+        for (name, bindings) in by_policy(found.into_iter()) {
             let key = self.policies.key("", &name);
-            let Some(object) = policies.get(&key).and_then(|entry| entry.object()) else { continue };
-            let Ok(value) = json::decode(object.bytes()) else { continue };
+            let Some(entry) = policies.get(&key) else { continue };
+            let object = self.policies.readable(entry)?;
+            let value = self.policies.decode(object.bytes())?;
             let meta = Meta::of(&value);
             let (uid, generation) = (meta.uid(), meta.generation());
             let known = before.and_then(|state| state.compiled.get(&name));
@@ -233,6 +232,6 @@ impl<W: PolicyProgram> PolicySource<W> {
         }
         hooks.sort_by(|a, b| a.policy.name.cmp(&b.policy.name));
         let hooks = files.iter().flat_map(|files| files.iter().cloned()).chain(hooks).collect();
-        State { policies: policies.clone(), bindings: bindings.clone(), files, hooks: Arc::new(hooks), compiled }
+        Ok(State { policies: policies.clone(), bindings: bindings.clone(), files, hooks: Arc::new(hooks), compiled })
     }
 }

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, request::RequestInfo, value::Seen};
+use apimachinery::{Str, meta::status::Status, request::RequestInfo, value::Seen};
 use async_trait::async_trait;
 
-use super::User;
+use super::{User, undecided};
 
 /// The user and request to authorize.
 #[derive(Clone, Debug)]
@@ -59,6 +59,16 @@ impl Decision {
         Decision { verdict, reason: Str::default(), error: Some(error.into()) }
     }
 
+    /// Creates the decision of an authorizer that cannot read the objects it depends on; see [`undecided`].
+    pub fn undecided(why: impl std::fmt::Display) -> Self {
+        Decision::failed(Verdict::NoOpinion, undecided::message(why))
+    }
+
+    /// Returns the retryable error to respond with if the request is [`undecided`].
+    pub fn retry_status(&self) -> Option<Status> {
+        self.error.as_deref().and_then(undecided::status)
+    }
+
     /// Returns whether the request is allowed, ignoring evaluation errors.
     pub fn is_allowed(&self) -> bool {
         self.verdict == Verdict::Allow
@@ -70,6 +80,12 @@ impl Decision {
 pub trait Authorizer: Send + Sync {
     /// Authorizes a request.
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision;
+
+    /// Authorizes a request again once this authorizer's caches have caught up with the store. Called only if the
+    /// request would otherwise be refused. Returns `None` if the first decision stands.
+    async fn reconsider(&self, _attributes: &Attributes<'_>) -> Option<Decision> {
+        None
+    }
 
     /// Lists what a user may do in a namespace. An authorizer that cannot enumerate its rules marks the list
     /// incomplete.
@@ -174,17 +190,24 @@ impl Authorizer for SystemMasters {
         if attributes.user.in_group(User::MASTERS) {
             return Decision::allow("");
         }
-        let (mut reasons, mut errors) = (Vec::new(), Vec::new());
+        let mut refusals = Vec::new();
         for authorizer in &self.0 {
             let decision = authorizer.authorize(attributes).await;
-            if decision.verdict != Verdict::NoOpinion {
-                return decision;
-            }
-            errors.extend(decision.error);
-            if !decision.reason.is_empty() {
-                reasons.push(decision.reason);
+            match decision.verdict {
+                Verdict::Allow => return decision,
+                Verdict::NoOpinion if decision.reason.is_empty() && decision.error.is_none() => {}
+                Verdict::NoOpinion => refusals.push(decision),
+                Verdict::Deny => {
+                    let before = self.0.iter().take_while(|other| !Arc::ptr_eq(other, authorizer)).count();
+                    return overturn(&self.0[..before], attributes, &refusals).await.unwrap_or(decision);
+                }
             }
         }
+        if let Some(decision) = overturn(&self.0, attributes, &refusals).await {
+            return decision;
+        }
+        let errors: Vec<Str> = refusals.iter().filter_map(|refusal| refusal.error.clone()).collect();
+        let reasons: Vec<Str> = refusals.into_iter().map(|one| one.reason).filter(|one| !one.is_empty()).collect();
         let reason = match reasons.as_slice() {
             [one] => one.clone(),
             several => several.join("\n").into(),
@@ -199,6 +222,27 @@ impl Authorizer for SystemMasters {
         }
         rules
     }
+}
+
+/// Returns the decision that replaces a refusal: one of the authorizers that had no opinion cannot decide yet, or allows
+/// the request once it has caught up. Anonymous requests do not get to cause reads of the store.
+async fn overturn(
+    authorizers: &[Arc<dyn Authorizer>],
+    attributes: &Attributes<'_>,
+    refusals: &[Decision],
+) -> Option<Decision> {
+    let mut undecided = refusals.iter().find(|refusal| refusal.retry_status().is_some()).cloned();
+    if undecided.is_some() || attributes.user.is_anonymous() {
+        return undecided;
+    }
+    for authorizer in authorizers {
+        match authorizer.reconsider(attributes).await {
+            Some(decision) if decision.is_allowed() => return Some(decision),
+            Some(decision) if decision.retry_status().is_some() => undecided = Some(decision),
+            _ => {}
+        }
+    }
+    undecided
 }
 
 /// Joins errors into one message in upstream's format, without duplicates.

@@ -9,14 +9,23 @@ use apimachinery::{
     request::RequestInfo,
 };
 
-use crate::{Attributes, Authorizer, User};
+use crate::{Attributes, Authorizer, Decision, User};
+
+/// Asks an authorizer for a decision that is final.
+///
+/// # Errors
+/// 503 if it [cannot decide yet](crate::undecided).
+pub async fn decide(authorizer: &dyn Authorizer, info: &RequestInfo, user: &User) -> Result<Decision, Status> {
+    let decision = authorizer.authorize(&Attributes { user, info }).await;
+    decision.retry_status().map_or(Ok(decision), Err)
+}
 
 /// Authorizes an additional action that a request turns out to require.
 ///
 /// # Errors
 /// 403 if the action is not allowed.
 pub async fn authorize_info(authorizer: &dyn Authorizer, info: &RequestInfo, user: &User) -> Result<(), Status> {
-    let decision = authorizer.authorize(&Attributes { user, info }).await;
+    let decision = decide(authorizer, info, user).await?;
     match &decision.error {
         _ if decision.is_allowed() => Ok(()),
         Some(error) => Err(Status::internal_error(error)),

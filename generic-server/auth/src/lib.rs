@@ -14,11 +14,12 @@ mod forbidden;
 mod header;
 pub mod reload;
 pub mod single_flight;
+pub mod undecided;
 mod user;
 
 pub use authorizer::{
     Attributes, Authorizer, Decision, Mode, NonResourceRule, ResourceRule, SystemMasters, UserRules, Verdict, aggregate,
 };
-pub use forbidden::{authorize_info, escape, refusal_of};
+pub use forbidden::{authorize_info, decide, escape, refusal_of};
 pub use header::header_text;
 pub use user::{User, node_of_name, service_account_of_name};

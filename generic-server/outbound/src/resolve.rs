@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json};
-use storage::cache::Cache;
+use storage::cache::{Cache, CacheError};
 
 use crate::egress::Egress;
 
@@ -76,6 +76,15 @@ pub struct Resolver {
 }
 
 impl Resolver {
+    /// Waits, up to the read timeout, until services and their endpoints are loaded. Nothing resolves before that.
+    ///
+    /// # Errors
+    /// A cache has not synced.
+    pub async fn ready(&self) -> Result<(), CacheError> {
+        self.services.synced_in_time().await?;
+        self.slices.synced_in_time().await.map(drop)
+    }
+
     /// Returns the host and port to dial.
     ///
     /// # Errors
@@ -115,6 +124,10 @@ impl Resolver {
     /// Returns the failure to report in the `Available` condition.
     pub fn check(&self, service: &ServiceRef) -> Result<(), Unavailable> {
         let ServiceRef { namespace, name, port } = service;
+        self.services.synced().and(self.slices.synced()).map_err(|error| Unavailable {
+            reason: "ServiceAccessError",
+            message: format!("service/{name} in {namespace:?} cannot be checked due to: {error}"),
+        })?;
         let found = self.find(service).ok_or_else(|| Unavailable {
             reason: "ServiceNotFound",
             message: format!("service/{name} in {namespace:?} is not present"),
@@ -144,12 +157,12 @@ impl Resolver {
 
     fn find(&self, service: &ServiceRef) -> Option<Value> {
         let key = format!("{}{}/{}", self.service_prefix, service.namespace, service.name);
-        let found = self.services.latest().get(&key).and_then(|e| e.object().cloned());
+        let found = self.services.synced().ok()?.get(&key).and_then(|e| e.object().cloned());
         found.and_then(|o| json::decode(o.bytes()).ok())
     }
 
     fn slices_of(&self, service: &ServiceRef) -> Vec<Value> {
-        let snapshot = self.slices.latest();
+        let Ok(snapshot) = self.slices.synced() else { return Vec::new() };
         let prefix = format!("{}{}/", self.slice_prefix, service.namespace);
         snapshot
             .range(&prefix, None)

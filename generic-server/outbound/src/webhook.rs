@@ -239,6 +239,9 @@ impl Webhook {
         annotate: Annotate<'_>,
     ) -> Result<(Response<Incoming>, Address), CallError> {
         let failed = |why: String| CallError::of_answer(failed(&hop.url, why));
+        if let (WebhookTarget::Service { .. }, Some(services)) = (&self.target, &self.services) {
+            services.ready().await.map_err(|error| failed(format!("cannot read services: {error}")))?;
+        }
         let address = self.address(&hop.url).map_err(failed)?;
         let client = self.client.get_or_init(|| self.connect()).as_ref().map_err(|why| failed(why.to_string()))?;
         let body = if hop.with_body { document.clone() } else { Bytes::new() };

@@ -7,7 +7,7 @@ use apimachinery::{
     request::{RequestInfo, Verb},
 };
 use async_trait::async_trait;
-use auth::{Attributes, Authorizer, User, authorize_info};
+use auth::{Authorizer, User, authorize_info};
 use registry::Change;
 
 use crate::request::Request;
@@ -31,7 +31,7 @@ impl<'a> Permitted<'a> {
 pub(super) async fn may_delete_unreadable(request: &Request) -> Result<(), Status> {
     const VERB: &str = "unsafe-delete-ignore-read-errors";
     let info = RequestInfo { verb: Verb::Other, method: VERB.into(), ..request.info.clone() };
-    let decision = request.authorizer.authorize(&Attributes { user: &request.user, info: &info }).await;
+    let decision = auth::decide(&*request.authorizer, &info, &request.user).await?;
     if decision.is_allowed() {
         return Ok(());
     }

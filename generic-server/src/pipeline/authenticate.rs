@@ -96,6 +96,11 @@ impl Authentication {
             // Requests start out anonymous.
             Ok(None) if self.anonymous.allows(&request.info.path) => (Attempt::Success, Ok(())),
             Ok(None) => (Attempt::Failure, Err(Status::unauthorized("Unauthorized"))),
+            Err(Objection::Token(why)) if let Some(retry) = why.retry_status() => {
+                // The reason names stored objects, which an unauthenticated client must not learn about.
+                tracing::info!(%why, "token cannot be verified");
+                (Attempt::Error, Err(Status { message: "the token cannot be verified yet".to_owned(), ..retry }))
+            }
             Err(why) => {
                 tracing::info!(%why, "unauthenticated");
                 (Attempt::Error, Err(Status::unauthorized("Unauthorized")))

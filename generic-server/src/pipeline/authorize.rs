@@ -42,6 +42,9 @@ pub(super) fn refuse(decision: &Decision, request: &Request) -> Result<Response,
     let Some(error) = &decision.error else {
         return Err(refusal_of(&request.info, &request.user, &decision.reason));
     };
+    if let Some(status) = decision.retry_status() {
+        return Err(status);
+    }
     tracing::error!(%error, "the authorizers cannot tell");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = escape(&format!("Internal Server Error: {}: {error}\n", quote(target)));

@@ -40,7 +40,7 @@ impl Admission for Approval {
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(old) = a.old.filter(|_| writes(a, Operation::Update, "approval")) else { return Ok(()) };
         let signer = signer(old);
-        if may(&*self.0, a.user, "approve", signer).await {
+        if may(&*self.0, a.user, "approve", signer).await? {
             return Ok(());
         }
         Err(a.forbidden(object, format!("user not permitted to approve requests with signerName {signer:?}")))
@@ -60,7 +60,7 @@ impl Admission for Signing {
         let Some(old) = a.old.filter(|_| writes(a, Operation::Update, "status")) else { return Ok(()) };
         let same = |member: &str| object.at(&["status", member]) == old.at(&["status", member]);
         let signer = signer(old);
-        if (same("certificate") && same("conditions")) || may(&*self.0, a.user, "sign", signer).await {
+        if (same("certificate") && same("conditions")) || may(&*self.0, a.user, "sign", signer).await? {
             return Ok(());
         }
         Err(a.forbidden(object, format!("user not permitted to sign requests with signerName {signer:?}")))
@@ -111,7 +111,7 @@ impl Admission for Attesting {
         // The garbage collector must be able to change owners and finalizers.
         let is_collected =
             a.operation == Operation::Update && a.old.is_some_and(|old| same_but_for_owners(bundle, old));
-        if is_collected || may(&*self.0, a.user, "attest", signer).await {
+        if is_collected || may(&*self.0, a.user, "attest", signer).await? {
             return Ok(());
         }
         Err(a.forbidden(bundle, format!("user not permitted to attest for signerName {signer:?}")))

@@ -35,7 +35,7 @@ impl Admission for ClaimResize {
         if old.str_at(&["status", "phase"]) != Some("Bound") {
             return Err(a.forbidden(object, "Only bound persistent volume claims can be expanded"));
         }
-        if !self.may_grow(object, old) {
+        if !self.may_grow(object, old).await? {
             let why = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must \
                        support resize";
             return Err(a.forbidden(object, why));
@@ -45,15 +45,13 @@ impl Admission for ClaimResize {
 }
 
 impl ClaimResize {
-    fn may_grow(&self, claim: &Value, old: &Value) -> bool {
+    async fn may_grow(&self, claim: &Value, old: &Value) -> Result<bool, Status> {
         let name = class_of(claim);
         if name.is_empty() || name != class_of(old) {
-            return false;
+            return Ok(false);
         }
-        let snapshot = self.classes.cache().latest();
-        let class = snapshot.get(&self.classes.key("", name)).and_then(|entry| entry.object().cloned());
-        let class = class.and_then(|class| self.classes.decode(class.bytes()).ok());
-        class.is_some_and(|class| class.get("allowVolumeExpansion").and_then(Value::as_bool) == Some(true))
+        let class = self.classes.value_in_store("", name).await?;
+        Ok(class.is_some_and(|class| class.get("allowVolumeExpansion").and_then(Value::as_bool) == Some(true)))
     }
 }
 

@@ -33,7 +33,7 @@ impl Admission for DeclaredFeatures {
         let shown = quote(node);
         let known = self.0.get_value("", node).await.map_err(|status| match status.code {
             404 => a.forbidden(pod, format!("node {shown} not found")),
-            _ => a.forbidden(pod, format!("failed to get node {shown}: {}", status.message)),
+            _ => status,
         })?;
         let declared = known.at(&["status", "declaredFeatures"]).and_then(Value::as_array).unwrap_or_default();
         let declared: HashSet<&str> = declared.iter().filter_map(Value::as_str).collect();

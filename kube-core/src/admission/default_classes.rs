@@ -62,8 +62,7 @@ impl Admission for DefaultClass {
         if is_named {
             return Ok(());
         }
-        self.classes.ready().await?;
-        if let Some(class) = self.default() {
+        if let Some(class) = self.default().await? {
             object.set(&["spec", kind.member], class);
         }
         Ok(())
@@ -72,11 +71,12 @@ impl Admission for DefaultClass {
 
 impl DefaultClass {
     /// Returns the default class. If there are several, the newest wins, then the first by name.
-    fn default(&self) -> Option<Str> {
-        let snapshot = self.classes.cache().latest();
+    async fn default(&self) -> Result<Option<Str>, Status> {
+        let snapshot = self.classes.synced().await?;
         let mut found: Option<(String, Str)> = None;
-        for entry in snapshot.range(self.classes.prefix(), None).filter_map(|entry| entry.object()) {
-            let Ok(class) = self.classes.decode(entry.bytes()) else { continue };
+        for entry in self.classes.objects(&snapshot, "") {
+            let entry = entry?;
+            let class = self.classes.decode(entry.bytes())?;
             let is_marked = |mark: &&str| class.str_at(&["metadata", "annotations", mark]) == Some("true");
             if !self.kind.marks.iter().any(is_marked) {
                 continue;
@@ -86,6 +86,6 @@ impl DefaultClass {
                 found = Some((made.to_owned(), Str::from(entry.name())));
             }
         }
-        found.map(|(_, name)| name)
+        Ok(found.map(|(_, name)| name))
     }
 }

@@ -17,7 +17,7 @@ use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
 };
-use storage::cache::{Object, ReadAt};
+use storage::cache::Object;
 
 /// The namespaces that the server itself needs.
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
@@ -61,15 +61,12 @@ impl NamespaceLifecycle {
     /// Returns the cached namespace, falling back to the store if the cached state is in doubt or would cause a
     /// rejection.
     async fn namespace(&self, name: &str) -> Result<Option<Arc<Object>>, Status> {
-        let (entry, is_latest) = self.namespaces.cache().peek(&self.namespaces.key("", name));
-        let known = entry.and_then(|entry| entry.object().cloned());
-        if is_latest || known.as_ref().is_some_and(|object| !is_terminating(object)) && !self.deleted.has(name) {
-            return Ok(known);
-        }
-        match self.namespaces.get("", name, ReadAt::Latest).await {
-            Ok(object) => Ok(Some(object)),
-            Err(status) if status.is_not_found() => Ok(None),
-            Err(status) => Err(status),
+        let is_current = self.namespaces.cache().is_current();
+        match self.namespaces.find("", name).await? {
+            Some(known) if !is_current && (is_terminating(&known) || self.deleted.has(name)) => {
+                self.namespaces.find_in_store("", name).await
+            }
+            found => Ok(found),
         }
     }
 }

@@ -33,7 +33,7 @@ impl Admission for AutoProvision {
         match self.0.get_value("", a.namespace).await {
             Ok(_) => return Ok(()),
             Err(status) if status.code == 404 => {}
-            Err(status) => return Err(a.forbidden(object, status.message)),
+            Err(status) => return Err(status),
         }
         let namespace = object! {
             "apiVersion" => "v1", "kind" => "Namespace", "metadata" => object! { "name" => a.namespace },

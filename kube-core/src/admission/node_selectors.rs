@@ -77,7 +77,7 @@ impl NodeSelectors {
     async fn of_namespace(&self, a: &Attributes<'_>) -> Result<Labels, Status> {
         let namespace = self.namespaces.get_value("", a.namespace).await.map_err(|status| match status.code {
             404 => Status::internal_error(format!("namespace {} does not exist", a.namespace)),
-            _ => Status::internal_error(status.message),
+            _ => status,
         })?;
         let own = Meta::of(&namespace).annotation(ANNOTATION).map(ToOwned::to_owned);
         let text = own.unwrap_or_else(|| self.settings.get(DEFAULT).cloned().unwrap_or_default().to_string());

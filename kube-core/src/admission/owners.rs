@@ -43,7 +43,7 @@ impl Admission for Owners {
                 ..resource_info("delete", row.gvr())
             };
             let why = "cannot set an ownerRef on a resource you can't delete";
-            self.must(a, &info).await.map_err(|reason| a.forbidden(object, format!("{why}: {reason}")))?;
+            self.must(a, &info).await?.map_err(|reason| a.forbidden(object, format!("{why}: {reason}")))?;
         }
         let blocking = newly_blocking(new, old);
         // A user who may finalize everything needs no per-owner check, so kinds need not be resolved.
@@ -52,54 +52,56 @@ impl Admission for Owners {
             name: "*".into(),
             ..resource_info("update", GvrRef::new("*", "*", "*"))
         };
-        if blocking.is_empty() || self.must(a, &anything).await.is_ok() {
+        if blocking.is_empty() || self.must(a, &anything).await?.is_ok() {
             return Ok(());
         }
         for owner in blocking {
-            self.may_finalize(a, owner).await.map_err(|why| a.forbidden(object, why))?;
+            let info = self.finalizing(a, object, owner).await?;
+            let why =
+                "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on";
+            self.must(a, &info).await?.map_err(|reason| a.forbidden(object, format!("{why}: {reason}")))?;
         }
         Ok(())
     }
 }
 
 impl Owners {
-    /// # Errors
-    /// Returns the denial reason in upstream's format, which appends the authorizer's error even if nil.
-    async fn must(&self, a: &Attributes<'_>, info: &RequestInfo) -> Result<(), String> {
-        let decision = self.authorizer.authorize(&auth::Attributes { user: a.user, info }).await;
+    /// Returns the denial reason, if any, in upstream's format, which appends the authorizer's error even if nil.
+    async fn must(&self, a: &Attributes<'_>, info: &RequestInfo) -> Result<Result<(), String>, Status> {
+        let decision = auth::decide(&*self.authorizer, info, a.user).await?;
         if decision.is_allowed() {
-            return Ok(());
+            return Ok(Ok(()));
         }
-        Err(format!("{}, {}", decision.reason, decision.error.as_deref().unwrap_or("<nil>")))
+        Ok(Err(format!("{}, {}", decision.reason, decision.error.as_deref().unwrap_or("<nil>"))))
     }
 
-    async fn may_finalize(&self, a: &Attributes<'_>, owner: &Value) -> Result<(), String> {
+    /// Returns the action of setting an owner's finalizers.
+    async fn finalizing(&self, a: &Attributes<'_>, object: &Value, owner: &Value) -> Result<RequestInfo, Status> {
         let text = |member: &str| owner.str_at(&[member]).unwrap_or_default();
         let (api_version, kind) = (text("apiVersion"), text("kind"));
         let not_found = |why: String| {
-            format!(
+            let why = format!(
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} Kind \
                  {kind}: {why}"
-            )
+            );
+            a.forbidden(object, why)
         };
         let (group, version) = match api_version.split_once('/') {
             None => ("", api_version),
             Some((group, version)) if !version.contains('/') => (group, version),
             Some(_) => return Err(not_found(format!("unexpected GroupVersion string: {api_version}"))),
         };
-        let entry = self.tables.kind(GvkRef::new(group, version, kind)).ok_or_else(|| {
+        let entry = self.tables.find_kind(GvkRef::new(group, version, kind)).await?.ok_or_else(|| {
             not_found(format!("no matches for kind {} in version {}", quote(kind), quote(api_version)))
         })?;
         let row = &entry.row;
-        let info = RequestInfo {
+        Ok(RequestInfo {
             // A namespaced owner is in the same namespace as its dependent.
             namespace: if row.namespaced { a.namespace.into() } else { Str::default() },
             subresource: "finalizers".into(),
             name: text("name").into(),
             ..resource_info("update", row.gvr())
-        };
-        let why = "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on";
-        self.must(a, &info).await.map_err(|reason| format!("{why}: {reason}"))
+        })
     }
 }
 

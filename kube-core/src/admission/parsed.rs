@@ -3,11 +3,17 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
 };
 
-use apimachinery::{Value, meta::status::Status};
+use apimachinery::{Str, Value, meta::status::Status};
 use registry::Lister;
-use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
+use storage::cache::{Object, Snapshot};
+
+/// How long a namespace counts as having no objects once the store has been asked, and for how many namespaces that is
+/// remembered (same as upstream).
+const ASKED_FOR: Duration = Duration::from_secs(30);
+const MAX_ASKED: usize = 10_000;
 
 /// Parsed objects by key, each with its revision.
 type Kept<T> = HashMap<Arc<str>, (u64, Arc<T>)>;
@@ -17,12 +23,14 @@ pub(super) struct Parsed<T> {
     lister: Arc<Lister>,
     read: fn(&Value) -> T,
     kept: Mutex<Kept<T>>,
+    /// When the store was last asked about each namespace without cached objects.
+    asked: Mutex<HashMap<Str, Instant>>,
 }
 
 impl<T> Parsed<T> {
     /// Creates a cache over a lister's objects, in the storage version.
     pub(super) fn new(lister: Arc<Lister>, read: fn(&Value) -> T) -> Self {
-        Parsed { lister, read, kept: Mutex::default() }
+        Parsed { lister, read, kept: Mutex::default(), asked: Mutex::default() }
     }
 
     /// Returns a namespace's objects in name order and whether they are known to be current, since another server may
@@ -31,17 +39,31 @@ impl<T> Parsed<T> {
     /// # Errors
     /// 503 or similar until the cache has synced.
     pub(super) async fn known(&self, namespace: &str) -> Result<(Vec<Arc<T>>, bool), Status> {
-        self.lister.ready().await?;
-        let (snapshot, is_latest) = self.lister.cache().peek_all();
-        Ok((self.all_of(namespace, &snapshot)?, is_latest))
+        let is_latest = self.lister.cache().is_current();
+        Ok((self.all_of(namespace, &self.lister.synced().await?)?, is_latest))
     }
 
-    /// Returns all cached objects in a namespace.
+    /// Returns all objects in a namespace. A namespace is often created together with its limits, so the store is asked
+    /// the first time that the cache has none.
     ///
     /// # Errors
     /// 503 or similar until the cache has synced.
     pub(super) async fn in_namespace(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
-        Ok(self.known(namespace).await?.0)
+        let (known, is_latest) = self.known(namespace).await?;
+        let asked = || self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_latest || !known.is_empty() || asked().get(namespace).is_some_and(|at| at.elapsed() < ASKED_FOR) {
+            return Ok(known);
+        }
+        let stored = self.lister.current().await;
+        {
+            let mut asked = asked();
+            if asked.len() >= MAX_ASKED {
+                asked.clear();
+            }
+            asked.insert(namespace.into(), Instant::now());
+        }
+        // The cache has synced, so a slow store does not have to fail the write.
+        stored.map_or(Ok(known), |stored| self.all_of(namespace, &stored))
     }
 
     /// Returns one object, if it exists.
@@ -50,7 +72,7 @@ impl<T> Parsed<T> {
     /// 503 or similar until the cache has synced, or 500 if the stored object cannot be decoded.
     pub(super) async fn get(&self, namespace: &str, name: &str) -> Result<Option<Arc<T>>, Status> {
         match self.lister.find(namespace, name).await? {
-            Some(object) => self.read(&object, &self.lister.cache().latest()).map(Some),
+            Some(object) => self.read(&object, &self.lister.synced().await?).map(Some),
             None => Ok(None),
         }
     }
@@ -60,17 +82,14 @@ impl<T> Parsed<T> {
     /// # Errors
     /// 503 or similar if the store is unavailable.
     pub(super) async fn fresh(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
-        let read = self.lister.cache().read(ReadAt::Latest).await;
-        let snapshot = read.map_err(|error| Status::service_unavailable(error.to_string()))?;
-        self.all_of(namespace, &snapshot)
+        self.all_of(namespace, &self.lister.current().await?)
     }
 
     fn all_of(&self, namespace: &str, snapshot: &Snapshot) -> Result<Vec<Arc<T>>, Status> {
         if snapshot.is_empty() {
             return Ok(Vec::new());
         }
-        let entries = snapshot.range(&self.lister.namespace_prefix(namespace), None);
-        entries.filter_map(CacheEntry::object).map(|object| self.read(object, snapshot)).collect()
+        self.lister.objects(snapshot, namespace).map(|object| self.read(object?, snapshot)).collect()
     }
 
     fn read(&self, object: &Object, snapshot: &Snapshot) -> Result<Arc<T>, Status> {

@@ -62,7 +62,7 @@ impl Admission for WorkloadExists {
         let workload = match self.0.get_value(a.namespace, name).await {
             Ok(workload) => workload,
             Err(status) if status.code == 404 => return rejected(format!("Workload {} not found", quote(name))),
-            Err(status) => return Err(Status::internal_error(status.message)),
+            Err(status) => return Err(status),
         };
         if Meta::of(&workload).is_terminating() {
             return rejected(format!("Workload {} is being deleted", quote(name)));
@@ -91,7 +91,7 @@ impl Admission for Jobs {
         if parallelism(job) == parallelism(old) {
             return Ok(());
         }
-        match self.gang_of(old, a.namespace).await {
+        match self.gang_of(old, a.namespace).await? {
             None => Ok(()),
             Some(group) => {
                 let why = "cannot change parallelism for a Job referencing gang-scheduled PodGroup";
@@ -103,20 +103,23 @@ impl Admission for Jobs {
 
 impl Jobs {
     /// Returns the job's gang-scheduled pod group: the one its template names, or one it controls.
-    async fn gang_of(&self, job: &Value, namespace: &str) -> Option<String> {
+    async fn gang_of(&self, job: &Value, namespace: &str) -> Result<Option<String>, Status> {
         let named = job.str_at(&["spec", "template", "spec", "schedulingGroup", "podGroupName"]);
         if let Some(name) = named {
-            let group = self.0.get_value(namespace, name).await.ok()?;
-            return is_gang(&group).then(|| name.to_owned());
+            let group = self.0.value_in_store(namespace, name).await?;
+            return Ok(group.filter(is_gang).map(|_| name.to_owned()));
         }
         let uid = Meta::of(job).uid();
         let controlled =
             |group: &Value| Meta::of(group).owner_references().any(|o| o.is_controller() && o.uid() == uid);
-        let snapshot = self.0.cache().latest();
-        let groups =
-            snapshot.range(&self.0.namespace_prefix(namespace), None).filter_map(storage::cache::CacheEntry::object);
-        let mut groups = groups.filter_map(|group| self.0.decode(group.bytes()).ok());
-        groups.find(|group| controlled(group) && is_gang(group)).map(|group| Meta::of(&group).name().to_owned())
+        let snapshot = self.0.synced().await?;
+        for group in self.0.objects(&snapshot, namespace) {
+            let group = self.0.decode(group?.bytes())?;
+            if controlled(&group) && is_gang(&group) {
+                return Ok(Some(Meta::of(&group).name().to_owned()));
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -35,7 +35,7 @@ impl Admission for PodResize {
         if !resizes || node.is_empty() || unchanged {
             return Ok(());
         }
-        let Ok(node) = self.nodes.get_value("", node).await else {
+        let Some(node) = self.nodes.value_in_store("", node).await? else {
             return Err(a.forbidden(pod, format!("node {node:?} not found")));
         };
         fits(pod, &node).map_err(|why| a.forbidden(pod, why))

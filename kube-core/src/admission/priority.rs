@@ -65,7 +65,7 @@ impl Admission for Priority {
         if !is_class || !writes || !is_default(object) {
             return Ok(());
         }
-        match self.default_class()? {
+        match self.default_class().await? {
             Some(other) if other.str_at(&["metadata", "name"]) != Some(a.name) => {
                 let name = other.str_at(&["metadata", "name"]).unwrap_or("");
                 let why = format!("PriorityClass {name} is already marked as default. Only one default can exist");
@@ -133,7 +133,7 @@ impl Priority {
     async fn established(&self, a: &Attributes<'_>, object: &mut Value) -> Result<(i64, Option<Value>), Status> {
         let name = object.str_at(&["spec", "priorityClassName"]).unwrap_or("").to_owned();
         let class = if name.is_empty() {
-            self.default_class()?
+            self.default_class().await?
         } else {
             let found = self.class(&name).await?;
             Some(found.ok_or_else(|| a.forbidden(object, format!("no PriorityClass with name {name} was found")))?)
@@ -151,11 +151,11 @@ impl Priority {
     }
 
     /// Returns the default class. If there are several, the lowest value wins.
-    fn default_class(&self) -> Result<Option<Value>, Status> {
-        let snapshot = self.classes.cache().latest();
+    async fn default_class(&self) -> Result<Option<Value>, Status> {
+        let snapshot = self.classes.synced().await?;
         let mut lowest: Option<Value> = None;
-        for class in snapshot.range(self.classes.prefix(), None).filter_map(|e| e.object()) {
-            let class = self.classes.decode(class.bytes())?;
+        for class in self.classes.objects(&snapshot, "") {
+            let class = self.classes.decode(class?.bytes())?;
             let value = |class: &Value| class.get("value").and_then(Value::as_i64).unwrap_or(0);
             if is_default(&class) && lowest.as_ref().is_none_or(|l| value(&class) < value(l)) {
                 lowest = Some(class);
@@ -172,7 +172,7 @@ pub(crate) fn system_classes(classes: Arc<Registry>) -> Task {
         async move {
             classes.cache().ready().await?;
             for (name, value, description) in SYSTEM {
-                if classes.cache().latest().get(&classes.key("", name)).is_some() {
+                if classes.cache().synced()?.get(&classes.key("", name)).is_some() {
                     continue;
                 }
                 let class = object! {

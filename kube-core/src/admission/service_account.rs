@@ -108,10 +108,8 @@ impl ServiceAccount {
             if attempt > 0 {
                 tokio::time::sleep(DEFAULT_INTERVAL).await;
             }
-            match self.accounts.find(a.namespace, name).await {
-                Ok(None) => {}
-                Ok(Some(account)) => return self.accounts.decode(account.bytes()),
-                Err(status) => return Err(a.forbidden(pod, looking_up(a, name, &status.message))),
+            if let Some(account) = self.accounts.find(a.namespace, name).await? {
+                return self.accounts.decode(account.bytes());
             }
         }
         Err(a.forbidden(pod, looking_up(a, name, &format!("serviceaccount {} not found", quote(name)))))

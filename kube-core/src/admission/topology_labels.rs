@@ -36,7 +36,8 @@ impl Admission for TopologyLabels {
             _ => return Ok(()),
         };
         let Some(node) = node.filter(|name| !name.is_empty()) else { return Ok(()) };
-        let Ok(node) = self.nodes.get_value("", node).await else { return Ok(()) };
+        let Some(node) = self.nodes.find("", node).await? else { return Ok(()) };
+        let node = self.nodes.decode(node.bytes())?;
         for label in TOPOLOGY {
             if let Some(value) = Meta::of(&node).label(label) {
                 object.set(&["metadata", "labels", label], value);

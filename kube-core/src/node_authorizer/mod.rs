@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules};
 use registry::{Listers, features::Features};
 pub(crate) use related::references_of;
-use related::{Kind, Sources};
+use related::{Freshness, Kind, Sources};
 
 use crate::groups::rbac::{Rule, node_rules};
 
@@ -24,6 +24,13 @@ const LEASES: &str = "kube-node-lease";
 pub(crate) fn node_of(user: &User) -> Option<&str> {
     let node = user.name.strip_prefix(PREFIX)?;
     user.in_group(NODES).then_some(node)
+}
+
+/// What the rules for nodes say about a request.
+enum Outcome {
+    Allowed,
+    /// Allowed if the named object, of this kind, is related to the node.
+    IfRelated(Kind),
 }
 
 /// The Node authorizer.
@@ -56,25 +63,43 @@ impl NodeAuthorizer {
         }
     }
 
-    fn decide(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
-        let named = |kind| self.named(node, kind, info);
+    async fn decide(&self, node: &str, info: &RequestInfo, freshness: Freshness) -> Decision {
+        let kind = match self.outcome(node, info) {
+            Ok(Outcome::Allowed) => return Decision::allow(""),
+            Ok(Outcome::IfRelated(kind)) => kind,
+            Err(why) => return Decision::no_opinion(why),
+        };
+        let related = match kind {
+            Kind::Slice if !self.has_slices => Ok(false),
+            // Boxed to keep its state out of the requests of other users.
+            _ => Box::pin(self.sources.relate(node, kind, (&info.namespace, &info.name), freshness)).await,
+        };
+        match related {
+            Ok(true) => Decision::allow(""),
+            Ok(false) => Decision::no_opinion(format!("no relationship found between node '{node}' and this object")),
+            Err(status) => Decision::undecided(status.message),
+        }
+    }
+
+    fn outcome(&self, node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
+        let named = |kind| named(kind, info);
         let verb = info.verb_name();
         let (group, resource, subresource) = (info.group.as_str(), info.resource.as_str(), info.subresource.as_str());
         if info.is_resource {
             match (group, resource) {
-                ("", "secrets") => return self.read(node, Kind::Secret, info),
-                ("", "configmaps") => return self.read(node, Kind::ConfigMap, info),
+                ("", "secrets") => return read(Kind::Secret, info),
+                ("", "configmaps") => return read(Kind::ConfigMap, info),
                 ("", "persistentvolumeclaims") if subresource == "status" => {
                     allow(matches!(verb, "update" | "patch"), "can only get/update/patch this type")?;
                     return named(Kind::Claim);
                 }
-                ("", "persistentvolumeclaims") => return self.get(node, Kind::Claim, info),
-                ("", "persistentvolumes") => return self.get(node, Kind::Volume, info),
-                ("resource.k8s.io", "resourceclaims") => return self.get(node, Kind::DeviceClaim, info),
-                ("storage.k8s.io", "volumeattachments") => return self.get(node, Kind::Attachment, info),
+                ("", "persistentvolumeclaims") => return get(Kind::Claim, info),
+                ("", "persistentvolumes") => return get(Kind::Volume, info),
+                ("resource.k8s.io", "resourceclaims") => return get(Kind::DeviceClaim, info),
+                ("storage.k8s.io", "volumeattachments") => return get(Kind::Attachment, info),
                 ("", "serviceaccounts") if verb == "get" && subresource.is_empty() => {
                     allow(self.reads_accounts, "not allowed to get service accounts")?;
-                    return self.read(node, Kind::Account, info);
+                    return read(Kind::Account, info);
                 }
                 ("", "serviceaccounts") => {
                     let creates = verb == "create" && !info.name.is_empty();
@@ -86,7 +111,7 @@ impl NodeAuthorizer {
                 ("storage.k8s.io", "csinodes") => return csi_node(node, info),
                 ("resource.k8s.io", "resourceslices") => return self.slice(node, info),
                 ("", "nodes") if self.keeps_to_own => return own_node(node, info),
-                ("", "pods") if self.keeps_to_own => return self.pod(node, info),
+                ("", "pods") if self.keeps_to_own => return pod(node, info),
                 ("certificates.k8s.io", "podcertificaterequests") => return self.certificate_request(node, info),
                 _ => {}
             }
@@ -94,34 +119,11 @@ impl NodeAuthorizer {
         allow(self.rules.iter().any(|rule| rule.allows(info)), "")
     }
 
-    /// Authorizes getting a single object related to the node.
-    fn get(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
-        allow(info.verb_name() == "get", "can only get individual resources of this type")?;
-        allow(info.subresource.is_empty(), "cannot get subresource")?;
-        self.named(node, kind, info)
-    }
-
-    /// Authorizes reading or watching a single namespaced object related to the node.
-    fn read(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
-        allow(matches!(info.verb_name(), "get" | "list" | "watch"), "can only read resources of this type")?;
-        allow(info.subresource.is_empty(), "cannot read subresource")?;
-        allow(!info.namespace.is_empty(), "can only read namespaced object of this type")?;
-        self.named(node, kind, info)
-    }
-
-    fn named(&self, node: &str, kind: Kind, info: &RequestInfo) -> Result<(), Str> {
-        allow(!info.name.is_empty(), "No Object name found")?;
-        let is_kept = kind != Kind::Slice || self.has_slices;
-        let is_related = is_kept && self.sources.relate(node, kind, &info.namespace, &info.name);
-        let why = || Str::from(format!("no relationship found between node '{node}' and this object"));
-        is_related.then_some(()).ok_or_else(why)
-    }
-
-    fn slice(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
+    fn slice(&self, node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
         allow(info.subresource.is_empty(), "cannot authorize ResourceSlice subresources")?;
         match info.verb_name() {
-            "create" => Ok(()), // NodeRestriction checks ownership in the object
-            "get" | "update" | "patch" | "delete" => self.named(node, Kind::Slice, info),
+            "create" => Ok(Outcome::Allowed), // NodeRestriction checks ownership in the object
+            "get" | "update" | "patch" | "delete" => named(Kind::Slice, info),
             "watch" | "list" | "deletecollection" => allow(
                 !self.keeps_to_own || info.pins("spec.nodeName", node),
                 "can only list/watch/deletecollection resourceslices with nodeName field selector",
@@ -133,13 +135,13 @@ impl NodeAuthorizer {
         }
     }
 
-    fn certificate_request(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
+    fn certificate_request(&self, node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
         allow(self.requests_certificates && self.keeps_to_own, "")?;
         let status = "nodes may not access the status subresource of PodCertificateRequests";
         allow(info.subresource.is_empty(), status)?;
         match info.verb_name() {
-            "create" => Ok(()), // NodeRestriction checks the pod's node in the object
-            "get" => self.named(node, Kind::CertificateRequest, info),
+            "create" => Ok(Outcome::Allowed), // NodeRestriction checks the pod's node in the object
+            "get" => named(Kind::CertificateRequest, info),
             "list" | "watch" => allow(
                 info.pins("spec.nodeName", node),
                 "can only list/watch podcertificaterequests with nodeName field selector",
@@ -147,27 +149,45 @@ impl NodeAuthorizer {
             verb => Err(format!("nodes may not {verb} podcertificaterequests").into()),
         }
     }
+}
 
-    fn pod(&self, node: &str, info: &RequestInfo) -> Result<(), Str> {
-        match (info.subresource.as_str(), info.verb_name()) {
-            ("", "get") => self.get(node, Kind::Pod, info),
-            ("", "list" | "watch") if info.pins("spec.nodeName", node) => Ok(()),
-            ("", "list" | "watch") if !info.name.is_empty() => self.named(node, Kind::Pod, info),
-            ("", "list" | "watch") => {
-                Err(Str::new_static("can only list/watch pods with spec.nodeName field selector"))
-            }
-            // NodeRestriction checks whether the pod is on the node and is a mirror pod.
-            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(()),
-            _ => Err(Str::default()),
-        }
+fn pod(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
+    match (info.subresource.as_str(), info.verb_name()) {
+        ("", "get") => get(Kind::Pod, info),
+        ("", "list" | "watch") if info.pins("spec.nodeName", node) => Ok(Outcome::Allowed),
+        ("", "list" | "watch") if !info.name.is_empty() => named(Kind::Pod, info),
+        ("", "list" | "watch") => Err(Str::new_static("can only list/watch pods with spec.nodeName field selector")),
+        // NodeRestriction checks whether the pod is on the node and is a mirror pod.
+        ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(Outcome::Allowed),
+        _ => Err(Str::default()),
     }
 }
 
-fn allow(holds: bool, otherwise: &'static str) -> Result<(), Str> {
-    holds.then_some(()).ok_or(Str::new_static(otherwise))
+/// Authorizes getting a single object related to the node.
+fn get(kind: Kind, info: &RequestInfo) -> Result<Outcome, Str> {
+    allow(info.verb_name() == "get", "can only get individual resources of this type")?;
+    allow(info.subresource.is_empty(), "cannot get subresource")?;
+    named(kind, info)
 }
 
-fn lease(node: &str, info: &RequestInfo) -> Result<(), Str> {
+/// Authorizes reading or watching a single namespaced object related to the node.
+fn read(kind: Kind, info: &RequestInfo) -> Result<Outcome, Str> {
+    allow(matches!(info.verb_name(), "get" | "list" | "watch"), "can only read resources of this type")?;
+    allow(info.subresource.is_empty(), "cannot read subresource")?;
+    allow(!info.namespace.is_empty(), "can only read namespaced object of this type")?;
+    named(kind, info)
+}
+
+fn named(kind: Kind, info: &RequestInfo) -> Result<Outcome, Str> {
+    allow(!info.name.is_empty(), "No Object name found")?;
+    Ok(Outcome::IfRelated(kind))
+}
+
+fn allow(holds: bool, otherwise: &'static str) -> Result<Outcome, Str> {
+    holds.then_some(Outcome::Allowed).ok_or(Str::new_static(otherwise))
+}
+
+fn lease(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
     let verb = info.verb_name();
     allow(
         matches!(verb, "get" | "create" | "update" | "patch" | "delete"),
@@ -178,7 +198,7 @@ fn lease(node: &str, info: &RequestInfo) -> Result<(), Str> {
     allow(is_own, "can only access node lease with the same name as the requesting node")
 }
 
-fn csi_node(node: &str, info: &RequestInfo) -> Result<(), Str> {
+fn csi_node(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
     let verb = info.verb_name();
     allow(
         matches!(verb, "get" | "create" | "update" | "patch" | "delete"),
@@ -189,11 +209,11 @@ fn csi_node(node: &str, info: &RequestInfo) -> Result<(), Str> {
     allow(is_own, "can only access CSINode with the same name as the requesting node")
 }
 
-fn own_node(node: &str, info: &RequestInfo) -> Result<(), Str> {
+fn own_node(node: &str, info: &RequestInfo) -> Result<Outcome, Str> {
     match (info.subresource.as_str(), info.verb_name()) {
         // NodeRestriction checks that this is the node's own object.
-        ("", "create" | "update" | "patch") | ("status", "update" | "patch") => Ok(()),
-        ("", "get" | "list" | "watch") if info.name == node => Ok(()),
+        ("", "create" | "update" | "patch") | ("status", "update" | "patch") => Ok(Outcome::Allowed),
+        ("", "get" | "list" | "watch") if info.name == node => Ok(Outcome::Allowed),
         ("", "get" | "list" | "watch") if info.name.is_empty() => {
             Err(format!("node '{node}' cannot read all nodes, only its own Node object").into())
         }
@@ -210,11 +230,13 @@ impl Authorizer for NodeAuthorizer {
         match node_of(attributes.user) {
             None => Decision::no_opinion(""),
             Some("") => Decision::no_opinion(format!("unknown node for user {:?}", attributes.user.name.as_str())),
-            Some(node) => match self.decide(node, attributes.info) {
-                Ok(()) => Decision::allow(""),
-                Err(why) => Decision::no_opinion(why),
-            },
+            Some(node) => self.decide(node, attributes.info, Freshness::Cached).await,
         }
+    }
+
+    async fn reconsider(&self, attributes: &Attributes<'_>) -> Option<Decision> {
+        let node = node_of(attributes.user).filter(|node| !node.is_empty())?;
+        Some(self.decide(node, attributes.info, Freshness::Current).await)
     }
 
     async fn rules_of(&self, user: &User, _namespace: &str) -> UserRules {
@@ -248,7 +270,7 @@ mod tests {
         NodeAuthorizer::new(&Listers::start(&crate::resources(), &backing), &backing.settings.features)
     }
 
-    fn check(nodes: &NodeAuthorizer, request: &str, expect: Result<(), &str>) {
+    async fn check(nodes: &NodeAuthorizer, request: &str, expect: Result<(), &str>) {
         let [verb, group, resource, namespace, name] = request.split(' ').collect::<Vec<_>>()[..] else {
             panic!("verb group resource namespace name: {request}")
         };
@@ -260,72 +282,72 @@ mod tests {
             subresource: subresource.into(),
             ..resource_info(verb, GvrRef::new(&part(group), "v1", resource))
         };
-        let found = nodes.decide("n1", &info);
-        assert_eq!(found, expect.map_err(Str::from), "{request}");
+        let found = nodes.decide("n1", &info, Freshness::Cached).await;
+        assert_eq!(found, expect.map_or_else(Decision::no_opinion, |()| Decision::allow("")), "{request}");
     }
 
     #[tokio::test]
     async fn nodes_keep_to_themselves() {
         let nodes = nodes();
-        check(&nodes, "get - nodes - n1", Ok(()));
-        check(&nodes, "get - nodes - n2", Err("node 'n1' cannot read 'n2', only its own Node object"));
-        check(&nodes, "list - nodes - -", Err("node 'n1' cannot read all nodes, only its own Node object"));
-        check(&nodes, "delete - nodes - n1", Err(""));
-        check(&nodes, "patch - nodes/status - n2", Ok(()));
-        check(&nodes, "update coordination.k8s.io leases kube-node-lease n1", Ok(()));
+        check(&nodes, "get - nodes - n1", Ok(())).await;
+        check(&nodes, "get - nodes - n2", Err("node 'n1' cannot read 'n2', only its own Node object")).await;
+        check(&nodes, "list - nodes - -", Err("node 'n1' cannot read all nodes, only its own Node object")).await;
+        check(&nodes, "delete - nodes - n1", Err("")).await;
+        check(&nodes, "patch - nodes/status - n2", Ok(())).await;
+        check(&nodes, "update coordination.k8s.io leases kube-node-lease n1", Ok(())).await;
         let lease = "can only access node lease with the same name as the requesting node";
-        check(&nodes, "get coordination.k8s.io leases kube-node-lease n2", Err(lease));
+        check(&nodes, "get coordination.k8s.io leases kube-node-lease n2", Err(lease)).await;
         let outside = "can only access leases in the \"kube-node-lease\" system namespace";
-        check(&nodes, "create coordination.k8s.io leases default -", Err(outside));
+        check(&nodes, "create coordination.k8s.io leases default -", Err(outside)).await;
         let csi = "can only access CSINode with the same name as the requesting node";
-        check(&nodes, "get storage.k8s.io csinodes - n2", Err(csi));
-        check(&nodes, "create storage.k8s.io csinodes - -", Ok(()));
-        check(&nodes, "list storage.k8s.io csidrivers - -", Ok(()));
-        check(&nodes, "list - services default -", Ok(()));
-        check(&nodes, "list - endpoints default -", Err(""));
+        check(&nodes, "get storage.k8s.io csinodes - n2", Err(csi)).await;
+        check(&nodes, "create storage.k8s.io csinodes - -", Ok(())).await;
+        check(&nodes, "list storage.k8s.io csidrivers - -", Ok(())).await;
+        check(&nodes, "list - services default -", Ok(())).await;
+        check(&nodes, "list - endpoints default -", Err("")).await;
     }
 
     #[tokio::test]
     async fn what_is_not_related_is_not_theirs() {
         let nodes = nodes();
         let unrelated = Err("no relationship found between node 'n1' and this object");
-        check(&nodes, "get - secrets a b", unrelated);
-        check(&nodes, "list - secrets a -", Err("No Object name found"));
-        check(&nodes, "list - secrets - b", Err("can only read namespaced object of this type"));
-        check(&nodes, "patch - configmaps a b", Err("can only read resources of this type"));
-        check(&nodes, "list - persistentvolumes - -", Err("can only get individual resources of this type"));
-        check(&nodes, "get - persistentvolumeclaims/x a b", Err("cannot get subresource"));
-        check(&nodes, "get - persistentvolumeclaims/status a b", Err("can only get/update/patch this type"));
-        check(&nodes, "get - serviceaccounts a b", unrelated);
-        check(&nodes, "get - serviceaccounts - b", Err("can only read namespaced object of this type"));
+        check(&nodes, "get - secrets a b", unrelated).await;
+        check(&nodes, "list - secrets a -", Err("No Object name found")).await;
+        check(&nodes, "list - secrets - b", Err("can only read namespaced object of this type")).await;
+        check(&nodes, "patch - configmaps a b", Err("can only read resources of this type")).await;
+        check(&nodes, "list - persistentvolumes - -", Err("can only get individual resources of this type")).await;
+        check(&nodes, "get - persistentvolumeclaims/x a b", Err("cannot get subresource")).await;
+        check(&nodes, "get - persistentvolumeclaims/status a b", Err("can only get/update/patch this type")).await;
+        check(&nodes, "get - serviceaccounts a b", unrelated).await;
+        check(&nodes, "get - serviceaccounts - b", Err("can only read namespaced object of this type")).await;
         let individual = "can only create tokens for individual service accounts";
-        check(&nodes, "list - serviceaccounts a -", Err(individual));
-        check(&nodes, "create - serviceaccounts a b", Err("can only create token subresource of serviceaccount"));
-        check(&nodes, "list - pods a -", Err("can only list/watch pods with spec.nodeName field selector"));
-        check(&nodes, "create - pods a -", Ok(()));
-        check(&nodes, "patch - pods a b", Err(""));
+        check(&nodes, "list - serviceaccounts a -", Err(individual)).await;
+        check(&nodes, "create - serviceaccounts a b", Err("can only create token subresource of serviceaccount")).await;
+        check(&nodes, "list - pods a -", Err("can only list/watch pods with spec.nodeName field selector")).await;
+        check(&nodes, "create - pods a -", Ok(())).await;
+        check(&nodes, "patch - pods a b", Err("")).await;
         let group = "certificates.k8s.io podcertificaterequests";
-        check(&nodes, &format!("get {group} a b"), Err(""));
+        check(&nodes, &format!("get {group} a b"), Err("")).await;
         let nodes = NodeAuthorizer { requests_certificates: true, ..nodes };
-        check(&nodes, &format!("get {group} a b"), unrelated);
-        check(&nodes, &format!("create {group} a -"), Ok(()));
-        check(&nodes, &format!("patch {group} a b"), Err("nodes may not patch podcertificaterequests"));
+        check(&nodes, &format!("get {group} a b"), unrelated).await;
+        check(&nodes, &format!("create {group} a -"), Ok(())).await;
+        check(&nodes, &format!("patch {group} a b"), Err("nodes may not patch podcertificaterequests")).await;
         let selector = "can only list/watch podcertificaterequests with nodeName field selector";
-        check(&nodes, &format!("list {group} a -"), Err(selector));
+        check(&nodes, &format!("list {group} a -"), Err(selector)).await;
         let status = "nodes may not access the status subresource of PodCertificateRequests";
-        check(&nodes, &format!("get {group}/status a b"), Err(status));
+        check(&nodes, &format!("get {group}/status a b"), Err(status)).await;
     }
 
     #[tokio::test]
     async fn nodes_read_all_pods_and_nodes_where_they_do_not_keep_to_their_own() {
         let nodes = NodeAuthorizer { keeps_to_own: false, requests_certificates: true, ..nodes() };
-        check(&nodes, "list - nodes - -", Ok(()));
-        check(&nodes, "get - nodes - n2", Ok(()));
-        check(&nodes, "delete - nodes - n1", Err(""));
-        check(&nodes, "list - pods - -", Ok(()));
-        check(&nodes, "patch - pods a b", Err(""));
-        check(&nodes, "deletecollection resource.k8s.io resourceslices - -", Ok(()));
-        check(&nodes, "create certificates.k8s.io podcertificaterequests a -", Err(""));
+        check(&nodes, "list - nodes - -", Ok(())).await;
+        check(&nodes, "get - nodes - n2", Ok(())).await;
+        check(&nodes, "delete - nodes - n1", Err("")).await;
+        check(&nodes, "list - pods - -", Ok(())).await;
+        check(&nodes, "patch - pods a b", Err("")).await;
+        check(&nodes, "deletecollection resource.k8s.io resourceslices - -", Ok(())).await;
+        check(&nodes, "create certificates.k8s.io podcertificaterequests a -", Err("")).await;
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, Value, meta::Status};
 use registry::{Lister, Listers};
-use storage::cache::{CacheEntry, Snapshot};
+use storage::cache::{Object, Snapshot};
 
 /// Kinds of objects that can be related to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,28 @@ pub(super) enum Kind {
     Attachment,
     Slice,
     CertificateRequest,
+}
+
+/// How fresh the objects must be that a relation is looked up in.
+#[derive(Clone, Copy)]
+pub(super) enum Freshness {
+    Cached,
+    /// Including the writes of other servers.
+    Current,
+}
+
+impl Freshness {
+    async fn read(self, lister: &Lister) -> Result<Snapshot, Status> {
+        match self {
+            Freshness::Cached => lister.synced().await,
+            Freshness::Current => lister.current().await,
+        }
+    }
+
+    async fn get(self, lister: &Lister, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Status> {
+        let snapshot = self.read(lister).await?;
+        snapshot.get(&lister.key(namespace, name)).map(|entry| lister.readable(entry).cloned()).transpose()
+    }
 }
 
 /// The objects that a pod references in its namespace.
@@ -51,6 +73,8 @@ impl Names {
 struct Bound {
     by_volume: HashMap<Str, (Str, Str)>,
     by_secret: HashMap<(Str, Str), Vec<(Str, Str)>>,
+    /// The error for the first volume that is unreadable, and so not indexed.
+    unreadable: Option<Status>,
 }
 
 /// Cached pod references, by pod key and revision.
@@ -87,41 +111,64 @@ impl Sources {
     }
 
     /// Returns whether an object is related to the node.
-    pub(super) fn relate(&self, node: &str, kind: Kind, namespace: &str, name: &str) -> bool {
-        match kind {
+    ///
+    /// # Errors
+    /// The objects that could relate them cannot be read.
+    pub(super) async fn relate(
+        &self,
+        node: &str,
+        kind: Kind,
+        (namespace, name): (&str, &str),
+        freshness: Freshness,
+    ) -> Result<bool, Status> {
+        let says_node = async |lister: &Option<Arc<Lister>>, namespace: &str| {
+            let Some(lister) = lister else { return Ok(false) };
+            let Some(object) = freshness.get(lister, namespace, name).await? else { return Ok(false) };
+            Ok(lister.decode(object.bytes())?.str_at(&["spec", "nodeName"]) == Some(node))
+        };
+        let holds: fn(&Names, &str) -> bool = match kind {
             Kind::Pod => {
-                let snapshot = self.pods.cache().latest();
-                let pod = snapshot.get(&self.pods.key(namespace, name)).and_then(CacheEntry::object);
-                pod.is_some_and(|pod| pod.field(self.node_field) == node)
+                let pod = freshness.get(&self.pods, namespace, name).await?;
+                return Ok(pod.is_some_and(|pod| pod.field(self.node_field) == node));
             }
-            Kind::Attachment => says_node(&self.attachments, ("", name), node),
-            Kind::Slice => says_node(&self.slices, ("", name), node),
-            Kind::CertificateRequest => says_node(&self.certificate_requests, (namespace, name), node),
-            Kind::ConfigMap => self.any_pod(node, namespace, |pod| pod.config_maps.contains(name)),
-            Kind::Account => self.any_pod(node, namespace, |pod| pod.account == name),
-            Kind::DeviceClaim => self.any_pod(node, namespace, |pod| pod.device_claims.contains(name)),
-            Kind::Claim => self.any_pod(node, namespace, |pod| pod.claims.contains(name)),
-            Kind::Volume => {
-                let bound = self.bound();
-                bound.by_volume.get(name).is_some_and(|(ns, claim)| self.relate(node, Kind::Claim, ns, claim))
-            }
-            Kind::Secret => {
-                if self.any_pod(node, namespace, |pod| pod.secrets.contains(name)) {
-                    return true;
-                }
-                let bound = self.bound();
-                let claims = bound.by_secret.get(&(namespace.into(), name.into()));
-                claims.into_iter().flatten().any(|(ns, claim)| self.relate(node, Kind::Claim, ns, claim))
-            }
+            Kind::Attachment => return says_node(&self.attachments, "").await,
+            Kind::Slice => return says_node(&self.slices, "").await,
+            Kind::CertificateRequest => return says_node(&self.certificate_requests, namespace).await,
+            Kind::ConfigMap => |pod, name| pod.config_maps.contains(name),
+            Kind::Account => |pod, name| pod.account == name,
+            Kind::DeviceClaim => |pod, name| pod.device_claims.contains(name),
+            Kind::Claim => |pod, name| pod.claims.contains(name),
+            Kind::Secret => |pod, name| pod.secrets.contains(name),
+            Kind::Volume => |_, _| false,
+        };
+        let pods = freshness.read(&self.pods).await?;
+        if self.any_pod(&pods, node, namespace, |pod| holds(pod, name)) {
+            return Ok(true);
         }
+        if matches!(kind, Kind::Volume | Kind::Secret) {
+            let bound = self.bound(freshness.read(&self.volumes).await?);
+            let claims = match kind {
+                Kind::Volume => bound.by_volume.get(name).map(std::slice::from_ref),
+                _ => bound.by_secret.get(&(namespace.into(), name.into())).map(Vec::as_slice),
+            };
+            let mounts = |(ns, claim): &(Str, Str)| self.any_pod(&pods, node, ns, |pod| pod.claims.contains(claim));
+            if claims.unwrap_or_default().iter().any(mounts) {
+                return Ok(true);
+            }
+            bound.unreadable.clone().map_or(Ok(()), Err)?;
+        }
+        // An unreadable pod is in no index, and may be this node's.
+        if !namespace.is_empty() {
+            self.pods.objects(&pods, namespace).try_for_each(|pod| pod.map(drop))?;
+        }
+        Ok(false)
     }
 
     /// Returns whether the predicate holds for any of the node's pods in the namespace.
-    fn any_pod(&self, node: &str, namespace: &str, holds: impl Fn(&Names) -> bool) -> bool {
+    fn any_pod(&self, snapshot: &Snapshot, node: &str, namespace: &str, holds: impl Fn(&Names) -> bool) -> bool {
         if namespace.is_empty() {
             return false;
         }
-        let snapshot = self.pods.cache().latest();
         let prefix = self.pods.namespace_prefix(namespace);
         let Some(pods) = snapshot.by_field(self.node_field, node, Some(&prefix)) else { return false };
         let mut pods = pods.take_while(|pod| pod.key().starts_with(&prefix));
@@ -143,19 +190,19 @@ impl Sources {
         })
     }
 
-    /// Returns the bound claims in the latest snapshot.
-    fn bound(&self) -> Arc<Bound> {
-        let latest = self.volumes.cache().latest();
+    /// Returns the bound claims in a snapshot of the volumes.
+    fn bound(&self, latest: Snapshot) -> Arc<Bound> {
         let mut kept = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((snapshot, bound)) = &*kept
-            && snapshot.shares(&latest)
+            && is_same(snapshot, &latest)
         {
             return bound.clone();
         }
         let mut bound = Bound::default();
-        for object in latest.range(self.volumes.prefix(), None).filter_map(CacheEntry::object) {
-            if let Ok(volume) = self.volumes.decode(object.bytes()) {
-                bound.add(&volume, object.name());
+        for object in self.volumes.objects(&latest, "") {
+            match object.and_then(|object| Ok((self.volumes.decode(object.bytes())?, object.name()))) {
+                Ok((volume, name)) => bound.add(&volume, name),
+                Err(status) => drop(bound.unreadable.get_or_insert(status)),
             }
         }
         let bound = Arc::new(bound);
@@ -164,13 +211,13 @@ impl Sources {
     }
 }
 
-/// Returns whether an object names this node as its own.
-fn says_node(registry: &Option<Arc<Lister>>, (namespace, name): (&str, &str), node: &str) -> bool {
-    let Some(registry) = registry else { return false };
-    let snapshot = registry.cache().latest();
-    let object = snapshot.get(&registry.key(namespace, name)).and_then(CacheEntry::object);
-    let object = object.and_then(|object| registry.decode(object.bytes()).ok());
-    object.is_some_and(|object| object.str_at(&["spec", "nodeName"]) == Some(node))
+/// Returns whether two snapshots have the same objects. Catching up with the store yields a new one even if so.
+fn is_same(old: &Snapshot, new: &Snapshot) -> bool {
+    let mut is_same = true;
+    if !old.shares(new) {
+        old.changes(new, |_, _| is_same = false);
+    }
+    is_same
 }
 
 impl Bound {

@@ -43,8 +43,7 @@ impl KeySource {
     pub(super) async fn check_signature(&self, token: &Token<'_>) -> Result<(), TokenError> {
         match self {
             KeySource::Files(keys) => {
-                let not_ready =
-                    || TokenError::Unavailable("the keys of service account tokens are not ready".to_owned());
+                let not_ready = || TokenError::undecided("the keys of service account tokens are not ready");
                 let keys = wait(keys).await.ok_or_else(not_ready)?;
                 jwt::check_signature(token, keys).map_err(|why| TokenError::Invalid(why.to_owned()))
             }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{Meta, TimeForm, Timestamp, status::Status},
+    meta::{Meta, TimeForm, Timestamp},
 };
 use auth::{User, service_account_of_name};
-use authn::TokenNotes;
+use authn::{TokenError, TokenNotes};
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::Registry;
 
@@ -77,17 +77,17 @@ impl Legacy {
     }
 
     /// Returns the secret if it still holds the token.
-    pub(super) async fn check_secret(&self, lookup: &Lookup, token: &str) -> Result<Value, String> {
-        let invalidated = || "Token has been invalidated".to_owned();
-        let object = lookup.secret(&self.namespace, &self.secret).await.ok_or_else(invalidated)?;
-        let secret = json::decode(object.bytes()).map_err(|e| Status::internal_error(e).message)?;
+    pub(super) async fn check_secret(&self, lookup: &Lookup, token: &str) -> Result<Value, TokenError> {
+        let invalidated = || TokenError::Invalid("Token has been invalidated".to_owned());
+        let object = lookup.secret(&self.namespace, &self.secret).await?.ok_or_else(invalidated)?;
+        let secret = json::decode(object.bytes()).map_err(TokenError::undecided)?;
         let meta = Meta::of(&secret);
         if meta.is_terminating() {
             return Err(invalidated());
         }
         let held = secret.str_at(&["data", "token"]).and_then(|data| BASE64.decode(data).ok()).unwrap_or_default();
         if held != token.as_bytes() {
-            return Err("Token does not match server's copy".to_owned());
+            return Err(TokenError::Invalid("Token does not match server's copy".to_owned()));
         }
         Ok(secret)
     }

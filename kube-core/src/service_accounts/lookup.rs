@@ -10,8 +10,9 @@ use apimachinery::{
     codec::{json, scan},
     meta::{TimeForm, Timestamp},
 };
+use authn::TokenError;
 use registry::{Lister, Listers};
-use storage::cache::{Object, ReadAt};
+use storage::cache::{CacheEntry, Object, ReadAt};
 
 use super::claims::LEEWAY;
 
@@ -84,20 +85,17 @@ impl Lookup {
     }
 
     /// Checks that the object still exists and is the one the token was issued for. `now` is in seconds.
-    pub(super) async fn check(&self, bound: &Bound, now: i64) -> Result<(), String> {
-        let cache = self.lister(bound.kind).cache();
-        let found = cache.latest().get(&bound.key).and_then(|entry| entry.object().cloned());
-        let found = match found {
-            Some(object) if object.revision() == bound.seen.load(Ordering::Relaxed) => return Ok(()),
-            Some(object) => Some(object),
-            // Another server may have just created it.
-            None => {
-                let read = cache.get(&bound.key, ReadAt::Latest).await;
-                read.ok().flatten().and_then(|entry| entry.object().cloned())
-            }
-        };
-        let object = found.ok_or_else(|| bound.gone())?;
-        bound.judge(&object, now)
+    pub(super) async fn check(&self, bound: &Bound, now: i64) -> Result<(), TokenError> {
+        let lister = self.lister(bound.kind);
+        if let Ok(snapshot) = lister.cache().synced()
+            && let Some(object) = snapshot.get(&bound.key).and_then(CacheEntry::object)
+            && (object.revision() == bound.seen.load(Ordering::Relaxed) || bound.judge(object, now).is_ok())
+        {
+            return Ok(());
+        }
+        // Another server may have just created the object, or created it again.
+        let found = stored(lister, &bound.namespace, &bound.name).await?;
+        found.ok_or_else(|| bound.gone()).and_then(|object| bound.judge(&object, now)).map_err(TokenError::Invalid)
     }
 
     /// Returns a service account's latest state.
@@ -107,9 +105,18 @@ impl Lookup {
     }
 
     /// Returns a secret's latest state.
-    pub(super) async fn secret(&self, namespace: &str, name: &str) -> Option<Arc<Object>> {
-        self.secrets.get(namespace, name, ReadAt::Latest).await.ok()
+    pub(super) async fn secret(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, TokenError> {
+        stored(&self.secrets, namespace, name).await
     }
+}
+
+/// Returns an object's latest state. Failing to read it proves nothing about a token.
+async fn stored(lister: &Lister, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, TokenError> {
+    let found = match lister.cache().is_current() {
+        true => lister.find(namespace, name).await,
+        false => lister.find_in_store(namespace, name).await,
+    };
+    found.map_err(|status| TokenError::undecided(status.message))
 }
 
 impl Bound {

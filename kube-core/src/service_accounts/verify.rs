@@ -94,13 +94,13 @@ impl Verifier {
         let legacy = verified.legacy.as_ref().filter(|_| self.settings.lookup);
         let secret = match legacy {
             Some(legacy) => {
-                let secret = legacy.check_secret(&self.lookup, token).await.map_err(TokenError::Invalid)?;
+                let secret = legacy.check_secret(&self.lookup, token).await?;
                 Some((legacy, secret))
             }
             None => None,
         };
         for bound in &verified.bound {
-            self.lookup.check(bound, now).await.map_err(TokenError::Invalid)?;
+            self.lookup.check(bound, now).await?;
         }
         if let Some((legacy, secret)) = secret {
             let unmarked = legacy.check_mark(&secret, notes, &self.uses);

@@ -313,7 +313,7 @@ impl Admission for Validating {
         let Some(hooks) = self.source.hooks(a.row).await? else { return Ok(()) };
         let Some(mut found) = self.engine.begin(a, object).await? else { return Ok(()) };
         let (mut refusal, mut notes) = (Refusal::default(), Notes::default());
-        for step in self.engine.plan(&mut found, &hooks).await {
+        for step in self.engine.plan(&mut found, &hooks).await? {
             match step {
                 EvaluationStep::Misconfigured(policy, binding, why) if policy.fail => {
                     let what = if binding.is_some() { "binding" } else { "policy" };

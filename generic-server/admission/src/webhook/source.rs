@@ -7,7 +7,6 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
-    codec::json,
     meta::{Meta, status::Status},
 };
 use arc_swap::ArcSwapOption;
@@ -145,14 +144,13 @@ impl WebhookSource {
     /// manifest webhooks apply to admission configuration, to prevent lockout.
     ///
     /// # Errors
-    /// 503 or similar until the cache has synced.
+    /// 503 until the caches have synced, and while a configuration is unreadable.
     pub(super) async fn hooks(&self, row: &Resource) -> Result<Option<Hooks>, Status> {
         let files = manifest::current(self.files.as_ref());
         if is_configuration(row) {
             return Ok(files);
         }
-        self.configurations.ready().await?;
-        let snapshot = self.configurations.cache().latest();
+        let snapshot = self.configurations.synced().await?;
         if snapshot.is_empty() {
             // Release the connections of deleted webhooks.
             if self.state.load().is_some() {
@@ -160,48 +158,51 @@ impl WebhookSource {
             }
             return Ok(files);
         }
-        let hooks = self.of(&snapshot, files).await;
+        let hooks = self.of(&snapshot, files).await?;
+        // Otherwise a webhook's service would seem to be missing, and a webhook that may fail would be skipped.
+        let services = self.callers.services.ready().await;
+        services.map_err(|error| {
+            Status::service_unavailable(format!("cannot read services: {error}")).with_retry_after(1)
+        })?;
         Ok((!hooks.is_empty()).then_some(hooks))
     }
 
-    async fn of(&self, snapshot: &Snapshot, files: Option<Hooks>) -> Hooks {
+    async fn of(&self, snapshot: &Snapshot, files: Option<Hooks>) -> Result<Hooks, Status> {
         let as_pointer = |files: &Option<Hooks>| files.as_ref().map(Arc::as_ptr);
         let shows = |state: &State| as_pointer(&state.files) == as_pointer(&files) && state.snapshot.shares(snapshot);
         if let Some(state) = &*self.state.load()
             && shows(state)
         {
-            return state.hooks.clone();
+            return Ok(state.hooks.clone());
         }
         let _reading = self.reading.lock().await;
         let before = self.state.load_full();
         if let Some(state) = before.as_ref().filter(|state| shows(state)) {
-            return state.hooks.clone();
+            return Ok(state.hooks.clone());
         }
         // Estimate the work per configuration as an equivalent object size in bytes.
-        let state = offload::once(snapshot.len() << 10, || self.read(snapshot, files.clone(), before.as_deref()));
+        let state = offload::once(snapshot.len() << 10, || self.read(snapshot, files.clone(), before.as_deref()))?;
         let hooks = state.hooks.clone();
         self.state.store(Some(Arc::new(state)));
-        hooks
+        Ok(hooks)
     }
 
-    fn read(&self, snapshot: &Snapshot, files: Option<Hooks>, before: Option<&State>) -> State {
+    fn read(&self, snapshot: &Snapshot, files: Option<Hooks>, before: Option<&State>) -> Result<State, Status> {
         let mut hooks = files.as_deref().cloned().unwrap_or_default();
         let mut read = HashMap::new();
-        for entry in snapshot.range(self.configurations.prefix(), None) {
-            let Some(configuration) = entry.object().and_then(|o| json::decode(o.bytes()).ok()) else { continue };
+        for object in self.configurations.objects(snapshot, "") {
+            let object = object?;
+            let configuration = self.configurations.decode(object.bytes())?;
             let meta = Meta::of(&configuration);
             let (name, generation) = (Str::from(meta.name()), (Str::from(meta.uid()), meta.generation()));
             let known = before.and_then(|state| state.read.get(&name)).filter(|known| known.generation == generation);
             let own = match known {
                 Some(known) => known.hooks.clone(),
-                None => {
-                    let size = entry.object().map_or(0, |object| object.bytes().len());
-                    offload::once(size, || Hook::all_of(&configuration, "", &self.callers))
-                }
+                None => offload::once(object.bytes().len(), || Hook::all_of(&configuration, "", &self.callers)),
             };
             hooks.extend(own.iter().cloned());
             read.insert(name, Read { generation, hooks: own });
         }
-        State { snapshot: snapshot.clone(), files, hooks: Arc::new(hooks), read }
+        Ok(State { snapshot: snapshot.clone(), files, hooks: Arc::new(hooks), read })
     }
 }

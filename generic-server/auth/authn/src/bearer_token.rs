@@ -2,9 +2,9 @@
 
 use std::{error::Error, fmt, sync::Arc};
 
-use apimachinery::Str;
+use apimachinery::{Str, meta::status::Status};
 use async_trait::async_trait;
-use auth::User;
+use auth::{User, undecided};
 
 /// The identity that a token authenticates.
 #[derive(Clone, Debug)]
@@ -66,6 +66,20 @@ pub enum TokenError {
 }
 
 impl TokenError {
+    /// Creates the error for a token that depends on objects that cannot be read; see [`undecided`].
+    pub fn undecided(why: impl fmt::Display) -> Self {
+        TokenError::Unavailable(undecided::message(why))
+    }
+
+    fn retry_status(&self) -> Option<Status> {
+        match self {
+            TokenError::Unavailable(why) => undecided::status(why),
+            TokenError::Noted(why, _) => why.retry_status(),
+            TokenError::Several(several) => several.iter().find_map(TokenError::retry_status),
+            TokenError::Invalid(_) | TokenError::Audiences { .. } => None,
+        }
+    }
+
     /// Attaches notes to the error.
     #[must_use]
     pub fn noted(self, notes: TokenNotes) -> Self {
@@ -128,6 +142,11 @@ pub struct UnknownToken {
 }
 
 impl UnknownToken {
+    /// Returns the retryable error to respond with if the token's validity is [`undecided`].
+    pub fn retry_status(&self) -> Option<Status> {
+        self.objections.iter().find_map(TokenError::retry_status)
+    }
+
     /// Returns the notes attached to the errors.
     pub fn notes(&self) -> Vec<&TokenNotes> {
         let mut found = Vec::new();

@@ -19,16 +19,38 @@ const GROUP: &str = "system:bootstrappers";
 /// A lookup of the current Secret with a given name in kube-system.
 pub type FindSecret = Arc<dyn Fn(&str) -> Option<Value> + Send + Sync>;
 
+/// The Secrets of kube-system, from a source that may fail.
+#[async_trait]
+pub trait Secrets: Send + Sync {
+    /// Returns the Secret with this name, or `None` if there is none.
+    ///
+    /// # Errors
+    /// It is not known whether the Secret exists.
+    async fn find(&self, name: &str) -> Result<Option<Value>, TokenError>;
+}
+
+#[async_trait]
+impl Secrets for FindSecret {
+    async fn find(&self, name: &str) -> Result<Option<Value>, TokenError> {
+        Ok(self(name))
+    }
+}
+
 /// The bootstrap token authenticator.
 pub struct BootstrapTokens {
     audiences: Arc<[Str]>,
-    find: FindSecret,
+    secrets: Box<dyn Secrets>,
 }
 
 impl BootstrapTokens {
     /// Creates an authenticator that looks up secrets with `find`, for a server with these audiences.
     pub fn new(audiences: Arc<[Str]>, find: FindSecret) -> Self {
-        BootstrapTokens { audiences, find }
+        Self::with_secrets(audiences, find)
+    }
+
+    /// Creates an authenticator over these secrets, for a server with these audiences.
+    pub fn with_secrets(audiences: Arc<[Str]>, secrets: impl Secrets + 'static) -> Self {
+        BootstrapTokens { audiences, secrets: Box::new(secrets) }
     }
 }
 
@@ -38,7 +60,7 @@ impl TokenAuthenticator for BootstrapTokens {
         let Some((id, secret)) = parse(token) else { return Ok(None) };
         let Some(audiences) = audiences_of(&self.audiences, audiences) else { return Ok(None) };
         let name = format!("bootstrap-token-{id}");
-        let Some(held) = (self.find)(&name) else {
+        let Some(held) = self.secrets.find(&name).await? else {
             tracing::debug!(name, "no secret matches a bootstrap token");
             return Ok(None);
         };

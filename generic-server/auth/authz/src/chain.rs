@@ -88,6 +88,10 @@ impl Authorizer for Counted {
         decision
     }
 
+    async fn reconsider(&self, attributes: &Attributes<'_>) -> Option<Decision> {
+        self.authorizer.reconsider(attributes).await.inspect(|decision| self.decisions.count(decision.verdict))
+    }
+
     async fn rules_of(&self, user: &User, namespace: &str) -> UserRules {
         self.authorizer.rules_of(user, namespace).await
     }

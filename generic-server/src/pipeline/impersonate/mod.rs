@@ -101,6 +101,8 @@ impl Impersonation {
                     }
                     return Ok((mode, user));
                 }
+                // A mode that is undecided may yet allow the request.
+                Err(status) if status.retry_after().is_some() => refusal = Some(status),
                 Err(status) => {
                     refusal.get_or_insert(status);
                 }

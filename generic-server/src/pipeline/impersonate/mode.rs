@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{GvrRef, domains::domain_prefixed_path, go_text::quote, status::Status},
     request::{RequestInfo, Verb, resource_info},
 };
-use auth::{Attributes, Authorizer, User, node_of_name, refusal_of, service_account_of_name};
+use auth::{Authorizer, User, node_of_name, refusal_of, service_account_of_name};
 
 use super::metrics::ImpersonationMetrics;
 
@@ -207,7 +207,7 @@ impl Attempt<'_> {
             let started = Instant::now();
             let anonymized = (self.mode == Mode::AssociatedNode).then(|| without_node(self.requestor));
             let user = anonymized.as_ref().unwrap_or(self.requestor);
-            let decision = self.authorizer.authorize(&Attributes { user, info }).await;
+            let decision = auth::decide(self.authorizer, info, user).await?;
             self.metrics.authorized(self.mode, decision.is_allowed(), started.elapsed());
             if decision.is_allowed() { Ok(()) } else { Err(self.refusal(info, &decision.reason)) }
         })

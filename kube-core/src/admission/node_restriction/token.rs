@@ -69,36 +69,42 @@ pub(super) async fn check(
     let why = "node requested token bound to a pod scheduled on a different node";
     refused(a, request, holds(node_name(&pod) == node, why))?;
     match audiences {
-        Some(audiences) => refused(a, request, audiences.check(a, request, &pod).await),
+        Some(audiences) => audiences.check(a, request, &pod).await,
         None => Ok(()),
     }
 }
 
 impl Audiences {
-    async fn check(&self, a: &Attributes<'_>, request: &Value, pod: &Value) -> Result<(), String> {
+    async fn check(&self, a: &Attributes<'_>, request: &Value, pod: &Value) -> Result<(), Status> {
         let audience = match request.at(&["spec", "audiences"]).and_then(Value::as_array).unwrap_or_default() {
             [] => "",
             [one] => one.as_str().unwrap_or_default(),
-            _ => return Err("node may only request 0 or 1 audiences".to_owned()),
+            _ => return Err(a.forbidden(request, "node may only request 0 or 1 audiences")),
         };
-        let named = self.is_named(pod, audience).await;
-        if named.map_err(|why| format!("error validating audience {}: {why}", quote(audience)))? {
-            return Ok(());
+        match self.is_named(pod, audience).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(faults) => {
+                let retry = faults.iter().find(|fault| fault.retry_after().is_some()).cloned();
+                let why = aggregated(faults.into_iter().map(|fault| fault.message).collect());
+                let refusal = || a.forbidden(request, format!("error validating audience {}: {why}", quote(audience)));
+                return Err(retry.unwrap_or_else(refusal));
+            }
         }
         let info = resource_info(VERB, GvrRef::new("", "v1", audience));
         let info = RequestInfo { namespace: a.namespace.into(), name: a.name.into(), ..info };
-        let decision = self.authorizer.authorize(&auth::Attributes { user: a.user, info: &info }).await;
-        if decision.is_allowed() {
+        if auth::decide(&*self.authorizer, &info, a.user).await?.is_allowed() {
             return Ok(());
         }
         let (audience, user) = (quote(audience), &a.user.name);
-        Err(format!(
+        let why = format!(
             "audience {audience} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
-        ))
+        );
+        Err(a.forbidden(request, why))
     }
 
     /// Returns whether a pod volume requests a token for the audience, as a file or through its driver.
-    async fn is_named(&self, pod: &Value, audience: &str) -> Result<bool, String> {
+    async fn is_named(&self, pod: &Value, audience: &str) -> Result<bool, Vec<Status>> {
         let mut faults = Vec::new();
         for volume in pod.at(&["spec", "volumes"]).and_then(Value::as_array).unwrap_or_default() {
             if in_projection(volume, audience) {
@@ -107,7 +113,7 @@ impl Audiences {
             let driver = match self.driver(pod, volume).await {
                 Ok(driver) => driver,
                 Err(why) => {
-                    faults.push(why.message);
+                    faults.push(why);
                     continue;
                 }
             };
@@ -115,10 +121,10 @@ impl Audiences {
             match found(&self.drivers, "", &driver).await {
                 Ok(driver) if asks_for(&driver, audience) => return Ok(true),
                 Ok(_) => {}
-                Err(why) => faults.push(why.message),
+                Err(why) => faults.push(why),
             }
         }
-        if faults.is_empty() { Ok(false) } else { Err(aggregated(faults)) }
+        if faults.is_empty() { Ok(false) } else { Err(faults) }
     }
 
     /// Returns the driver that serves a volume.

@@ -205,8 +205,7 @@ impl PodSecurity {
     /// Returns the violations of a namespace's existing pods.
     async fn look_at_pods(&self, namespace: &str, demand: Demand) -> Result<Vec<String>, Status> {
         let deadline = Instant::now() + MAX_LOOK;
-        self.pods.ready().await?;
-        let snapshot = self.pods.cache().latest();
+        let snapshot = self.pods.synced().await?;
         let entries = snapshot.range(&self.pods.namespace_prefix(namespace), None);
         let pods = most_telling(entries.filter_map(|entry| entry.object().cloned()));
         let mut looked_at = 0;

@@ -8,7 +8,6 @@ use apimachinery::{
     meta::{Quantity, status::Status},
 };
 use registry::{Lister, Listers, features::Features};
-use storage::cache::CacheEntry;
 
 use super::{
     evaluator::{DEVICES, Evaluator},
@@ -45,20 +44,17 @@ impl ExtendedResources {
         else {
             return Ok(None);
         };
-        classes.ready().await?;
-        let entries = cached(classes, "", &["metadata"])?.iter().map(entries_of).collect();
+        let entries = cached(classes, "", &["metadata"]).await?.iter().map(entries_of).collect();
         let mut found = ExtendedResources { entries, prepaid: BTreeMap::new() };
         let only = written.map(owner);
         if only == Some(None) {
             return Ok(Some(Arc::new(found)));
         }
-        claims.ready().await?;
-        let mut marked = cached(claims, namespace, &MARK)?;
+        let mut marked = cached(claims, namespace, &MARK).await?;
         marked.retain(|claim| only.is_none_or(|only| owner(claim) == only));
         marked.sort_by_cached_key(|claim| claim.str_at(&["metadata", "creationTimestamp"]).map(str::to_owned));
         marked.extend(written.cloned());
         let pods = listers.of("", "pods");
-        pods.ready().await?;
         let oldest = oldest_by_owner(&marked);
         for claim in &marked {
             let Some((pod_name, uid)) = owner(claim) else { continue };
@@ -99,11 +95,11 @@ impl ExtendedResources {
 }
 
 /// Returns a namespace's cached objects that have the field, ordered by name.
-fn cached(lister: &Lister, namespace: &str, field: &[&str]) -> Result<Vec<Value>, Status> {
-    let (snapshot, _) = lister.cache().peek_all();
-    let prefix = lister.namespace_prefix(namespace);
-    let objects = snapshot.range(&prefix, None).filter_map(CacheEntry::object);
+async fn cached(lister: &Lister, namespace: &str, field: &[&str]) -> Result<Vec<Value>, Status> {
+    let snapshot = lister.synced().await?;
+    let objects: Vec<_> = lister.objects(&snapshot, namespace).collect::<Result<_, _>>()?;
     objects
+        .into_iter()
         .filter(|object| scan::field(object.bytes(), field).is_some())
         .map(|object| lister.decode(object.bytes()))
         .collect()

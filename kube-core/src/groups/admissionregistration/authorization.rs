@@ -105,7 +105,7 @@ impl Consult for BindingGrants {
         if kept || write.user.in_group(User::MASTERS) {
             return Vec::new();
         }
-        let params = self.params(policy);
+        let params = self.params(policy).await;
         let text = |key: &str| param.str_at(&[key]).unwrap_or_default();
         let verb = if text("name").is_empty() { "list" } else { "get" };
         if self.0.may(write.user, verb, &params, text("namespace"), text("name")).await {
@@ -124,11 +124,10 @@ impl Consult for BindingGrants {
 }
 
 impl BindingGrants {
-    fn params(&self, policy: &str) -> Params {
+    async fn params(&self, policy: &str) -> Params {
         let all = Str::new_static("*");
         let any = |unknown| Params { group: all.clone(), version: all.clone(), resource: all.clone(), unknown };
-        let snapshot = self.1.cache().latest();
-        let object = snapshot.get(&self.1.key("", policy)).and_then(|entry| entry.object().cloned());
+        let object = self.1.find("", policy).await.ok().flatten();
         let Some(found) = object.and_then(|object| json::decode(object.bytes()).ok()) else {
             return any(Some(format!("unable to get policy {policy}")));
         };

@@ -2,10 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, codec::json};
+use apimachinery::{Str, Value};
+use async_trait::async_trait;
 use authn::{
-    CacheMetrics, CachedTokens, NoRandomNumbers, TokenAuthenticator, TokenAuthenticators,
-    bootstrap::{BootstrapTokens, FindSecret},
+    CacheMetrics, CachedTokens, NoRandomNumbers, TokenAuthenticator, TokenAuthenticators, TokenError,
+    bootstrap::{BootstrapTokens, Secrets},
 };
 use registry::{Lister, Listers};
 
@@ -40,7 +41,7 @@ impl BearerTokens {
         let mut cached: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
         if self.bootstrap {
             let secrets = listers.of("", "secrets").clone();
-            cached.push(Arc::new(BootstrapTokens::new(audiences.clone(), find_secret(secrets))));
+            cached.push(Arc::new(BootstrapTokens::with_secrets(audiences.clone(), SystemSecrets(secrets))));
         }
         cached.extend(self.remote);
         if !cached.is_empty() {
@@ -50,11 +51,14 @@ impl BearerTokens {
     }
 }
 
-/// Looks up kube-system secrets in the watch cache.
-fn find_secret(secrets: Arc<Lister>) -> FindSecret {
-    Arc::new(move |name| {
-        let snapshot = secrets.cache().latest();
-        let entry = snapshot.get(&secrets.key("kube-system", name))?;
-        json::decode(entry.object()?.bytes()).ok()
-    })
+/// The stored secrets of kube-system.
+struct SystemSecrets(Arc<Lister>);
+
+#[async_trait]
+impl Secrets for SystemSecrets {
+    async fn find(&self, name: &str) -> Result<Option<Value>, TokenError> {
+        let found = self.0.find("kube-system", name).await;
+        let decoded = found.and_then(|found| found.map(|secret| self.0.decode(secret.bytes())).transpose());
+        decoded.map_err(|status| TokenError::undecided(status.message))
+    }
 }

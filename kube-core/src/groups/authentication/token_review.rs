@@ -44,6 +44,8 @@ impl Judge for TokenReview {
                     status.set(&["audiences"], owner.audiences.to_vec());
                 }
             }
+            // Callers cache a refusal, so an undecided review has to fail.
+            Err(why) if let Some(retry) = why.retry_status() => return Err(retry),
             Err(why) => {
                 let notes = why.notes();
                 let annotations = notes.iter().flat_map(|notes| &notes.annotations);

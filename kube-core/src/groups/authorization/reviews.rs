@@ -9,7 +9,7 @@ use apimachinery::{
     request::{RequestInfo, resource_info},
 };
 use async_trait::async_trait;
-use auth::{Attributes, Authorizer, Decision, User, Verdict};
+use auth::{Authorizer, Decision, User, Verdict};
 
 use super::{
     selectors::{Ignored, Selectors},
@@ -62,7 +62,8 @@ impl Judge for AccessReview {
             ReviewSubject::Anybody | ReviewSubject::InNamespace => user_of(&review.object),
         };
         let (info, ignored) = info_of(&review.object);
-        let decision = self.authorizer.authorize(&Attributes { user: &user, info: &info }).await;
+        // Callers cache a refusal, so an undecided review has to fail.
+        let decision = auth::decide(&*self.authorizer, &info, &user).await?;
         review.object.set(&["status"], status(decision, &ignored));
         Ok(())
     }

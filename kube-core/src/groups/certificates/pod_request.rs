@@ -155,8 +155,10 @@ impl Consult for SigningGrant {
             return Vec::new();
         }
         let signer = old.str_at(&["spec", "signerName"]).unwrap_or_default();
-        if may(&*self.0, write.user, "sign", signer).await {
-            return Vec::new();
+        match may(&*self.0, write.user, "sign", signer).await {
+            Ok(true) => return Vec::new(),
+            Ok(false) => {}
+            Err(status) => return vec![FieldError::internal("spec.signerName", status.message)],
         }
         let user = apimachinery::meta::go_text::quote(&write.user.name);
         let signer = apimachinery::meta::go_text::quote(signer);

@@ -38,7 +38,7 @@ pub(crate) struct Grants {
 impl Consult for Grants {
     async fn findings(&self, write: ValidationRequest<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         match (old, write.subresource) {
-            (None, _) => self.admin_request(&write, new).into_iter().collect(),
+            (None, _) => self.admin_request(&write, new).await.into_iter().collect(),
             (Some(old), "status") => self.status(&write, new, old).await,
             _ => Vec::new(),
         }
@@ -47,11 +47,11 @@ impl Consult for Grants {
 
 impl Grants {
     /// Checks a claim that requests admin access. The error points to the first such request.
-    fn admin_request(&self, write: &ValidationRequest<'_>, object: &Value) -> Option<FieldError> {
+    async fn admin_request(&self, write: &ValidationRequest<'_>, object: &Value) -> Option<FieldError> {
         let requests = object.at(self.devices)?.get("requests")?.as_array()?;
         let admin = |r: &Value| r.at(&["exactly", "adminAccess"]).and_then(Value::as_bool) == Some(true);
         let place = requests.iter().position(admin)?;
-        self.admin(write.namespace, format!("spec.devices.requests[{place}].adminAccess"))
+        self.admin(write.namespace, format!("spec.devices.requests[{place}].adminAccess")).await
     }
 
     async fn status(&self, write: &ValidationRequest<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
@@ -59,8 +59,9 @@ impl Grants {
         if admin_result(old).is_none()
             && let Some(place) = admin_result(new)
         {
-            errors
-                .extend(self.admin(write.namespace, format!("status.allocation.devices.results[{place}].adminAccess")));
+            errors.extend(
+                self.admin(write.namespace, format!("status.allocation.devices.results[{place}].adminAccess")).await,
+            );
         }
         if self.is_granular {
             errors.extend(self.binding(write, new, old).await);
@@ -70,13 +71,13 @@ impl Grants {
     }
 
     /// Returns an error if the namespace lacks the admin label.
-    fn admin(&self, namespace: &str, field: String) -> Option<FieldError> {
-        let snapshot = self.namespaces.cache().latest();
-        let found = snapshot.get(&self.namespaces.key("", namespace)).and_then(|entry| entry.object().cloned());
-        let Some(found) = found.and_then(|object| self.namespaces.decode(object.bytes()).ok()) else {
-            let why =
-                format!("could not retrieve namespace to verify admin access: namespaces {namespace:?} not found");
-            return Some(FieldError::internal(field, why));
+    async fn admin(&self, namespace: &str, field: String) -> Option<FieldError> {
+        let found = match self.namespaces.get_value("", namespace).await {
+            Ok(found) => found,
+            Err(status) => {
+                let why = format!("could not retrieve namespace to verify admin access: {}", status.message);
+                return Some(FieldError::internal(field, why));
+            }
         };
         let labelled = found.str_at(&["metadata", "labels", ADMIN_LABEL]) == Some("true");
         let detail =

@@ -7,7 +7,6 @@ use apimachinery::{
     request::{Query, RequestInfo, Verb},
 };
 use async_trait::async_trait;
-use auth::Attributes;
 use generic_server::{
     endpoint::Endpoint,
     proxy::{ForwardError, forward_at, headers_of, wants_upgrade},
@@ -150,7 +149,7 @@ async fn may_create(request: &Request) -> Result<(), Status> {
         return Ok(());
     }
     let info = RequestInfo { verb: Verb::Create, ..request.info.clone() };
-    let decision = request.authorizer.authorize(&Attributes { user: &request.user, info: &info }).await;
+    let decision = auth::decide(&*request.authorizer, &info, &request.user).await?;
     match &decision.error {
         _ if decision.is_allowed() => Ok(()),
         Some(error) => Err(Status::internal_error(error)),

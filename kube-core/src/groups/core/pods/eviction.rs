@@ -14,7 +14,6 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, options::DeleteOptions};
-use storage::cache::ReadAt;
 
 use super::conditions;
 use crate::subresources::create_only::{CreateOnlyRequest, done};
@@ -185,11 +184,10 @@ impl Eviction {
 
     /// Returns the budgets that match a pod. A missing or invalid selector matches nothing.
     async fn budgets_of(&self, namespace: &str, pod: &Value) -> Result<Vec<Value>, Status> {
-        let read = self.budgets.cache().read(ReadAt::Latest).await;
-        let snapshot = read.map_err(|e| registry::read_error(&e))?;
+        let snapshot = self.budgets.current().await?;
         let mut covering = Vec::new();
-        for entry in snapshot.range(&self.budgets.namespace_prefix(namespace), None) {
-            let Some(object) = entry.object() else { continue };
+        for object in self.budgets.objects(&snapshot, namespace) {
+            let object = object?;
             let budget = self.budgets.decode(object.bytes())?;
             let selector = budget.at(&["spec", "selector"]).map(LabelSelector::from_value);
             if let Some(Ok(selector)) = selector

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use auth::{Authorizer, User};
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
-use super::{Coverage, Rbac, RoleRef, Rule, rule::Texts};
+use super::{Coverage, Held, Policy, Rbac, RoleRef, Rule, rule::Texts};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -56,52 +56,60 @@ impl Admission for NoEscalation {
 
 impl NoEscalation {
     async fn check_role(&self, a: &Attributes<'_>, role: &Value) -> Result<(), Status> {
-        if self.may(a, "escalate", a.namespace, &a.row.plural, a.name).await {
+        if self.may(a, "escalate", a.namespace, &a.row.plural, a.name).await? {
             return Ok(());
         }
+        let policy = self.rbac.policy().await?;
         let aggregates = |role: &Value| role.at(&["aggregationRule"]).is_some_and(|rule| !rule.is_null());
         if a.row.kind == "ClusterRole"
             && (aggregates(role) || a.old.is_some_and(aggregates))
-            && self.missing(a, &everything()).is_some()
+            && Self::missing(&policy, a, &everything()).is_some()
         {
             return Err(refusal(a, "must have cluster-admin privileges to use the aggregationRule"));
         }
-        self.check_rules(a, &Rule::all_of(role))
+        Self::check_rules(&policy, a, &Rule::all_of(role))
     }
 
     async fn check_binding(&self, a: &Attributes<'_>, binding: &Value) -> Result<(), Status> {
         let role = RoleRef::of_binding(binding, a.namespace);
         let resource = if role.namespace.is_some() { "roles" } else { "clusterroles" };
-        if self.may(a, "bind", a.namespace, resource, &role.name).await {
+        if self.may(a, "bind", a.namespace, resource, &role.name).await? {
             return Ok(());
         }
-        match self.rbac.role(&role) {
-            Some(rules) => self.check_rules(a, &rules),
+        let policy = self.rbac.policy().await?;
+        match policy.role(&role) {
+            Some(rules) => Self::check_rules(&policy, a, rules),
             None => Err(Status::not_found(&group_resource(a), &role.name)),
         }
     }
 
-    fn check_rules(&self, a: &Attributes<'_>, rules: &[Rule]) -> Result<(), Status> {
-        match self.missing(a, rules) {
+    fn check_rules(policy: &Policy, a: &Attributes<'_>, rules: &[Rule]) -> Result<(), Status> {
+        match Self::missing(policy, a, rules) {
             Some(why) => Err(refusal(a, &why)),
             None => Ok(()),
         }
     }
 
     /// Returns whether the user may use this verb on a role.
-    async fn may(&self, a: &Attributes<'_>, verb: &str, namespace: &str, resource: &str, name: &str) -> bool {
+    async fn may(
+        &self,
+        a: &Attributes<'_>,
+        verb: &str,
+        namespace: &str,
+        resource: &str,
+        name: &str,
+    ) -> Result<bool, Status> {
         let info = RequestInfo {
             namespace: namespace.into(),
             name: name.into(),
             ..resource_info(verb, GvrRef::new(GROUP, &a.row.version, resource))
         };
-        let decision = self.authorizer.authorize(&auth::Attributes { user: a.user, info: &info }).await;
-        decision.is_allowed()
+        Ok(auth::decide(&*self.authorizer, &info, a.user).await?.is_allowed())
     }
 
     /// Describes the rules that the user lacks, in upstream's format; `None` if the user holds them all.
-    fn missing(&self, a: &Attributes<'_>, rules: &[Rule]) -> Option<String> {
-        let held = self.rbac.held(a.user, a.namespace);
+    fn missing(policy: &Policy, a: &Attributes<'_>, rules: &[Rule]) -> Option<String> {
+        let held = Held::by(policy, a.user, a.namespace);
         let missing = uncovered(&held.rules, rules)?;
         let named: BTreeSet<String> = merge_verbs(missing).iter().map(ToString::to_string).collect();
         let named: Vec<String> = named.into_iter().collect();

@@ -1,7 +1,8 @@
 //! The RBAC authorizer, which evaluates roles and bindings.
 //!
 //! Reads the same caches as every request, so a binding takes effect on the first request after its creation. The first
-//! request that sees a new cache state updates the index.
+//! request that sees a new cache state updates the index. Caches of a remote store may lag, so a refusal is reconsidered
+//! once they have caught up.
 
 mod coverage;
 mod escalation;
@@ -10,15 +11,18 @@ mod rule;
 
 use std::sync::{Arc, Mutex};
 
+use apimachinery::meta::Status;
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules, aggregate};
 pub(crate) use coverage::Coverage;
 pub(crate) use escalation::{NoEscalation, same_but_for_owners};
+use futures_util::future::try_join_all;
 pub(crate) use policy::RoleRef;
 use policy::{Policy, States};
-use registry::{Lister, Listers};
+use registry::{Lister, Listers, read_error};
 pub(crate) use rule::Rule;
+use storage::cache::CacheError;
 
 /// The authorizer of `--authorization-mode=RBAC`.
 pub struct Rbac {
@@ -41,31 +45,53 @@ impl Rbac {
         Rbac { sources: super::sources(listers), policy: ArcSwapOption::empty(), making: Mutex::default() }
     }
 
-    /// Returns the index for the latest state.
-    fn policy(&self) -> Arc<Policy> {
-        let sources = &self.sources;
-        let states: States = sources.each_ref().map(|registry| registry.cache().latest());
-        if let Some(policy) = self.policy.load_full().filter(|policy| policy.shows(&states)) {
-            return policy;
+    /// Returns the index for the latest cached state.
+    ///
+    /// # Errors
+    /// 503 until the caches have synced.
+    pub(crate) async fn policy(&self) -> Result<Arc<Policy>, Status> {
+        if let Ok(policy) = self.cached_policy() {
+            return Ok(policy);
         }
-        let _making = self.making.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let states: States = sources.each_ref().map(|registry| registry.cache().latest());
-        if let Some(policy) = self.policy.load_full().filter(|policy| policy.shows(&states)) {
-            return policy;
-        }
-        let policy = match self.policy.load_full() {
-            Some(policy) => policy.mended(sources, states),
-            None => Policy::new(sources, states),
-        };
-        let policy = Arc::new(policy);
-        self.policy.store(Some(policy.clone()));
-        policy
+        Box::pin(try_join_all(self.sources.iter().map(|source| source.ready()))).await?;
+        self.cached_policy().map_err(|error| read_error(&error))
     }
 
+    fn states(&self) -> Result<States, CacheError> {
+        let [a, b, c, d] = self.sources.each_ref().map(|source| source.cache().synced());
+        Ok([a?, b?, c?, d?])
+    }
+
+    fn cached_policy(&self) -> Result<Arc<Policy>, CacheError> {
+        let states = self.states()?;
+        if let Some(policy) = self.policy.load_full().filter(|policy| policy.shows(&states)) {
+            return Ok(policy);
+        }
+        let _making = self.making.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let policy = self.indexed(self.states()?);
+        self.policy.store(Some(policy.clone()));
+        Ok(policy)
+    }
+
+    /// Returns the index for a state that includes the writes of other servers.
+    async fn current_policy(&self) -> Result<Arc<Policy>, Status> {
+        let [a, b, c, d] = self.sources.each_ref().map(|source| source.current());
+        Ok(self.indexed(tokio::try_join!(a, b, c, d)?.into()))
+    }
+
+    fn indexed(&self, states: States) -> Arc<Policy> {
+        match self.policy.load_full() {
+            Some(policy) if policy.shows(&states) => policy,
+            Some(policy) => Arc::new(policy.mended(&self.sources, states)),
+            None => Arc::new(Policy::new(&self.sources, states)),
+        }
+    }
+}
+
+impl Held {
     /// Returns all rules that apply to a user in a namespace.
-    pub(crate) fn held(&self, user: &User, namespace: &str) -> Held {
+    pub(crate) fn by(policy: &Policy, user: &User, namespace: &str) -> Self {
         let mut held = Held { rules: Vec::new(), errors: Vec::new() };
-        let policy = self.policy();
         for rules in policy.bound_rules(user, namespace) {
             match rules {
                 Ok(rules) => held.rules.extend_from_slice(rules),
@@ -74,20 +100,21 @@ impl Rbac {
         }
         held
     }
+}
 
-    /// Returns a role's rules, if the role exists.
-    pub(crate) fn role(&self, role: &RoleRef) -> Option<Vec<Rule>> {
-        self.policy().role(role).map(<[Rule]>::to_vec)
-    }
-
-    fn decide(&self, attributes: &Attributes<'_>) -> Decision {
-        let policy = self.policy();
-        match policy.decide(attributes.user, attributes.info) {
-            Ok(grant) => Decision::allow(grant.reason()),
-            Err(missing) => {
-                let reason = aggregate(&missing).map(|missing| format!("RBAC: {missing}"));
-                Decision::no_opinion(reason.unwrap_or_default())
-            }
+fn decide(policy: Result<Arc<Policy>, Status>, attributes: &Attributes<'_>) -> Decision {
+    let policy = match policy {
+        Ok(policy) => policy,
+        Err(status) => return Decision::undecided(status.message),
+    };
+    match policy.decide(attributes.user, attributes.info) {
+        Ok(grant) => Decision::allow(grant.reason()),
+        Err(missing) if policy.may_hide_grant(&attributes.info.namespace, !missing.is_empty()) => {
+            Decision::undecided("a stored role or binding is unreadable")
+        }
+        Err(missing) => {
+            let reason = aggregate(&missing).map(|missing| format!("RBAC: {missing}"));
+            Decision::no_opinion(reason.unwrap_or_default())
         }
     }
 }
@@ -95,11 +122,21 @@ impl Rbac {
 #[async_trait]
 impl Authorizer for Rbac {
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
-        self.decide(attributes)
+        decide(self.policy().await, attributes)
+    }
+
+    async fn reconsider(&self, attributes: &Attributes<'_>) -> Option<Decision> {
+        if self.sources.iter().all(|source| source.cache().is_current()) {
+            return None;
+        }
+        Some(decide(self.current_policy().await, attributes))
     }
 
     async fn rules_of(&self, user: &User, namespace: &str) -> UserRules {
-        let held = self.held(user, namespace);
+        let held = match self.policy().await {
+            Ok(policy) => Held::by(&policy, user, namespace),
+            Err(status) => return UserRules { incomplete: true, errors: vec![status.message], ..UserRules::default() },
+        };
         let mut rules = UserRules { errors: held.errors, ..UserRules::default() };
         for rule in held.rules {
             if !rule.resources.is_empty() {

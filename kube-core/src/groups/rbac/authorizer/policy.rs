@@ -194,6 +194,15 @@ pub(crate) struct Policy {
     roles: Roles,
     cluster: Grants,
     namespaced: HashMap<Str, Grants>,
+    /// The objects that cannot be decrypted or decoded, by key.
+    unreadable: HashMap<Arc<str>, Unreadable>,
+}
+
+/// What the key of an unreadable role or binding reveals.
+#[derive(Clone)]
+struct Unreadable {
+    is_binding: bool,
+    namespace: Option<Str>,
 }
 
 /// Slots of deleted roles are kept until they outnumber existing roles by this much.
@@ -212,6 +221,7 @@ impl Policy {
             roles: Roles::default(),
             cluster: Grants::default(),
             namespaced: HashMap::default(),
+            unreadable: HashMap::default(),
         };
         for (registry, state) in registries.iter().zip(&states) {
             for entry in state.range(registry.prefix(), None) {
@@ -240,8 +250,17 @@ impl Policy {
             let namespace = registry.row.namespaced.then(|| Str::from(object.namespace().unwrap_or_default()));
             Some((object.key().clone(), namespace, Str::from(object.name()), registry.decode(object.bytes()).ok()?))
         };
+        let is_binding = registry.row.kind.ends_with("Binding");
+        if let Some(CacheEntry::Broken(broken)) = old {
+            self.unreadable.remove(&broken.key);
+        }
+        if let Some(CacheEntry::Broken(broken)) = new {
+            let place = broken.key.strip_prefix(registry.prefix()).and_then(|place| place.split_once('/'));
+            let namespace = place.filter(|_| registry.row.namespaced).map(|(namespace, _)| namespace.into());
+            self.unreadable.insert(broken.key.clone(), Unreadable { is_binding, namespace });
+        }
         let (old, new) = (read(old), read(new));
-        if registry.row.kind.ends_with("Binding") {
+        if is_binding {
             if let Some((key, namespace, _, binding)) = old {
                 self.remove_binding(&key, namespace, &binding);
             }
@@ -319,6 +338,14 @@ impl Policy {
     /// Returns a role's rules, if the role exists.
     pub(crate) fn role(&self, role: &RoleRef) -> Option<&[Rule]> {
         self.roles.get(role).map(Role::rules)
+    }
+
+    /// Returns whether an unreadable object could allow a refused request in a namespace: any binding there, or a role if
+    /// one of the user's bindings `lacks_role`.
+    pub(crate) fn may_hide_grant(&self, namespace: &str, lacks_role: bool) -> bool {
+        let mut in_scope =
+            self.unreadable.values().filter(|one| one.namespace.as_ref().is_none_or(|own| own == namespace));
+        in_scope.any(|one| one.is_binding || lacks_role)
     }
 
     /// Returns the user's first grant that allows the request or, if none does, the errors for missing roles.
