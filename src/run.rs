@@ -59,11 +59,13 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    let runtime =
-        match tokio::runtime::Builder::new_multi_thread().enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build() {
-            Ok(runtime) => runtime,
-            Err(error) => return failed(&error),
-        };
+    apimachinery::json::allow_upstream_depth();
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK);
+    let runtime = match runtime.build() {
+        Ok(runtime) => runtime,
+        Err(error) => return failed(&error),
+    };
     let ended = runtime.block_on(run(config));
     crate::logging::finish();
     match ended {

@@ -43,7 +43,7 @@ pub fn decode_object(
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
     let value = conform_text(row, kind, value, text, &mut problems).map_err(|e| expected.unhandled(e))?;
-    if cut && depth(&value) >= json::MAX_DEPTH {
+    if cut && json::depth(&value) >= json::max_depth() {
         let too_deep = json::decode(bytes).err().map_or_else(String::new, |e| e.to_string());
         return Err(expected.unhandled(too_deep));
     }
@@ -371,15 +371,6 @@ fn default_in_storage_version(row: &Resource, value: Value) -> Value {
     let mut stored = conversion.to_storage(value);
     row.strategy.default(&mut stored);
     conversion.from_storage(stored)
-}
-
-/// Returns the nesting depth.
-fn depth(value: &Value) -> usize {
-    match value {
-        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
-        Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
-        _ => 0,
-    }
 }
 
 /// Returns the strict decoding errors of a built-in type's document, in source order.

@@ -4,6 +4,7 @@ use std::{fmt::Write as _, sync::Arc};
 
 use super::{
     JsonError,
+    depth::{UPSTREAM_DEPTH, max_depth, max_enveloped_depth},
     lexer::{Fault, Lexer},
     strict::{Finding, Strict, Typed},
 };
@@ -12,24 +13,15 @@ use crate::{
     stacks::{self, Lent},
 };
 
-/// The maximum nesting depth of objects and lists in a [`Value`].
-///
-/// Differs: the Go server allows 10,000 levels on growable stacks; here every tree traversal (including drop) must fit
-/// a fixed stack. Handwritten objects stay below 50.
-pub const MAX_DEPTH: usize = 512;
-
-/// The maximum nesting depth in JSON input.
-const MAX_TEXT_DEPTH: usize = 10_000;
-
 /// Decodes one JSON document. The last duplicate field wins; invalid UTF-8 in strings becomes U+FFFD.
 pub fn decode(bytes: &[u8]) -> Result<Value, JsonError> {
-    let mut parser = Parser::new(bytes, None);
+    let mut parser = Parser { max_depth: max_enveloped_depth(), ..Parser::new(bytes, None) };
     let value = parser.document().map_err(|fault| *fault)?;
     parser.too_deep.map_or(Ok(value), |fault| Err(*fault))
 }
 
 /// Decodes JSON as Go does into a struct rather than a generic map: objects under a duplicate key are merged. Otherwise
-/// like [`decode_strict`], except that values deeper than [`MAX_DEPTH`] become `null` instead of failing, up to
+/// like [`decode_strict`], except that values deeper than [`max_depth`] become `null` instead of failing, up to
 /// upstream's depth limit. Also returns whether anything was truncated; if so, the caller must ensure that the
 /// truncated subtrees are dropped.
 pub fn decode_shallow(bytes: &[u8]) -> Result<(Value, Vec<String>, bool), JsonError> {
@@ -87,6 +79,7 @@ struct Parser<'a, 's> {
     has_duplicates: bool,
     /// Whether objects with a duplicate name are merged.
     merges: bool,
+    max_depth: usize,
     /// The error for the first container that is too deep for a value.
     too_deep: Option<Fault>,
     /// The state of the second pass, which collects strict decoding errors.
@@ -101,6 +94,7 @@ impl<'a, 's> Parser<'a, 's> {
             stacks: stacks::borrow(),
             has_duplicates: false,
             merges: false,
+            max_depth: max_depth(),
             too_deep: None,
             strict,
         }
@@ -187,9 +181,9 @@ impl<'a, 's> Parser<'a, 's> {
 
     #[inline]
     fn deeper(&mut self) -> Result<(), Fault> {
-        if self.open.len() >= MAX_DEPTH {
+        if self.open.len() >= self.max_depth {
             let fault = self.lexer.refuse("exceeded max depth");
-            if self.open.len() >= MAX_TEXT_DEPTH {
+            if self.open.len() >= UPSTREAM_DEPTH.max(self.max_depth) {
                 return Err(fault);
             }
             self.too_deep.get_or_insert(fault);
@@ -248,7 +242,7 @@ impl<'a, 's> Parser<'a, 's> {
                         Some(b']') => {
                             self.close();
                             value = Value::Array(Arc::new(self.stacks.values.split_off(first)));
-                            if self.open.len() >= MAX_DEPTH {
+                            if self.open.len() >= self.max_depth {
                                 value = Value::Null;
                             }
                         }
@@ -265,7 +259,7 @@ impl<'a, 's> Parser<'a, 's> {
         let members = self.stacks.members.split_off(first);
         let map = if self.merges { merged(members) } else { Map::from_entries(members) };
         self.has_duplicates |= map.len() < written;
-        if self.open.len() >= MAX_DEPTH { Value::Null } else { Value::Object(map) }
+        if self.open.len() >= self.max_depth { Value::Null } else { Value::Object(map) }
     }
 
     /// Returns the path of the member whose name was just read.
@@ -326,6 +320,7 @@ fn merged(mut members: Vec<(Str, Value)>) -> Map {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::json::MAX_DEPTH;
     use crate::{array, object};
 
     #[test]

@@ -2,6 +2,7 @@
 //! number formats.
 
 mod decode;
+mod depth;
 mod encode;
 mod error;
 mod lexer;
@@ -10,7 +11,8 @@ pub mod scan;
 mod serde_impl;
 mod strict;
 
-pub use decode::{MAX_DEPTH, decode, decode_shallow, decode_strict, strict_findings};
+pub use decode::{decode, decode_shallow, decode_strict, strict_findings};
+pub use depth::{DEEP_STACK, MAX_DEPTH, allow_upstream_depth, depth, max_depth};
 pub use encode::{encode, encode_into, encode_pretty, encode_pretty_into, encode_text, is_longer_than, write_string};
 pub use error::JsonError;
 pub(crate) use lexer::mend_utf8;

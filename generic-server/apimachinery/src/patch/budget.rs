@@ -2,7 +2,7 @@
 //! document.
 
 use super::PatchError;
-use crate::{Value, json::MAX_DEPTH};
+use crate::{Value, json::max_depth};
 
 /// The total size, as JSON, of all values that `copy` operations of one patch may duplicate. Upstream's limit.
 const MAX_COPIED_BYTES: usize = 3 * 1024 * 1024;
@@ -46,7 +46,7 @@ impl Budget {
     /// copying a value into itself doubles its depth, and a later traversal overflows the stack.
     pub(crate) fn check_depth(&mut self, value: &Value, at: usize) -> Result<(), PatchError> {
         let mut seen = 0;
-        let fits = at <= MAX_DEPTH && fits_depth(value, MAX_DEPTH - at, &mut seen);
+        let fits = at <= max_depth() && fits_depth(value, max_depth() - at, &mut seen);
         self.charge(seen)?;
         if fits { Ok(()) } else { Err(PatchError::Unprocessable("the patched object exceeded max depth".into())) }
     }

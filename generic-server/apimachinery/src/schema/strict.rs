@@ -38,7 +38,7 @@ impl Scan<'_> {
     }
 
     fn value(&mut self, depth: usize) -> Option<()> {
-        if depth > json::MAX_DEPTH {
+        if depth > json::max_depth() {
             return None;
         }
         match self.skip_space()? {

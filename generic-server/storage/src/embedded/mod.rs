@@ -192,7 +192,8 @@ impl Embedded {
         let checkpoints = Checkpoints::start(&shared)?;
         let mut writer = Writer::new(shared.clone(), journal, checkpoints, loaded.state.floor.max(found.floor));
         writer.begin()?;
-        let thread = std::thread::Builder::new().name("storage-writer".into());
+        // Sinks decode values on this thread, and recurse as deeply as those nest.
+        let thread = std::thread::Builder::new().name("storage-writer".into()).stack_size(64 << 20);
         thread.spawn(move || writer.run()).map_err(|error| Error::Unavailable(format!("no writer thread: {error}")))?;
         Ok(Arc::new(Embedded { shared }))
     }

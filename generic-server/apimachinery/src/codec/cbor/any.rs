@@ -3,7 +3,7 @@
 use std::{borrow::Cow, collections::HashSet};
 
 use super::{error::CborError, head::*, scalar, time, wellformed};
-use crate::{Map, Str, Value, go_text::quote, json::MAX_DEPTH};
+use crate::{Map, Str, Value, go_text::quote, json::max_depth};
 
 /// Decodes one document, an object or `null`. Duplicate map keys, non-string keys, numbers that do not fit in 64 bits,
 /// and simple values other than `true`, `false` and `null` are errors; the first in the input is returned.
@@ -166,7 +166,7 @@ impl<'a> Reader<'a> {
 
     /// Enters a container, unless that exceeds the depth limit.
     pub(super) fn enter(&mut self) -> Result<(), CborError> {
-        if self.depth >= MAX_DEPTH {
+        if self.depth >= max_depth() {
             self.skip();
             return Err(wellformed::too_deep());
         }

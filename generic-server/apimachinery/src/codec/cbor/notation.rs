@@ -8,7 +8,7 @@ use super::{any::Reader, head::*, scalar};
 /// beyond the depth limit of `Value` is truncated.
 pub fn notation(document: &[u8]) -> String {
     let mut out = String::with_capacity(document.len());
-    item(&mut Reader::new(document), &mut out, crate::json::MAX_DEPTH);
+    item(&mut Reader::new(document), &mut out, crate::json::max_depth());
     out
 }
 

@@ -12,7 +12,7 @@ use super::{
     YamlError,
     resolve::{Scalar, resolve},
 };
-use crate::{Map, Str, Value, json::MAX_DEPTH, value::write_float};
+use crate::{Map, Str, Value, json::max_depth, value::write_float};
 
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
 /// and non-string keys become strings.
@@ -114,8 +114,8 @@ impl<'a> Decoder<'a> {
             emit_comments: false,
             emit_unresolved_aliases: true,
             block_scalar_eof_without_line_feed: true,
-            flow_nesting_limit: MAX_DEPTH,
-            block_nesting_limit: MAX_DEPTH,
+            flow_nesting_limit: max_depth(),
+            block_nesting_limit: max_depth(),
         };
         let mut parser: Parser<'_, StrInput<'_>> = Parser::new_from_str_with_options(self.source, options);
         while let Some(event) = parser.next_event() {
@@ -252,7 +252,7 @@ impl<'a> Decoder<'a> {
 
     fn begin(&mut self, anchor: usize, collection: Open) {
         self.nodes += 1;
-        if self.open.len() >= MAX_DEPTH {
+        if self.open.len() >= max_depth() {
             self.fail(|| "exceeded max depth of 10000".into());
         }
         if anchor != 0 {
@@ -297,7 +297,7 @@ impl<'a> Decoder<'a> {
         {
             self.fail(|| "document contains excessive aliasing".into());
         }
-        if self.open.len() + size.depth > MAX_DEPTH {
+        if self.open.len() + size.depth > max_depth() {
             self.fail(|| "exceeded max depth of 10000".into());
         }
         if matches!(self.open.last(), Some(Open::Mapping { key: None, .. }))
