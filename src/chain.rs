@@ -10,7 +10,7 @@ use admission::{Manifests, Policies, RestMapper};
 use aggregator::Aggregator;
 use anyhow::{Context as _, Result};
 use apiextensions::ApiExtensions;
-use apimachinery::{Str, meta::ip::Cidr};
+use apimachinery::{Str, meta::ip, meta::ip::Cidr};
 use arc_swap::ArcSwap;
 use audit::Auditor;
 use auth::Authorizer;
@@ -180,7 +180,9 @@ impl<'a> Assembly<'a> {
             root: config.storage.prefix.as_str().into(),
             settings: settings(config, stores.placement.clone()),
         };
-        let listers = Listers::start(&kube_core::resources_as(&backing.settings), &backing);
+        let family =
+            config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
+        let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);
         let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
         Ok(Storage { stores, backing, listers, resolver })
     }

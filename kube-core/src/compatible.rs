@@ -3,7 +3,10 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Str, Value, meta::GroupVersion};
+use apimachinery::{
+    Str, Value,
+    meta::{GroupVersion, ip::Family},
+};
 use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use registry::{
@@ -12,11 +15,22 @@ use registry::{
     resource::{Conversion, Converter, Resource, compare_versions},
 };
 
-use crate::conversion::renamed;
+use crate::{conversion::renamed, groups::core::services::SERVICES, strategy::KindStrategy};
 
-/// Returns the rows for a server with the given settings.
+/// Returns the rows for a server with the given settings, whose services prefer IPv4.
 pub fn resources_as(settings: &RegistrySettings) -> Vec<Resource> {
-    let mut rows = stored_for(with_features(crate::resources(), &settings.features), settings.versions.compatible);
+    resources_for(settings, Family::V4)
+}
+
+/// Returns the rows for a server with the given settings and primary family of service addresses. Headless services
+/// that were stored without a family are read with that one.
+pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resource> {
+    let mut rows = crate::resources();
+    for row in rows.iter_mut().filter(|row| row.group.is_empty() && row.plural == "services") {
+        let strategy = KindStrategy::new(SERVICES, row.schema.clone(), row.strategy.traits().metadata_revalidation);
+        row.strategy = Arc::new(strategy.with_family(family));
+    }
+    let mut rows = stored_for(with_features(rows, &settings.features), settings.versions.compatible);
     rows.iter_mut().for_each(|row| row.show_hash(&settings.features));
     rows
 }

@@ -14,6 +14,7 @@ mod compatible;
 mod conversion;
 mod defaults;
 pub mod groups;
+pub mod kubelet_csr;
 #[cfg(test)]
 #[path = "../tests/late/mod.rs"]
 #[allow(dead_code, reason = "other tests tell caches of changes one by one")]
@@ -21,6 +22,7 @@ mod late;
 mod namespaces;
 pub mod node_authorizer;
 mod printer;
+mod retired;
 mod review;
 mod row;
 mod server;
@@ -29,7 +31,7 @@ mod strategy;
 pub mod subresources;
 mod validation;
 
-pub use compatible::resources_as;
+pub use compatible::{resources_as, resources_for};
 pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,

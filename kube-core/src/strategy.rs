@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use apimachinery::{
     Value,
-    meta::{field_error::FieldError, names::NameRule},
+    meta::{field_error::FieldError, ip::Family, names::NameRule},
     object,
     patch::apply::ResetFields,
     schema::{LazySchema, builtin, builtin::Gated, decode},
@@ -43,6 +43,8 @@ pub(crate) struct Rules {
     pub(crate) keeps_status: bool,
     /// Applies defaults that depend on other members.
     pub(crate) defaults: fn(&mut Value),
+    /// Completes a stored object. Receives the primary family of service addresses.
+    pub(crate) on_read: fn(&mut Value, Family),
     /// Per-feature defaulting and dropping.
     pub(crate) features: &'static [FeatureRules],
     /// Alternative rules for when a feature is disabled.
@@ -93,6 +95,7 @@ impl Rules {
         traits: KindTraits::PLAIN,
         keeps_status: false,
         defaults: |_| {},
+        on_read: |_, _| {},
         features: &[],
         older: None,
         create: |_, _| {},
@@ -274,14 +277,22 @@ pub(crate) struct KindStrategy {
     /// The kind's feature-gated members.
     gated: OnceLock<Vec<Gated>>,
     features: Features,
+    /// The family of the first service address range.
+    family: Family,
 }
 
 impl KindStrategy {
     /// Creates the strategy for a kind with this schema.
     pub(crate) fn new(mut rules: Rules, schema: LazySchema, metadata_revalidation: MetadataRevalidation) -> Self {
         rules.traits.metadata_revalidation = metadata_revalidation;
+        rules.traits.upgrade = crate::retired::upgrade;
         let features = Features::default();
-        KindStrategy { rules, schema, blank: OnceLock::new(), gated: OnceLock::new(), features }
+        KindStrategy { rules, schema, blank: OnceLock::new(), gated: OnceLock::new(), features, family: Family::V4 }
+    }
+
+    /// Sets the primary family of service addresses.
+    pub(crate) fn with_family(self, family: Family) -> Self {
+        KindStrategy { family, ..self }
     }
 
     /// Returns the status of an empty object, with the fields that Go always serializes.
@@ -324,7 +335,7 @@ impl Strategy for KindStrategy {
         let older = self.rules.older.filter(|(gate, _)| !features.is_on(gate)).map(|(_, rules)| *rules);
         let rules = older.unwrap_or(self.rules);
         let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.metadata_revalidation);
-        Some(Arc::new(KindStrategy { features: features.clone(), ..kind }))
+        Some(Arc::new(KindStrategy { features: features.clone(), family: self.family, ..kind }))
     }
 
     fn default(&self, object: &mut Value) {
@@ -332,6 +343,14 @@ impl Strategy for KindStrategy {
         for feature in self.rules.features.iter().filter(|feature| self.features.is_on(feature.gate)) {
             (feature.default)(object);
         }
+    }
+
+    fn default_on_read(&self, object: &mut Value) {
+        (self.rules.on_read)(object, self.family);
+    }
+
+    fn default_gates(&self) -> Vec<&'static str> {
+        self.rules.features.iter().map(|feature| feature.gate).filter(|gate| self.features.is_on(gate)).collect()
     }
 
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {

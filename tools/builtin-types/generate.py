@@ -7,7 +7,7 @@ TYPES.json holds the definitions and protobuf messages of v1.36, MORE.json those
 encodings: Go writes a scalar that it holds by value always into protobuf, one behind a pointer only when it is set, and zero
 in JSON only for the latter, so that the objects show which is which. What neither shows is in go-facts.txt, and messages that
 no group serves, of discovery documents, and those that MORE.json lacks, in more-messages.json. The values that items of lists and values of maps may have are
-in enums.json, by definition and field. The output is the same for the same input.
+in enums.json, by definition and field, and versions that are only stored in retired.py. The output is the same for the same input.
 
 A line is  name TAB group/version/kind,… TAB JSON, sorted by name, definitions first; messages have `message` in the second column.
 Members of a definition's JSON: `fields`, `embedded` (protobuf fields that hold inlined structs: name to [number, message]), `atomic`,
@@ -21,6 +21,8 @@ import collections
 import json
 import os
 import sys
+
+from retired import retired
 
 SCALARS = {"string", "bytes", "bool", "int32", "int64", "uint32", "uint64", "double"}
 SPECIAL = {  # definitions that Go holds by value unless told otherwise, and whose zero is written
@@ -265,7 +267,7 @@ def main():
     enums = {tuple(at.split(" ")): values for at, values in enums.items()}
     seen = observe(definitions, messages, pairs)
     lines = [definition_line(n, x, seen, facts, enums) for n, x in definitions.items()]
-    for line in sorted([*lines, *twins(lines)]):
+    for line in sorted([*lines, *twins(lines), *retired(lines)]):
         print(line)
     for name, fields in sorted(messages.items()):
         print(f"{name}\tmessage\t{json.dumps(fields, separators=(',', ':'), sort_keys=True)}")

@@ -44,6 +44,21 @@ pub trait Strategy: Send + Sync {
     /// Applies defaults that depend on other fields; static ones are in the schema. Runs on every decoded object.
     fn default(&self, _object: &mut Value) {}
 
+    /// Completes a stored object, after its defaults, with what a write derives but old releases did not store. Request
+    /// bodies do not get this.
+    fn default_on_read(&self, _object: &mut Value) {}
+
+    /// Returns the enabled feature gates that the defaults depend on. Objects stored under others are defaulted again.
+    fn default_gates(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    /// Returns a smaller form of a large object for the store: another version, which [`KindTraits::upgrade`] converts
+    /// back.
+    fn compacted(&self, _object: &Value) -> Option<Value> {
+        None
+    }
+
     /// Initializes a new object, dropping fields that clients may not set.
     fn prepare_create(&self, _cx: &WriteContext<'_>, object: &mut Value) {
         if self.traits().has_status

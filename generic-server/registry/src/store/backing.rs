@@ -9,7 +9,7 @@ use apimachinery::{
 use storage::{Store, encrypt::Encryption};
 
 use super::{
-    encoded::{Encoded, Form},
+    encoded::{Encoded, Form, ProtobufIfLarge},
     metrics::Measured,
 };
 use crate::{
@@ -41,9 +41,11 @@ impl Backing {
             None => measured,
         };
         let form = match row.built_in {
-            true if placement.protobuf && !ALWAYS_JSON.contains(&row.group.as_str()) => Form::Protobuf,
+            true if ALWAYS_JSON.contains(&row.group.as_str()) => return store,
+            true if placement.protobuf => Form::Protobuf,
+            true => return Arc::new(ProtobufIfLarge(store)),
             false if self.settings.features.is_on(CBOR) => Form::Cbor,
-            _ => return store,
+            false => return store,
         };
         Arc::new(Encoded { store, form })
     }

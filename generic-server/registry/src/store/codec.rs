@@ -3,15 +3,21 @@
 //! An object is stored as JSON that starts with its kind and apiVersion (so a list can send just the rest) and has no
 //! resourceVersion. That is spliced in once, at the end of the metadata, when the revision is known. Custom resources
 //! are stored the same way but sent with apiVersion first, as upstream does.
+//!
+//! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). Values without an intact seal
+//! are normalized on their way into the cache.
 
-use std::sync::Arc;
+mod normalize;
+mod seal;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use apimachinery::{
     Str, Value,
-    codec::{cbor, json, protobuf, scan},
+    codec::{json, protobuf, scan},
     meta::GroupVersion,
     schema,
-    schema::{LazySchema, Shape},
+    schema::LazySchema,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use storage::{
@@ -20,10 +26,14 @@ use storage::{
     encrypt,
 };
 
-use crate::resource::{Conversion, Converter, Resource, SelectableField, Strategy};
+use self::{
+    normalize::{Normalizer, read_untyped},
+    seal::Seal,
+};
+use crate::resource::{Resource, SelectableField};
 
-/// The magic prefix of upstream's protobuf.
-const PROTOBUF: &[u8] = b"k8s\0";
+/// The size in bytes above which a kind's compacted form is stored.
+const LARGE: usize = 1 << 20;
 
 /// The storage format of one resource.
 pub struct StoredForm {
@@ -32,10 +42,11 @@ pub struct StoredForm {
     kind: Str,
     api_version: Str,
     fields: Vec<SelectableField>,
-    /// Conversions from other versions, by apiVersion.
-    conversions: Vec<(Str, Arc<dyn Conversion>)>,
-    strategy: Arc<dyn Strategy>,
-    schema: LazySchema,
+    normalizer: Normalizer,
+    /// The seal of built-in objects.
+    seal: Option<Seal>,
+    /// Whether any value has been read that was not sealed.
+    has_read_unsealed: AtomicBool,
     custom: Option<Custom>,
 }
 
@@ -55,14 +66,6 @@ struct CustomVersion {
     schema: LazySchema,
 }
 
-/// Returns the conversion from a row's version.
-fn rule_of(row: &Resource) -> Option<(Str, Arc<dyn Conversion>)> {
-    match &row.conversion {
-        Some(Converter::Rule(rule)) => Some((row.api_version(), rule.clone())),
-        _ => None,
-    }
-}
-
 impl StoredForm {
     /// Creates the form of a row's objects in its storage version. `versions` holds the rows of all versions, for
     /// reading objects stored in another one.
@@ -72,11 +75,11 @@ impl StoredForm {
         StoredForm {
             head: head(&row.kind, &api_version),
             kind: row.kind.clone(),
+            normalizer: Normalizer::new(row, api_version.clone(), versions),
             api_version,
             fields: row.selectable_fields.clone(),
-            conversions: versions.iter().filter_map(rule_of).collect(),
-            strategy: row.strategy.clone(),
-            schema: row.schema.clone(),
+            seal: row.built_in.then(|| Seal::new(&row.strategy.default_gates())),
+            has_read_unsealed: AtomicBool::new(false),
             custom: None,
         }
     }
@@ -90,7 +93,7 @@ impl StoredForm {
             CustomVersion { head, sent, api_version, schema: row.schema.clone() }
         };
         let custom = Custom { versions: versions.iter().map(version).collect(), settled };
-        StoredForm { custom: Some(custom), ..StoredForm::new(row, &[]) }
+        StoredForm { custom: Some(custom), seal: None, ..StoredForm::new(row, &[]) }
     }
 
     /// Returns a custom resource's prefix in responses, if it differs from the stored one.
@@ -124,6 +127,27 @@ impl StoredForm {
         encode_after(self.head_of(object), object, false)
     }
 
+    /// Gives a built-in object the defaults that readers would, and encodes it so that they need not. Other objects are
+    /// only encoded.
+    pub fn encode_normalized(&self, object: &mut Value) -> Bytes {
+        let Some(seal) = &self.seal else { return self.encode(object) };
+        self.normalizer.default(object);
+        let mut json = json_after(&self.head, object, false);
+        if json.len() > LARGE
+            && let Some(mut compacted) = self.normalizer.strategy.compacted(object)
+        {
+            compacted.remove_at(&["metadata", "resourceVersion"]);
+            return json::encode(&compacted).into();
+        }
+        seal.append(&mut json);
+        json.into()
+    }
+
+    /// Returns whether every object read so far is stored just as readers see it.
+    pub(super) fn is_verbatim(&self) -> bool {
+        self.seal.is_some() && !self.has_read_unsealed.load(Relaxed)
+    }
+
     /// Encodes an unstored object for a response, keeping the version it came with.
     pub fn encode_unstored(&self, object: &Value) -> Bytes {
         let head = self.head_of(object);
@@ -146,33 +170,46 @@ impl StoredForm {
         Ok((json::encode(&bare).into(), read))
     }
 
-    /// Returns whether two stored values hold the same object, regardless of encoding.
+    /// Returns whether two stored values hold the same object in the same version, before any defaults and regardless
+    /// of encoding. If `stored` is protobuf, only what protobuf can hold is compared.
     pub fn same(&self, stored: &[u8], other: &[u8]) -> bool {
         let read = |bytes: &[u8]| {
-            let mut object = match bytes.starts_with(cbor::SELF_DESCRIBED) {
-                true => cbor::decode(bytes).ok()?,
-                false => json::decode(bytes).ok()?,
+            let mut object = match bytes.starts_with(protobuf::MAGIC) {
+                true => protobuf::decode(bytes).ok()?,
+                false => read_untyped(bytes).ok()?,
             };
             object.remove_at(&["metadata", "resourceVersion"]);
             Some(object)
         };
-        stored == other || read(stored).is_some_and(|stored| Some(stored) == read(other))
+        let read_other = || match stored.starts_with(protobuf::MAGIC) {
+            true => read(&protobuf::encode(&read(other)?).ok()?),
+            false => read(other),
+        };
+        stored == other || read(stored).is_some_and(|stored| Some(stored) == read_other())
     }
 
-    /// Splices the revision into stored bytes.
+    /// Splices the revision into bytes that this form has encoded.
     pub fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
-        Ok(self.read(stored, revision)?.bytes)
+        Ok(match self.seal.is_some() && self.is_own(stored) {
+            true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,
+            false => self.read(stored, revision)?.bytes,
+        })
     }
 
-    fn read(&self, stored: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
+    fn read(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
         let unsettled = self.custom.as_ref().is_some_and(|custom| revision <= custom.settled);
-        if unsettled || !self.is_own(stored) {
-            return self.read_form(&self.rewrite(stored)?, revision);
+        let verbatim = match &self.seal {
+            _ if unsettled || !self.is_own(stored) => None,
+            Some(seal) => seal.open(stored),
+            None => Some(stored),
+        };
+        match verbatim {
+            Some(json) => self.read_form(json, revision),
+            None => self.read_form(&self.rewrite(stored)?, revision),
         }
-        self.read_form(stored, revision)
     }
 
-    fn read_form(&self, stored: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
+    fn read_form(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
         let (metadata, fields) = metadata_and_fields(&self.fields, stored)?;
         let end = metadata.range.end - 1; // before the closing brace
         let empty = stored[metadata.range.start + 1..end].iter().all(u8::is_ascii_whitespace);
@@ -193,52 +230,23 @@ impl StoredForm {
     }
 
     /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
-    /// resourceVersion) to this form.
+    /// resourceVersion, other defaults) to this form.
     fn rewrite(&self, stored: &[u8]) -> Result<Bytes, DecodeError> {
         if let Some(why) = encrypt::broken(stored) {
             return Err(DecodeError(why.to_owned()));
         }
-        let mut object = if stored.starts_with(PROTOBUF) {
-            self.read_protobuf(stored)?
-        } else if stored.starts_with(cbor::SELF_DESCRIBED) {
-            cbor::decode(stored).map_err(|e| DecodeError(e.to_string()))?
-        } else {
-            json::decode(stored).map_err(|e| DecodeError(e.to_string()))?
+        let Some(custom) = &self.custom else {
+            self.has_read_unsealed.store(true, Relaxed);
+            return Ok(self.encode(&self.normalizer.read(stored)?));
         };
-        self.convert(&mut object);
-        let api_version = match &self.custom {
-            Some(custom) => &custom.bring_up_to_date(&mut object)?.api_version,
-            None => &self.api_version,
-        };
-        let text = |key| object.get(key).and_then(Value::as_str).unwrap_or("");
-        if text("kind") != self.kind || text("apiVersion") != api_version {
-            let found = format!("{} {}", text("apiVersion"), text("kind"));
+        let mut object = read_untyped(stored)?;
+        let api_version = &custom.bring_up_to_date(&mut object)?.api_version;
+        let kind = object.str_at(&["kind"]).unwrap_or("");
+        if kind != self.kind {
+            let found = format!("{api_version} {kind}");
             return Err(DecodeError(format!("found {found:?}, expected {} {}", self.api_version, self.kind)));
         }
         Ok(self.encode(&object))
-    }
-
-    /// Decodes upstream's protobuf. An unserved version is decoded as the served one.
-    fn read_protobuf(&self, stored: &[u8]) -> Result<Value, DecodeError> {
-        let read = protobuf::decode(stored).or_else(|error| match self.schema.shape {
-            Shape::Ref(id) => protobuf::decode_as(id, stored),
-            _ => Err(error),
-        });
-        read.map_err(|error| DecodeError(error.to_string()))
-    }
-
-    /// Converts another version of the kind to the storage version.
-    fn convert(&self, object: &mut Value) {
-        let found = Str::from(object.str_at(&["apiVersion"]).unwrap_or(""));
-        let group = |api_version: &str| api_version.rsplit_once('/').map_or("", |(group, _)| group).to_owned();
-        if found == self.api_version || self.custom.is_some() || group(&found) != group(&self.api_version) {
-            return;
-        }
-        match self.conversions.iter().find(|(version, _)| *version == found) {
-            Some((_, conversion)) => *object = conversion.to_storage(std::mem::take(object)),
-            None => (self.strategy.traits().upgrade)(object),
-        }
-        object.make_object().insert("apiVersion", &self.api_version);
     }
 }
 
@@ -268,6 +276,10 @@ impl Decode for StoredForm {
 
 /// Encodes an object without kind and apiVersion, after a prefix that holds them.
 pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> Bytes {
+    json_after(head, object, with_revision).into()
+}
+
+fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
     let mut out = Vec::with_capacity(1024);
     out.extend_from_slice(head);
     let members = object.as_object().into_iter().flatten();
@@ -288,7 +300,7 @@ pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> 
     }
     out.pop(); // the trailing comma after a member or the head
     out.push(b'}');
-    out.into()
+    out
 }
 
 /// Builds the prefix `{"kind":"K","apiVersion":"V",`.

@@ -270,8 +270,8 @@ impl Registry {
 
     /// Writes an object marked for deletion and returns the revision.
     async fn write_mark(&self, (key, name): (&str, &str), marked: &Value, at: u64) -> Result<Attempt<u64>, Status> {
-        let span = self.update_span(key);
-        match span.within(pin!(self.store.put(key, self.form.encode(marked), Expect::Revision(at), None))).await {
+        let (span, stored) = (self.update_span(key), self.form.encode_normalized(&mut marked.clone()));
+        match span.within(pin!(self.store.put(key, stored, Expect::Revision(at), None))).await {
             Ok(revision) => Ok(Attempt::Done(revision)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|kv| *kv))),
             Err(error) => Err(self.store_error(error, "delete", name)),

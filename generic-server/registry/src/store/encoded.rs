@@ -1,4 +1,4 @@
-//! A store layer that writes objects as protobuf or CBOR, as upstream does. Reads pass through unchanged, because
+//! Store layers that write objects as protobuf or CBOR, as upstream does. Reads pass through unchanged, because
 //! registries decode every encoding.
 
 use std::{sync::Arc, time::Duration};
@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use apimachinery::codec::{cbor, json, protobuf};
 use async_trait::async_trait;
 use bytes::Bytes;
-use storage::{Error, Expect, Layer, Revision, Store};
+use storage::{Error, Expect, Layer, Revision, Store, limits::MAX_VALUE};
 
 /// The storage encoding of objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +67,33 @@ impl Layer for Encoded {
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         let (found, _) = self.store.get(key).await?;
         Ok(found.is_some_and(|found| !found.value.starts_with(self.form.magic())) || self.store.is_stale(key).await?)
+    }
+}
+
+/// The store of a built-in resource that is written as JSON. An object that is too large that way is written as
+/// protobuf, which has no escapes, base64 or member names, so that whatever upstream can store fits.
+pub(super) struct ProtobufIfLarge(pub(super) Arc<dyn Store>);
+
+/// Returns an object's protobuf, if it is smaller than its JSON and can be read back.
+fn smaller(text: &[u8]) -> Option<Bytes> {
+    Form::Protobuf.encode(text).ok().filter(|bytes| bytes.len() < text.len() && protobuf::decode(bytes).is_ok())
+}
+
+#[async_trait]
+impl Layer for ProtobufIfLarge {
+    fn inner(&self) -> &dyn Store {
+        &*self.0
+    }
+
+    async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
+        if value.len() > MAX_VALUE {
+            return self.0.put(key, smaller(&value).unwrap_or(value), expect, ttl).await;
+        }
+        // The store's limit may be lower than the usual one.
+        match self.0.put(key, value.clone(), expect, ttl).await {
+            Err(error @ Error::TooLarge { .. }) => self.0.put(key, smaller(&value).ok_or(error)?, expect, ttl).await,
+            written => written,
+        }
     }
 }
 

@@ -63,6 +63,7 @@ impl<'a> GuaranteedUpdate<'a> {
         (key, name): (&'a str, &'a str),
         verb: &'static str,
     ) -> Result<Self, Status> {
+        #[allow(clippy::disallowed_methods, reason = "the store is read before a stale entry causes a refusal")]
         let (entry, is_latest) = registry.cache().peek(key);
         let state = State { is_latest, entry };
         let mut update = GuaranteedUpdate { registry, key, name, verb, state };

@@ -84,7 +84,7 @@ impl Registry {
         self.check_state(shown, name, &current.value, preconditions)?;
         let mut new = current.value.clone();
         change(&mut new)?;
-        let stored = self.form.encode(&new);
+        let stored = self.form.encode_normalized(&mut new);
         if dry_run || current.is_latest && metadata::unchanged(&new, &current.value) {
             return self.unwritten(&stored, &current).map(Attempt::Done);
         }

@@ -383,14 +383,14 @@ impl Registry {
     }
 
     /// Returns whether the store already holds the object as it would be written. The cache may lag or an old key may
-    /// encrypt the value, and a custom resource written through another version or an older schema may differ from what
-    /// readers see. (Otherwise the object is written, and the compare-and-swap decides.)
+    /// encrypt the value, and one written in another version or with other defaults differs from what readers see.
+    /// (Otherwise the object is written, and the compare-and-swap decides.)
     async fn is_stored(&self, update: &Update<'_>, current: &Current, stored: &Bytes) -> Result<bool, Status> {
         let failed = |error| self.store_error(error, "update", update.name);
-        if !self.row.built_in || !current.is_latest {
+        if !self.form.is_verbatim() || !current.is_latest {
             let found = self.store.get(update.key).await.map_err(failed)?.0;
             let Some(found) = found.filter(|found| found.mod_revision == current.revision) else { return Ok(false) };
-            if !self.row.built_in && !self.form.same(&found.value, stored) {
+            if !self.form.same(&found.value, stored) {
                 return Ok(false);
             }
         }
@@ -399,7 +399,7 @@ impl Registry {
 
     /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.
     fn same_as_stored(&self, new: &Value, current: &Current, stored: &Bytes) -> bool {
-        metadata::unchanged(new, &current.value) || self.form.encode(&current.value) == *stored
+        metadata::unchanged(new, &current.value) || self.form.encode(&current.value) == stored.trim_ascii_end()
     }
 }
 

@@ -4,13 +4,13 @@
 
 use std::{iter::Peekable, sync::Arc, vec};
 
-use apimachinery::{Str, Value, meta::status::Status};
+use apimachinery::{Str, Value, json, meta::status::Status};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use storage::cache::{Fields, FormId, Labels, Object};
 use tokio::sync::Semaphore;
 
-use super::{Lister, codec};
+use super::{Lister, codec, metadata};
 use crate::resource::{Conversion, Converter, RemoteConversion, Resource};
 
 /// The number of form IDs per version.
@@ -229,10 +229,27 @@ impl Lister {
 
     /// Returns the bytes to store for a validated object, and the object that readers will see. Built-in objects are
     /// validated in the storage version.
+    ///
+    /// # Errors
+    /// The conversion fails, or the object nests too deeply to be read back.
     pub(super) async fn to_be_stored(&self, row: &Resource, object: Value) -> Result<(Bytes, Value), Status> {
+        let (stored, mut read) = self.encode_for_store(row, object).await?;
+        // Each level takes two bytes.
+        if stored.len() <= 2 * json::max_depth() || json::depth(&read) <= json::max_depth() {
+            return Ok((stored, read));
+        }
+        // Field sets lie a few levels deeper than the fields they name.
+        metadata::forget_managers(&mut read);
+        if json::depth(&read) > json::max_depth() {
+            return Err(Status::bad_request(format!("the object exceeded max depth of {}", json::max_depth())));
+        }
+        Ok((self.form.encode_normalized(&mut read), read))
+    }
+
+    async fn encode_for_store(&self, row: &Resource, mut object: Value) -> Result<(Bytes, Value), Status> {
         let is_stored_version = row.version == self.row.version;
         if self.row.built_in || is_stored_version && !self.row.strategy.leaves_defaults_to_readers(&row.version) {
-            return Ok((self.form.encode(&object), object));
+            return Ok((self.form.encode_normalized(&mut object), object));
         }
         let object = if is_stored_version { object } else { self.in_stored_version(row, object).await? };
         self.form.encode_bare(object).map_err(|e| Status::internal_error(e.0))

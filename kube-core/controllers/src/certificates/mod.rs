@@ -3,7 +3,6 @@
 
 mod approver;
 mod cleaner;
-mod kubelet;
 mod pod_request_cleaner;
 mod publisher;
 mod signer;
@@ -16,6 +15,7 @@ use apimachinery::{
 };
 pub(crate) use approver::run as approve;
 pub(crate) use cleaner::run as clean;
+use kube_core::kubelet_csr as kubelet;
 pub(crate) use pod_request_cleaner::run as clean_pod_requests;
 pub(crate) use publisher::run as publish;
 pub(crate) use signer::run as sign;

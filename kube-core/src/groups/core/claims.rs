@@ -16,6 +16,7 @@ use crate::{
 /// The rules for persistent volume claims.
 pub(super) const CLAIMS: Rules = Rules {
     defaults: claim,
+    on_read: |claim, _| within(claim, "spec", join_sources),
     create: create_claim,
     update: update_claim,
     validate: claims_validation::create,

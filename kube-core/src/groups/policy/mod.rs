@@ -6,7 +6,7 @@ use apimachinery::meta::names;
 use registry::resource::Resource;
 
 use crate::{
-    printer,
+    printer, retired,
     row::{GroupVersion, Row},
     strategy::Rules,
 };
@@ -17,6 +17,7 @@ const RULES: Rules = Rules::WORKLOAD
     .conditional()
     .names(names::name_is_path_segment)
     .any_finalizers()
+    .defaults(retired::budgets::drop_marker)
     .validate(|_, budget, errors| validation::budget(budget, None, errors))
     .validate_update(|_, new, old, errors| validation::budget(new, Some(old), errors))
     .validate_status(validation::status);

@@ -3,6 +3,7 @@
 mod dependent_fields;
 mod endpoints;
 mod ip_families;
+mod on_read;
 mod reserve;
 mod validation;
 mod warnings;
@@ -18,12 +19,13 @@ use crate::{
 };
 
 /// Rules for services.
-pub(super) const SERVICES: Rules =
+pub(crate) const SERVICES: Rules =
     STRICTLY_NAMED.names(names::name_is_dns_label).unless("RelaxedServiceNameValidation", &STRICTLY_NAMED);
 
 /// Rules for services with the older, strict DNS label names.
 const STRICTLY_NAMED: Rules = Rules {
     defaults: service,
+    on_read: on_read::service,
     update,
     validate: validation::create,
     validate_update: Some(validation::update),

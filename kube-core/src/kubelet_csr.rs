@@ -37,7 +37,7 @@ fn none(is_empty: bool, what: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// Returns upstream's message if the request is not for a kubelet client certificate.
-pub(super) fn client(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
+pub fn client(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
     organization(request)?;
     let names = request.names();
     none(names.dns.is_empty(), "DNS")?;
@@ -52,7 +52,7 @@ pub(super) fn client(request: &CertificateRequest, usages: &[&str]) -> Result<()
 ///
 /// # Errors
 /// Returns upstream's message if the request is not for a kubelet serving certificate.
-pub(super) fn serving(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
+pub fn serving(request: &CertificateRequest, usages: &[&str]) -> Result<(), String> {
     organization(request)?;
     let names = request.names();
     if names.dns.is_empty() && names.ips.is_empty() {

@@ -1,0 +1,162 @@
+//! Turns a built-in object, in any encoding and version that upstream can decode, into what upstream serves for it:
+//! converted to the storage version, and with today's defaults.
+
+use std::sync::Arc;
+
+use apimachinery::{
+    Str, Value,
+    codec::{cbor, json, protobuf},
+    meta::GvkRef,
+    schema,
+    schema::{LazySchema, Shape, TypeId, builtin, builtin::Scheme},
+};
+use storage::cache::DecodeError;
+
+use crate::resource::{Conversion, Converter, Resource, Strategy};
+
+/// The group whose kinds have all moved to other groups.
+const EXTENSIONS: &str = "extensions";
+
+/// A version that upstream has forgotten, but which differs from its successor only in name.
+const RENAMED: &str = "autoscaling/v2beta2";
+
+/// The rules for reading one resource's stored objects.
+pub(super) struct Normalizer {
+    kind: Str,
+    /// Whether objects are of a built-in type. Others are only converted.
+    typed: bool,
+    pub(super) strategy: Arc<dyn Strategy>,
+    stored: Version,
+    others: Vec<Version>,
+}
+
+/// A version that has a row.
+struct Version {
+    api_version: Str,
+    schema: LazySchema,
+    conversion: Option<Arc<dyn Conversion>>,
+}
+
+impl Normalizer {
+    /// Creates the rules for a row whose objects are stored as `api_version`. `versions` holds the rows of all versions.
+    pub(super) fn new(row: &Resource, api_version: Str, versions: &[Resource]) -> Self {
+        let other = |row: &Resource| match &row.conversion {
+            Some(Converter::Rule(rule)) => Some(Version {
+                api_version: row.api_version(),
+                schema: row.schema.clone(),
+                conversion: Some(rule.clone()),
+            }),
+            _ => None,
+        };
+        Normalizer {
+            kind: row.kind.clone(),
+            typed: row.built_in,
+            strategy: row.strategy.clone(),
+            stored: Version { api_version, schema: row.schema.clone(), conversion: None },
+            others: versions.iter().filter_map(other).collect(),
+        }
+    }
+
+    /// Applies the defaults that a reader would to an object in the storage version.
+    pub(super) fn default(&self, object: &mut Value) {
+        if self.typed {
+            schema::apply_defaults(&self.stored.schema, object);
+            self.strategy.default(object);
+            self.strategy.default_on_read(object);
+        }
+    }
+
+    /// Decodes, converts and defaults a stored value.
+    pub(super) fn read(&self, stored: &[u8]) -> Result<Value, DecodeError> {
+        let (mut object, version, fits) = self.decode(stored)?;
+        // An object that does not fit its type stays readable, so that it can be repaired or deleted.
+        if !fits {
+            object = conform(version, object).map_or_else(|| self.decode(stored).map(|(object, ..)| object), Ok)?;
+        }
+        if let Some(conversion) = &version.conversion {
+            schema::apply_defaults(&version.schema, &mut object);
+            object = conversion.to_storage(object);
+            if self.typed {
+                object = conform(&self.stored, object.clone()).unwrap_or(object);
+            }
+        }
+        self.default(&mut object);
+        Ok(object)
+    }
+
+    /// Decodes a value and upgrades it to a version that has a row. Also returns that version, and whether the object
+    /// is known to have the exact shape of its type.
+    fn decode(&self, stored: &[u8]) -> Result<(Value, &Version, bool), DecodeError> {
+        let is_protobuf = stored.starts_with(protobuf::MAGIC);
+        let mut object = if is_protobuf { self.read_protobuf(stored)? } else { read_untyped(stored)? };
+        let text = |key| object.str_at(&[key]).unwrap_or("");
+        let (version, is_retired) = self.version(text("apiVersion"), text("kind"))?;
+        if is_retired {
+            (self.strategy.traits().upgrade)(&mut object);
+            object.make_object().insert("apiVersion", &version.api_version);
+        }
+        Ok((object, version, !self.typed || is_protobuf && !is_retired))
+    }
+
+    /// Decodes upstream's protobuf. A retired version without a definition of its own has its successor's layout.
+    fn read_protobuf(&self, stored: &[u8]) -> Result<Value, DecodeError> {
+        let failed = |error: protobuf::ProtoError| DecodeError(error.to_string());
+        let envelope = protobuf::envelope(stored).map_err(failed)?;
+        let (version, is_retired) = self.version(envelope.api_version, envelope.kind)?;
+        let own = is_retired.then(|| retired_type(envelope.api_version, envelope.kind)).flatten();
+        match (own, &version.schema.shape) {
+            (Some(id), _) | (None, &Shape::Ref(id)) => protobuf::decode_as(id, stored),
+            _ => protobuf::decode(stored),
+        }
+        .map_err(failed)
+    }
+
+    /// Returns the version to read an object in, and whether its own is a retired one that this replaces.
+    ///
+    /// # Errors
+    /// Another kind, or a version that upstream cannot decode either. Guessing its layout would lose data.
+    fn version(&self, api_version: &str, kind: &str) -> Result<(&Version, bool), DecodeError> {
+        let unexpected = || {
+            let found = format!("{api_version} {kind}");
+            DecodeError(format!("found {found:?}, expected {} {}", self.stored.api_version, self.kind))
+        };
+        if kind != self.kind {
+            return Err(unexpected());
+        }
+        let all = || std::iter::once(&self.stored).chain(&self.others);
+        if let Some(version) = all().find(|version| version.api_version == api_version) {
+            return Ok((version, false));
+        }
+        let (group, version) = split(api_version);
+        let is_known =
+            !self.typed || api_version == RENAMED || Scheme::of_group(group).knows(GvkRef::new(group, version, kind));
+        let successor = all().find(|version| group == EXTENSIONS || split(&version.api_version).0 == group);
+        successor.filter(|_| is_known).map(|version| (version, true)).ok_or_else(unexpected)
+    }
+}
+
+/// Gives an object the shape that a round trip through its Go type would, if it fits that type.
+fn conform(version: &Version, object: Value) -> Option<Value> {
+    let (mut object, _) = schema::decode(&version.schema, object).ok()?;
+    schema::omit_empty(&version.schema, &mut object);
+    Some(object)
+}
+
+/// Decodes JSON or CBOR.
+pub(super) fn read_untyped(stored: &[u8]) -> Result<Value, DecodeError> {
+    match stored.starts_with(cbor::SELF_DESCRIBED) {
+        true => cbor::decode(stored).map_err(|e| DecodeError(e.to_string())),
+        false => json::decode(stored).map_err(|e| DecodeError(e.to_string())),
+    }
+}
+
+/// Returns the group and the version.
+fn split(api_version: &str) -> (&str, &str) {
+    api_version.rsplit_once('/').unwrap_or(("", api_version))
+}
+
+/// Looks up the definition of a kind in a retired version. Packages are named after their group's first label.
+fn retired_type(api_version: &str, kind: &str) -> Option<TypeId> {
+    let (group, version) = split(api_version);
+    builtin::by_name(&format!("{}.{version}.{kind}", group.split('.').next()?))
+}

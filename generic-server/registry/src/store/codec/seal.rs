@@ -1,0 +1,62 @@
+//! Marks stored JSON as normalized, so that readers need not parse it.
+//!
+//! A seal is a checksum of the JSON and of the rules that normalized it, written after the closing brace as 32 spaces
+//! and tabs. Every JSON reader skips it. Any other writer drops it, and an edit or a change of rules breaks it; such a
+//! value is merely normalized again.
+
+use crc32fast::Hasher;
+
+/// Increment this when the built-in types, their defaults or their conversions change within a release.
+const EDITION: u8 = 1;
+
+const LEN: usize = u32::BITS as usize;
+
+/// Seals values, and recognizes those sealed under the same rules.
+pub(super) struct Seal {
+    rules: u32,
+}
+
+impl Seal {
+    /// Creates the seal of a kind whose defaults depend on these enabled feature gates.
+    pub(super) fn new(gates: &[&str]) -> Self {
+        let rules = format!("{} {EDITION} {}", env!("CARGO_PKG_VERSION"), gates.join(" "));
+        Seal { rules: crc32fast::hash(rules.as_bytes()) }
+    }
+
+    /// Appends the seal to an object's JSON.
+    pub(super) fn append(&self, json: &mut Vec<u8>) {
+        let seal = self.of(json);
+        json.extend_from_slice(&seal);
+    }
+
+    /// Returns the JSON of a value whose seal is intact.
+    pub(super) fn open<'a>(&self, stored: &'a [u8]) -> Option<&'a [u8]> {
+        let (json, seal) = stored.split_last_chunk::<LEN>()?;
+        (seal[0].is_ascii_whitespace() && *seal == self.of(json)).then_some(json)
+    }
+
+    fn of(&self, json: &[u8]) -> [u8; LEN] {
+        let mut hasher = Hasher::new_with_initial(self.rules);
+        hasher.update(json);
+        let sum = hasher.finalize();
+        std::array::from_fn(|bit| if sum >> bit & 1 == 1 { b'\t' } else { b' ' })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edits_and_other_gates_break_the_seal() {
+        let (seal, json) = (Seal::new(&["A"]), br#"{"spec":{"replicas":1}}"#);
+        let mut stored = json.to_vec();
+        assert_eq!(seal.open(&stored), None);
+        seal.append(&mut stored);
+        assert_eq!(seal.open(&stored), Some(&json[..]));
+        assert_eq!(apimachinery::json::decode(&stored), apimachinery::json::decode(json));
+        assert_eq!(Seal::new(&[]).open(&stored), None);
+        stored[20] = b'2';
+        assert_eq!(seal.open(&stored), None);
+    }
+}
