@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::Error;
+use crate::{Error, restores::RestoreGate};
 
 /// A point in the store's history. Each write transaction creates one revision; revisions increase monotonically and
 /// are never reused.
@@ -164,6 +164,11 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the revision delivered to every sink, if the store knows it locally (as the embedded one does).
     /// Consistent reads then need not wait.
     fn delivered_revision(&self) -> Option<Revision> {
+        None
+    }
+
+    /// Returns the gate that restores pass, if the store can be restored while it is open.
+    fn restore_gate(&self) -> Option<RestoreGate> {
         None
     }
 

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch};
+use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, Watch};
 
 /// A wrapper around another store. Implementors override the methods they need; the rest delegate to the inner store.
 /// The methods mirror [`Store`], which every layer implements.
@@ -103,6 +103,10 @@ impl<L: Layer> Store for L {
 
     fn delivered_revision(&self) -> Option<Revision> {
         self.inner().delivered_revision()
+    }
+
+    fn restore_gate(&self) -> Option<RestoreGate> {
+        self.inner().restore_gate()
     }
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {

@@ -24,6 +24,7 @@ pub mod etcd;
 mod layer;
 pub mod limits;
 pub mod memory;
+mod restores;
 pub mod tally;
 mod watchers;
 
@@ -31,3 +32,4 @@ pub use api::*;
 pub use error::Error;
 pub use layer::Layer;
 pub use memory::Memory;
+pub use restores::{RestoreGate, RestoreHold};

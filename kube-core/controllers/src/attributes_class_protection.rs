@@ -7,7 +7,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, status::Status},
 };
-use storage::cache::{CacheEntry, Object, ReadAt};
+use storage::cache::Object;
 
 use crate::{
     context::ControllerContext,
@@ -80,9 +80,9 @@ async fn sync(shared: &ControllerContext, kind: &StoredKind, name: &Str) -> Resu
         return protect(shared, &path, &class, FINALIZER).await;
     }
     for plural in USERS {
-        let read = shared.lister("", plural).cache().read(ReadAt::Latest).await;
-        let users = read.map_err(|error| Status::internal_error(error.to_string()))?;
-        if users.range("", None).filter_map(CacheEntry::object).any(|user| classes_of(user.bytes()).contains(name)) {
+        let lister = shared.lister("", plural);
+        let users = objects::latest(lister).await?;
+        if objects::all(lister, &users, "")?.iter().any(|user| classes_of(user.bytes()).contains(name)) {
             return Ok(Outcome::Done);
         }
     }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use apimachinery::{
     Value,
     json::scan,
-    meta::{GrRef, Meta, TimeForm, Timestamp, status::Status},
+    meta::{GrRef, TimeForm, Timestamp, status::Status},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use storage::cache::Object;
@@ -35,17 +35,15 @@ fn is_token(secret: &Object) -> bool {
 
 async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> {
     let Some(secret) = objects::read(shared, SECRETS, key).await? else { return Ok(Outcome::Done) };
+    if secret.str_at(&["type"]) != Some(TYPE) {
+        return Ok(Outcome::Done); // another Secret has taken its name
+    }
     match seconds_left(&secret, Timestamp::now().seconds()) {
         None => return Ok(Outcome::Done),
         Some(left) if left > 0 => return Ok(Outcome::After(Duration::from_secs(left.unsigned_abs()))),
         Some(_) => {}
     }
-    let deletion = Deletion { uid: Meta::of(&secret).uid(), ..Deletion::default() };
-    match shared.client().delete(&key.path(SECRETS.in_version("v1")), deletion).await {
-        Ok(()) => Ok(Outcome::Done),
-        Err(status) if status.is_not_found() || status.is_conflict() => Ok(Outcome::Done),
-        Err(status) => Err(status),
-    }
+    objects::delete(&shared.client(), &key.path(SECRETS.in_version("v1")), Deletion::unchanged(&secret)).await
 }
 
 /// Returns the seconds until a token expires, or `None` if it never does. An unparsable time counts as expired.

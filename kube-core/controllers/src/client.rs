@@ -12,7 +12,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{GroupResource, status::Status},
+    meta::{GroupResource, Meta, status::Status},
     object,
 };
 use auth::User;
@@ -27,6 +27,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync;
 pub(crate) use watch::Watch;
 
+use crate::term::Term;
+
 /// The user agent. Fields are managed under kube-controller-manager's name, so that either can take over without
 /// conflicts.
 const AGENT: &str = concat!("kube-controller-manager/v", env!("CARGO_PKG_VERSION"), " (in kube-apiserver)");
@@ -38,7 +40,7 @@ const METADATA_OR_ALL: &str = "application/json;as=PartialObjectMetadata;g=meta.
 const METADATA_LIST_OR_ALL: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 /// Page size for lists from aggregated servers.
 const PAGE: usize = 500;
-/// Maximum attempts for a request that the server asks to retry later (same as client-go).
+/// Maximum attempts for a read that the server asks to retry later (same as client-go).
 const MAX_ATTEMPTS: usize = 10;
 /// Maximum delay between attempts, whatever the server asks for.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
@@ -79,22 +81,23 @@ impl PipelineSlot {
 pub(crate) struct Client {
     pipeline_slot: PipelineSlot,
     user: Arc<User>,
+    /// The term in which it may write, or `None` for the election's own client.
+    term: Option<Weak<Term>>,
 }
 
-/// Options for a delete request.
-#[derive(Clone, Copy, Debug, Default)]
+/// Options for a delete request, which always has a precondition.
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Deletion<'a> {
     /// Background, Foreground or Orphan, or empty for the kind's default.
-    pub(crate) propagation: &'a str,
-    /// The UID precondition, or empty for none.
-    pub(crate) uid: &'a str,
+    propagation: &'a str,
+    uid: &'a str,
     /// The resourceVersion precondition, or empty for none.
-    pub(crate) version: &'a str,
+    version: &'a str,
 }
 
 impl Client {
     /// Creates a client for the controller with this service account in kube-system.
-    pub(crate) fn of_controller(pipeline_slot: PipelineSlot, account: &str) -> Self {
+    pub(crate) fn of_controller(pipeline_slot: PipelineSlot, account: &str, term: Weak<Term>) -> Self {
         let user = User {
             name: Str::from(format!("system:serviceaccount:kube-system:{account}")),
             groups: ["system:serviceaccounts", "system:serviceaccounts:kube-system", "system:authenticated"]
@@ -102,16 +105,24 @@ impl Client {
                 .to_vec(),
             ..User::default()
         };
-        Client { pipeline_slot, user: Arc::new(user) }
+        Client { pipeline_slot, user: Arc::new(user), term: Some(term) }
     }
 
     /// Creates a client that acts as the server itself.
     pub(crate) fn of_server(pipeline_slot: PipelineSlot) -> Self {
-        Client { pipeline_slot, user: Arc::new(User::loopback()) }
+        Client { pipeline_slot, user: Arc::new(User::loopback()), term: None }
     }
 
-    /// Sends a request, retrying a few times if asked to. Returns a successful response whose body may still be
-    /// streaming.
+    /// Returns the term, which delays restores while it is held. Fails if the term is over.
+    fn term(&self) -> Result<Option<Arc<Term>>, Status> {
+        let over = || Status::service_unavailable("the controllers of this server no longer lead");
+        self.term.as_ref().map(|term| term.upgrade().filter(|term| term.lasts()).ok_or_else(over)).transpose()
+    }
+
+    /// Sends a request. Returns a successful response whose body may still be streaming.
+    ///
+    /// A read is retried a few times if the server asks for that. A write is not, because its reason may no longer hold
+    /// after the delay: the work queue repeats the whole sync.
     async fn begin(
         &self,
         method: Method,
@@ -120,6 +131,8 @@ impl Client {
         body: Bytes,
     ) -> Result<http::Response<Body>, Status> {
         let uri: http::Uri = path.parse().map_err(|_| Status::internal_error(format!("not a path: {path}")))?;
+        let (pipeline, is_read) = (self.pipeline_slot.pipeline().await?, method == Method::GET);
+        let _term = if is_read { None } else { self.term()? };
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -132,19 +145,19 @@ impl Client {
             if !body.is_empty() {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
             }
-            let response = self.pipeline_slot.pipeline().await?.handle_as(self.user.clone(), request).await;
+            let response = pipeline.clone().handle_as(self.user.clone(), request).await;
             if response.status().is_success() {
                 return Ok(response);
             }
             let later = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());
-            match later.filter(|_| attempts < MAX_ATTEMPTS) {
+            match later.filter(|_| is_read && attempts < MAX_ATTEMPTS) {
                 Some(seconds) => tokio::time::sleep(Duration::from_secs(seconds).min(MAX_BACKOFF)).await,
                 None => return Err(failure(&whole(response).await?)),
             }
         }
     }
 
-    /// Sends a request with retries and reads the response.
+    /// Sends a request and reads the response.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -214,14 +227,35 @@ impl Client {
         self.send(Method::DELETE, path, (JSON, JSON), body).await.map(|_| ())
     }
 
-    /// Deletes all objects in a collection.
-    pub(crate) async fn delete_collection(&self, path: &str, deletion: Deletion<'_>) -> Result<(), Status> {
-        let body = json::encode(&deletion.options()).into();
+    /// Deletes all objects in a collection, in the background. This has no preconditions, so it is only for resources
+    /// that cannot be listed.
+    pub(crate) async fn delete_collection(&self, path: &str) -> Result<(), Status> {
+        let body = json::encode(&Deletion { propagation: "Background", uid: "", version: "" }.options()).into();
         self.send(Method::DELETE, path, (METADATA_LIST, JSON), body).await.map(|_| ())
     }
 }
 
-impl Deletion<'_> {
+impl<'a> Deletion<'a> {
+    /// Deletes an object only if it is unchanged since it was read.
+    pub(crate) fn unchanged(object: &'a Value) -> Self {
+        Deletion::at(Meta::of(object).uid(), Meta::of(object).resource_version())
+    }
+
+    /// Deletes an object only if it has this UID and resourceVersion.
+    pub(crate) fn at(uid: &'a str, version: &'a str) -> Self {
+        Deletion { propagation: "", uid, version }
+    }
+
+    /// Lets the object change, for a reason that lies elsewhere. An object without a UID is only known by its version.
+    pub(crate) fn in_any_version(self) -> Self {
+        if self.uid.is_empty() { self } else { Deletion { version: "", ..self } }
+    }
+
+    /// Sets the propagation policy: Background, Foreground or Orphan.
+    pub(crate) fn propagating(self, propagation: &'a str) -> Self {
+        Deletion { propagation, ..self }
+    }
+
     fn options(&self) -> Value {
         let mut options = object! { "kind" => "DeleteOptions", "apiVersion" => "v1" };
         if !self.propagation.is_empty() {
@@ -283,9 +317,10 @@ mod tests {
             let options = json::encode_text(&deletion.options());
             assert_eq!(options, format!(r#"{{"apiVersion":"v1","kind":"DeleteOptions"{expect}}}"#));
         };
-        check(Deletion::default(), "");
+        check(Deletion::at("u", "7").in_any_version(), r#","preconditions":{"uid":"u"}"#);
+        check(Deletion::at("", "7").in_any_version(), r#","preconditions":{"resourceVersion":"7"}"#);
         check(
-            Deletion { propagation: "Background", uid: "u", version: "7" },
+            Deletion::at("u", "7").propagating("Background"),
             r#","preconditions":{"resourceVersion":"7","uid":"u"},"propagationPolicy":"Background""#,
         );
     }

@@ -1,6 +1,6 @@
 //! The context shared by all controllers.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use apimachinery::Str;
 use registry::{Lister, Listers, features::Features};
@@ -11,10 +11,12 @@ use crate::{
     events::Events,
     families::Families,
     kinds::Kinds,
+    term::Term,
     workqueue,
 };
 
 /// The dependencies of a controller.
+#[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub(crate) pipeline_slot: PipelineSlot,
     /// The service account in kube-system that requests are sent as.
@@ -33,12 +35,14 @@ pub(crate) struct ControllerContext {
     pub(crate) root_ca: Str,
     /// The CAs that sign certificate requests.
     pub(crate) authorities: Arc<Authorities>,
+    /// The term in which the controller may write.
+    pub(crate) term: Weak<Term>,
 }
 
 impl ControllerContext {
     /// Returns this controller's client.
     pub(crate) fn client(&self) -> Client {
-        Client::of_controller(self.pipeline_slot.clone(), self.account)
+        Client::of_controller(self.pipeline_slot.clone(), self.account, self.term.clone())
     }
 
     /// Returns an event recorder for this controller.

@@ -1,6 +1,6 @@
 //! Subscribes to a kind's watch cache, reporting the old and new state of its objects.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use registry::Lister;
 use storage::cache::{Cache, CacheEntry, Everything, Follower, Object, Scope, Snapshot};
@@ -30,8 +30,8 @@ impl Changes {
     /// Returns the old and new entries that changed since the last call. Corrupt values count as neither objects nor
     /// deletions.
     pub(crate) fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
-        let latest = self.cache.latest();
         let mut changes = Vec::new();
+        let Ok(latest) = self.cache.synced() else { return changes };
         match self.last.replace(latest.clone()) {
             Some(last) if last.shares(&latest) => {}
             Some(last) => last.changes(&latest, |old, new| changes.push((old.cloned(), new.cloned()))),
@@ -49,15 +49,19 @@ pub(crate) async fn follow(
 ) {
     let mut changes = Changes::of(lister);
     let mut synced = Some(synced);
+    // The last readable states of objects that have become unreadable.
+    let mut readable: HashMap<Arc<str>, Arc<Object>> = HashMap::new();
     while changes.wait().await {
         for (i, (old, new)) in changes.take().into_iter().enumerate() {
             if i % BATCH == BATCH - 1 {
                 tokio::task::yield_now().await;
             }
-            if matches!(new, Some(CacheEntry::Broken(_))) {
-                continue;
+            let old = old.and_then(|old| old.object().cloned().or_else(|| readable.remove(old.key())));
+            match (old, new) {
+                (old, Some(CacheEntry::Broken(_))) => readable.extend(old.map(|old| (old.key().clone(), old))),
+                (None, None) => {}
+                (old, new) => each(old.as_ref(), new.as_ref().and_then(CacheEntry::object)),
             }
-            each(old.as_ref().and_then(CacheEntry::object), new.as_ref().and_then(CacheEntry::object));
         }
         if let Some(synced) = synced.take() {
             synced();

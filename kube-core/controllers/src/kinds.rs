@@ -7,11 +7,11 @@ use std::{
 
 use apimachinery::{
     Str,
-    meta::{GrRef, GroupKind, GroupResource, GvrRef},
+    meta::{GrRef, GroupKind, GroupResource, GvrRef, status::Status},
     request::{Verb, Verbs},
 };
 use arc_swap::ArcSwap;
-use generic_server::table::{ResourceTable, TableEntry};
+use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm};
 use registry::Lister;
 
 use crate::client::segment;
@@ -122,8 +122,13 @@ impl List {
     /// Resolves an owner reference's apiVersion and kind. The kind must be served in that version.
     pub(crate) fn find(&self, api_version: &str, kind: &str) -> Option<&Arc<StoredKind>> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        let found = self.by_name.get(&GroupKind::new(group, kind))?;
+        let found = self.kind(group, kind)?;
         found.versions.iter().any(|served| served == version).then_some(found)
+    }
+
+    /// Returns a kind, in whichever versions it is served.
+    pub(crate) fn kind(&self, group: &str, kind: &str) -> Option<&Arc<StoredKind>> {
+        self.by_name.get(&GroupKind::new(group, kind))
     }
 
     /// Returns the kind for a resource.
@@ -151,7 +156,24 @@ impl Kinds {
         Kinds { tables, last: Mutex::default() }
     }
 
-    /// Returns the current kinds, which are cached while they are unchanged.
+    /// Returns the kinds, which agree with the store's CRDs as far as `lookup` is concerned.
+    ///
+    /// # Errors
+    /// 503 if the tables are not loaded, or a CRD or the store cannot be read.
+    pub(crate) async fn confirmed(&self, lookup: Lookup<'_>) -> Result<Arc<List>, Status> {
+        confirm(&self.tables, lookup).await?;
+        Ok(self.list())
+    }
+
+    /// Returns whether a kind is still served from the same place. Its CRD may have been deleted, or replaced by one
+    /// with another scope or plural.
+    pub(crate) async fn is_current(&self, kind: &StoredKind) -> Result<bool, Status> {
+        let resource = GvrRef::new(&kind.group, &kind.version, &kind.plural);
+        let list = self.confirmed(Lookup::Resource(resource)).await?;
+        Ok(list.kind(&kind.group, &kind.kind).is_some_and(|now| Arc::ptr_eq(&now.lister, &kind.lister)))
+    }
+
+    /// Returns the kinds that are served now. Custom kinds may be missing: see [`Kinds::confirmed`].
     pub(crate) fn list(&self) -> Arc<List> {
         let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);

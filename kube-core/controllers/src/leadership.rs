@@ -5,17 +5,23 @@ mod lease;
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, meta::Timestamp};
+use apimachinery::{
+    Str,
+    meta::{Timestamp, status::Status},
+};
 use generic_server::tasks::{Task, TaskContext, TaskResult};
 use lease::{Lease, Seen};
-use registry::Lister;
-use storage::cache::{Everything, Scope};
+use registry::{Lister, read_error};
+use storage::cache::{CacheEntry, Everything, Scope};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout_at},
 };
 
-use crate::client::{Client, PipelineSlot};
+use crate::{
+    client::{Client, PipelineSlot},
+    term::{Leadership, Role, Standing},
+};
 
 const NAMESPACE: &str = "kube-system";
 const MANAGER: &str = "kube-controller-manager";
@@ -29,35 +35,6 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The role of this server's controllers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    /// Not yet known.
-    Undecided,
-    /// This server's controllers run.
-    Leads,
-    /// Another process's controllers run.
-    StandsDown,
-}
-
-/// A handle to the current role.
-#[derive(Clone)]
-pub(crate) struct Leadership(watch::Receiver<Role>);
-
-impl Leadership {
-    /// Waits until the role is known and returns it.
-    pub(crate) async fn decided(&mut self) -> Role {
-        self.0.wait_for(|role| *role != Role::Undecided).await.map_or(Role::Undecided, |role| *role)
-    }
-
-    /// Waits until the role is `wanted`.
-    pub(crate) async fn until(&mut self, wanted: Role) {
-        if self.0.wait_for(|role| *role == wanted).await.is_err() {
-            std::future::pending::<()>().await; // the sender is gone: the server is shutting down
-        }
-    }
-}
-
 /// The leader election.
 pub(crate) struct Election {
     pub(crate) leases: Arc<Lister>,
@@ -70,7 +47,7 @@ pub(crate) struct Election {
 
 /// Creates the leader election task.
 pub(crate) fn task(election: Election) -> (Task, Leadership) {
-    let (role, leadership) = watch::channel(Role::Undecided);
+    let (role, leadership) = watch::channel(Standing::default());
     let election = Arc::new(election);
     let run = move |context: TaskContext| {
         let (election, role) = (election.clone(), role.clone());
@@ -85,7 +62,7 @@ pub(crate) fn task(election: Election) -> (Task, Leadership) {
 struct View {
     manager: Seen,
     own: Seen,
-    /// When this server last renewed its lease, if it holds it.
+    /// When this server began the last renewal of its lease, if it holds it.
     renewed: Option<Instant>,
 }
 
@@ -99,6 +76,11 @@ enum Step {
 }
 
 impl View {
+    /// Returns when this server stops leading unless it renews its lease.
+    fn deadline(&self) -> Option<Instant> {
+        self.renewed.map(|renewed| renewed + RENEW_DEADLINE)
+    }
+
     fn next(&self, now: Instant, single: bool, identity: &str) -> Step {
         if let Some(until) = self.manager.held_until().filter(|until| *until > now) {
             return Step::Wait(Role::StandsDown, Some(until));
@@ -118,40 +100,32 @@ impl View {
 }
 
 impl Election {
-    async fn run(&self, context: &TaskContext, role: &watch::Sender<Role>) -> TaskResult {
+    async fn run(&self, context: &TaskContext, role: &watch::Sender<Standing>) -> TaskResult {
         let scope = Scope::Namespace(Str::new_static(NAMESPACE));
         let mut follower = self.leases.cache().follow(scope, Arc::new(Everything));
         self.leases.cache().ready().await?;
         let client = Client::of_server(self.pipeline_slot.clone());
         let mut view = View::default();
         loop {
-            self.look(&mut view);
-            let until = match view.next(Instant::now(), self.single, &self.identity) {
-                Step::Wait(next, until) => {
-                    set(role, next);
-                    context.ready();
-                    until
-                }
-                Step::Acquire => {
-                    let own = self.read(OWN);
-                    match lease::acquire(&client, own.as_ref().map(|lease| &lease.value), &self.identity).await {
-                        Ok(()) => {
-                            view.renewed = Some(Instant::now());
-                            set(role, Role::Leads);
-                            context.ready();
-                            Some(Instant::now() + RENEW_INTERVAL)
-                        }
-                        Err(status) => {
-                            tracing::debug!(error = status.message, "cannot get the lease of the controllers");
-                            if view.renewed.is_none_or(|renewed| renewed.elapsed() >= RENEW_DEADLINE) {
-                                view.renewed = None;
-                                set(role, Role::StandsDown);
-                            }
-                            Some(Instant::now() + RETRY_INTERVAL)
-                        }
-                    }
+            if view.deadline().is_some_and(|deadline| deadline <= Instant::now()) {
+                view.renewed = None;
+                set(role, Role::StandsDown, None);
+            }
+            let (next, until) = match self.look(&mut view) {
+                Ok(own) => match view.next(Instant::now(), self.single, &self.identity) {
+                    Step::Wait(next, until) => (next, until),
+                    Step::Acquire => self.acquire(&client, own, &mut view).await,
+                },
+                Err(status) => {
+                    tracing::warn!(error = status.message, "cannot read the leases of the controllers");
+                    (Role::StandsDown, Some(Instant::now() + DURATION))
                 }
             };
+            if next != Role::Leads {
+                view.renewed = None;
+            }
+            set(role, next, view.deadline());
+            context.ready();
             let due = async {
                 match until {
                     Some(until) => sleep_until(until).await,
@@ -166,29 +140,57 @@ impl Election {
         }
     }
 
-    fn look(&self, view: &mut View) {
-        let (now, clock) = (Instant::now(), Timestamp::now());
-        view.manager.look(self.read(MANAGER).as_ref(), now, clock);
-        view.own.look(self.read(OWN).as_ref(), now, clock);
+    /// Acquires or renews the lease. Returns the resulting role, and when to look again.
+    async fn acquire(&self, client: &Client, own: Option<Lease>, view: &mut View) -> (Role, Option<Instant>) {
+        let began = Instant::now();
+        let acquire = lease::acquire(client, own.as_ref().map(|lease| &lease.value), &self.identity);
+        let acquired = timeout_at(view.deadline().unwrap_or(began + RENEW_DEADLINE), acquire).await;
+        let acquired = acquired.unwrap_or_else(|_| Err(Status::service_unavailable("the request timed out")));
+        let (now, lapses) = (Instant::now(), view.deadline().unwrap_or(began + RENEW_DEADLINE));
+        match acquired {
+            Ok(()) if now < lapses => {
+                view.renewed = Some(began);
+                return (Role::Leads, Some(began + RENEW_INTERVAL));
+            }
+            Ok(()) => {}
+            Err(status) => tracing::debug!(error = status.message, "cannot get the lease of the controllers"),
+        }
+        match view.deadline().filter(|deadline| now < *deadline) {
+            Some(deadline) => (Role::Leads, Some(deadline.min(now + RETRY_INTERVAL))),
+            None => (Role::StandsDown, Some(now + RETRY_INTERVAL)),
+        }
     }
 
-    fn read(&self, name: &str) -> Option<Lease> {
-        let snapshot = self.leases.cache().latest();
-        let object = snapshot.get(&self.leases.key(NAMESPACE, name))?.object()?;
-        Lease::read(object)
+    /// Updates the view and returns the servers' lease. Fails if a lease is unreadable, since it may be held.
+    fn look(&self, view: &mut View) -> Result<Option<Lease>, Status> {
+        let (now, clock) = (Instant::now(), Timestamp::now());
+        let (manager, own) = (self.read(MANAGER)?, self.read(OWN)?);
+        view.manager.look(manager.as_ref(), now, clock);
+        view.own.look(own.as_ref(), now, clock);
+        Ok(own)
+    }
+
+    fn read(&self, name: &str) -> Result<Option<Lease>, Status> {
+        let snapshot = self.leases.cache().synced().map_err(|error| read_error(&error))?;
+        match snapshot.get(&self.leases.key(NAMESPACE, name)) {
+            Some(CacheEntry::Object(object)) => Ok(Lease::read(object)),
+            Some(broken) => Err(self.leases.unreadable(broken)),
+            None => Ok(None),
+        }
     }
 }
 
-fn set(role: &watch::Sender<Role>, next: Role) {
-    role.send_if_modified(|role| {
-        let changes = *role != next;
+fn set(standing: &watch::Sender<Standing>, role: Role, until: Option<Instant>) {
+    standing.send_if_modified(|standing| {
+        standing.until = until;
+        let changes = standing.role != role;
         if changes {
-            match next {
+            match role {
                 Role::Leads => tracing::info!("the controllers of this server work"),
                 Role::StandsDown => tracing::info!("the controllers of this server stand down: others' hold the lease"),
                 Role::Undecided => {}
             }
-            *role = next;
+            (standing.role, standing.transitions) = (role, standing.transitions + 1);
         }
         changes
     });

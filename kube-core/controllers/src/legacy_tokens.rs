@@ -9,12 +9,12 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    meta::{GvrRef, Meta, TimeForm, Timestamp, status::Status},
+    meta::{GrRef, GvrRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
-use storage::cache::{CacheEntry, ReadAt};
+use storage::cache::CacheEntry;
 
-use crate::{client::Deletion, context::ControllerContext, objects::Key, ready::Ready};
+use crate::{client::Deletion, context::ControllerContext, objects, objects::Key, ready::Ready};
 
 /// Seconds a token may go unused (`--legacy-service-account-token-clean-up-period`).
 const PERIOD: i64 = 365 * DAY;
@@ -37,7 +37,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         let pause = match pass(&shared, Timestamp::now().seconds()).await {
             Ok(()) => INTERVAL,
             Err(status) => {
-                tracing::warn!(error = status.message, "cannot look for tokens that nobody uses");
+                tracing::warn!(error = status.message, "cannot clean up unused tokens");
                 RETRY
             }
         };
@@ -95,8 +95,8 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
         return Ok(());
     }
     let secrets = shared.lister("", "secrets");
-    let snapshot = secrets.cache().read(ReadAt::Latest).await;
-    let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
+    let snapshot = objects::latest(secrets).await?;
+    let mut failed = None;
     let mut mounted: HashMap<Str, HashSet<Str>> = HashMap::new();
     for object in snapshot.range("", None).filter_map(CacheEntry::object) {
         let secret = secrets.decode(object.bytes())?;
@@ -113,8 +113,11 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
         }
         let (client, path) = (shared.client(), key.path(GvrRef::new("", "v1", "secrets")));
         let result = if verdict == Verdict::Mark {
-            let metadata =
-                object! { "uid" => Meta::of(&secret).uid(), "labels" => object! { INVALID_SINCE => day(now) } };
+            let meta = Meta::of(&secret);
+            let metadata = object! {
+                "uid" => meta.uid(), "resourceVersion" => meta.resource_version(),
+                "labels" => object! { INVALID_SINCE => day(now) },
+            };
             client.merge(&path, &object! { "metadata" => metadata }).await.map(|_| ())
         } else {
             tracing::info!(
@@ -122,23 +125,21 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
                 secret = key.name.as_str(),
                 "a token that nobody uses goes"
             );
-            let version = object.revision().to_string();
-            client.delete(&path, Deletion { version: &version, ..Deletion::default() }).await
+            client.delete(&path, Deletion::unchanged(&secret)).await
         };
-        if let Err(status) = result {
-            tracing::warn!(secret = key.name.as_str(), error = status.message, "cannot clean up a token");
-        }
+        failed = result.err().filter(|status| !status.is_not_found()).or(failed);
     }
-    Ok(())
+    failed.map_or(Ok(()), Err)
 }
 
 /// Returns whether the service account lists the Secret, which means that it was auto-generated.
 async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> Result<bool, Status> {
     let meta = Meta::of(secret);
     let Some(name) = meta.annotation(ACCOUNT).filter(|name| !name.is_empty()) else { return Ok(false) };
-    let lister = shared.lister("", "serviceaccounts");
-    let Some(account) = lister.find(&key.namespace, name).await? else { return Ok(false) };
-    let account = lister.decode(account.bytes())?;
+    let account = Key { namespace: key.namespace.clone(), name: name.into() };
+    let Some(account) = objects::read(shared, GrRef::new("", "serviceaccounts"), &account).await? else {
+        return Ok(false);
+    };
     let uid = meta.annotation(ACCOUNT_UID).unwrap_or_default();
     let secrets = account.get("secrets").and_then(Value::as_array).unwrap_or_default();
     let is_named = secrets.iter().any(|secret| secret.str_at(&["name"]) == Some(&key.name));
@@ -148,10 +149,9 @@ async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> 
 /// Returns all Secrets referenced anywhere in a namespace's pods: every `secretName`, and the names in references.
 async fn secrets_of_pods(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
-    let snapshot = lister.cache().read(ReadAt::Latest).await;
-    let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
+    let snapshot = objects::latest(lister).await?;
     let mut names = HashSet::new();
-    for pod in snapshot.range(&lister.namespace_prefix(namespace), None).filter_map(CacheEntry::object) {
+    for pod in objects::all(lister, &snapshot, namespace)? {
         collect(lister.decode(pod.bytes())?.get("spec").unwrap_or(&Value::Null), &mut names);
     }
     Ok(names)

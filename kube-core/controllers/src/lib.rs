@@ -40,11 +40,12 @@ mod runner;
 mod selection;
 mod service_accounts;
 mod storage_versions;
+mod term;
 mod ttl_after_finished;
 mod volume_protection;
 mod workqueue;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use apimachinery::Str;
 use arc_swap::ArcSwap;
@@ -111,8 +112,9 @@ pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
             single: options.single,
             root_ca: options.root_ca.clone(),
             authorities: authorities.clone(),
+            term: Weak::new(),
         };
-        tasks.push(runner::task(controller, Arc::new(shared), leadership.clone()));
+        tasks.push(runner::task(controller, shared, leadership.clone()));
     }
     tasks
 }

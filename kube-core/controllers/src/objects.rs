@@ -6,10 +6,11 @@ use apimachinery::{
     Str, Value,
     meta::{GrRef, GvrRef, Meta, MetaMut, status::Status},
 };
-use storage::cache::Object;
+use registry::{Lister, read_error};
+use storage::cache::{Object, ReadAt, Snapshot};
 
 use crate::{
-    client::Client,
+    client::{Client, Deletion},
     context::ControllerContext,
     follow::follow,
     kinds::collection,
@@ -81,6 +82,27 @@ pub(crate) async fn read(
     }
 }
 
+/// Returns the state of a resource, with every write that was acknowledged before the call.
+pub(crate) async fn latest(lister: &Lister) -> Result<Snapshot, Status> {
+    lister.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))
+}
+
+/// Returns all objects of a snapshot in a namespace, or in all if it is empty. Fails if one is unreadable, for
+/// conclusions that are drawn from what is not among them.
+pub(crate) fn all<'a>(
+    lister: &Lister,
+    snapshot: &'a Snapshot,
+    namespace: &str,
+) -> Result<Vec<&'a Arc<Object>>, Status> {
+    let entries = snapshot.range(&lister.namespace_prefix(namespace), None);
+    entries.map(|entry| entry.object().ok_or_else(|| lister.unreadable_items(&[entry]))).collect()
+}
+
+/// Deletes an object. Requests a retry if the preconditions no longer hold.
+pub(crate) async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Result<Outcome, Status> {
+    written(client.delete(path, deletion).await)
+}
+
 /// Writes the object back with a finalizer added or removed. Requests a retry if it has changed since it was read.
 pub(crate) async fn set_finalizer(
     client: &Client,
@@ -98,7 +120,7 @@ pub(crate) async fn set_finalizer(
 }
 
 /// Maps a write result to an outcome. Conflicts are retried.
-pub(crate) fn written(result: Result<Value, Status>) -> Result<Outcome, Status> {
+pub(crate) fn written<T>(result: Result<T, Status>) -> Result<Outcome, Status> {
     match result {
         Ok(_) => Ok(Outcome::Done),
         Err(status) if status.is_not_found() => Ok(Outcome::Done),

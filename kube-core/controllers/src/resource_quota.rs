@@ -15,14 +15,15 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, GroupResource, status::Status},
 };
+use generic_server::table::Lookup;
 use kube_core::admission::Recount;
-use storage::cache::{CacheEntry, Object, ReadAt};
+use storage::cache::Object;
 use tokio::{sync::Notify, task::JoinSet};
 
 use crate::{
     context::ControllerContext,
     follow::follow,
-    kinds::StoredKind,
+    kinds::{List, StoredKind},
     objects,
     objects::Key,
     ready::Ready,
@@ -62,6 +63,8 @@ struct Controller {
     known: Mutex<Known>,
     /// Signals that the set of resources to follow may have changed.
     changed: Notify,
+    /// Signals a recount, which may have found a kind that was not served before.
+    counted: Notify,
     /// The duration of a recount, in microseconds.
     cost: AtomicU64,
 }
@@ -75,6 +78,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         queue: queue.clone(),
         known: Mutex::default(),
         changed: Notify::new(),
+        counted: Notify::new(),
         cost: AtomicU64::default(),
     });
     let (of_quota, of_objects) = (controller.clone(), controller.clone());
@@ -137,6 +141,7 @@ impl Controller {
                 known.quotas.values().flat_map(HashMap::values).for_each(|names| wanted.extend(names.iter().cloned()));
             }
             let list = self.shared.kinds.list();
+            let is_missing = wanted.iter().any(|name| list.resource(name.as_ref()).is_none());
             for name in wanted {
                 let Some(kind) = list.resource(name.as_ref()).filter(|_| !followed.contains(&name)) else {
                     continue;
@@ -152,6 +157,7 @@ impl Controller {
             }
             tokio::select! {
                 () = self.changed.notified() => {}
+                () = self.counted.notified(), if is_missing => {}
                 // The kind is gone, or its definition has changed.
                 Some(ended) = tasks.join_next() => {
                     if let Ok(name) = ended {
@@ -184,8 +190,10 @@ impl Controller {
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(mut quota) = objects::read(&self.shared, QUOTAS, key).await? else { return Ok(Outcome::Done) };
         let spec = quota.get("spec").cloned().unwrap_or(Value::Null);
-        let used = self.count(key, Recount::new(&spec, self.shared.features())).await?;
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
+        let kinds = self.kinds_for(&hard).await?;
+        self.counted.notify_one();
+        let used = self.count(key, &kinds, Recount::new(&spec, self.shared.features())).await?;
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));
         if quota.get("status") == Some(&status) {
@@ -199,29 +207,41 @@ impl Controller {
         }
     }
 
+    /// Returns the kinds to count. A custom resource that is not served yet must not count as having no objects.
+    async fn kinds_for(&self, hard: &Value) -> Result<Arc<List>, Status> {
+        let names = hard.as_object().into_iter().flat_map(Map::keys).map(Str::as_str);
+        let mut list = self.shared.kinds.list();
+        for name in Recount::counted_by_name(names) {
+            if list.resource(name.as_ref()).is_none() {
+                list = self.shared.kinds.confirmed(Lookup::Group(&name.group)).await?;
+            }
+        }
+        Ok(list)
+    }
+
     /// Counts the existing objects, off the request path.
-    async fn count(&self, key: &Key, mut count: Recount) -> Result<Value, Status> {
+    async fn count(&self, key: &Key, kinds: &List, mut count: Recount) -> Result<Value, Status> {
         count.read_extended_resources(&self.shared.listers, &key.namespace).await?;
         let mut counted = Vec::new();
-        for kind in self.shared.kinds.list().in_namespaces() {
+        for kind in kinds.in_namespaces() {
             if !count.counts(&kind.group, &kind.plural) {
                 continue;
             }
-            kind.lister.ready().await?;
-            let snapshot = kind.lister.cache().read(ReadAt::Latest).await;
-            counted.push((kind, snapshot.map_err(|error| Status::internal_error(error.to_string()))?));
+            let snapshot = objects::latest(&kind.lister).await?;
+            counted.push((kind, snapshot));
         }
         let namespace = key.namespace.clone();
         let began = Instant::now();
         let counting = tokio::task::spawn_blocking(move || {
             for (kind, snapshot) in counted {
-                for object in
-                    snapshot.range(&kind.lister.namespace_prefix(&namespace), None).filter_map(CacheEntry::object)
-                {
-                    if is_ruled(&kind) {
+                if is_ruled(&kind) {
+                    for object in objects::all(&kind.lister, &snapshot, &namespace)? {
                         count.add(&kind.group, &kind.plural, &kind.lister.decode(object.bytes())?);
-                    } else {
-                        count.add(&kind.group, &kind.plural, &Value::Null); // counts as one regardless of content
+                    }
+                } else {
+                    // Each counts as one regardless of content, even if it is unreadable.
+                    for _ in snapshot.range(&kind.lister.namespace_prefix(&namespace), None) {
+                        count.add(&kind.group, &kind.plural, &Value::Null);
                     }
                 }
             }

@@ -15,12 +15,13 @@ use apimachinery::{
 };
 use bytes::Bytes;
 use http::Method;
-use storage::cache::{CacheEntry, Object};
+use storage::cache::Object;
 
 use crate::{
     client::{Client, segment},
     context::ControllerContext,
     follow::follow,
+    objects,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
 };
@@ -58,13 +59,13 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 
 async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result<Outcome, Status> {
     let lister = shared.lister(RBAC, "clusterroles");
-    let Some(role) = lister.find("", name).await? else { return Ok(Outcome::Done) };
+    let snapshot = objects::latest(lister).await?;
+    let roles = objects::all(lister, &snapshot, "")?;
+    let Some(role) = roles.iter().find(|role| role.name() == name) else { return Ok(Outcome::Done) };
     let role = lister.decode(role.bytes())?;
     let Some(selectors) = role.at(&["aggregationRule", "clusterRoleSelectors"]).and_then(Value::as_array) else {
         return Ok(Outcome::Done);
     };
-    let snapshot = lister.cache().latest();
-    let roles: Vec<&Arc<Object>> = snapshot.range("", None).filter_map(CacheEntry::object).collect();
     let mut rules = Rules::default();
     for selector in selectors {
         let selector = LabelSelector::from_value(selector).map_err(Status::internal_error)?;
@@ -76,14 +77,17 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     if role.get("rules").and_then(Value::as_array).unwrap_or_default() == rules.all {
         return Ok(Outcome::Done);
     }
+    // Without the preconditions, an apply would bring a deleted role back.
+    let meta = Meta::of(&role);
+    let metadata = object! { "name" => name, "uid" => meta.uid(), "resourceVersion" => meta.resource_version() };
     let config = object! {
         "apiVersion" => format!("{RBAC}/v1"), "kind" => "ClusterRole",
-        "metadata" => object! { "name" => Meta::of(&role).name() }, "rules" => rules.all,
+        "metadata" => metadata, "rules" => rules.all,
     };
     let path = format!("/apis/{RBAC}/v1/clusterroles/{}?fieldManager={MANAGER}&force=true", segment(name));
     let body: Bytes = json::encode(&config).into();
     let types = ("application/json", "application/apply-patch+yaml");
-    client.send(Method::PATCH, &path, types, body).await.map(|_| Outcome::Done)
+    objects::written(client.send(Method::PATCH, &path, types, body).await)
 }
 
 /// Deduplicated rules.

@@ -6,39 +6,45 @@ use generic_server::tasks::{Task, TaskContext};
 
 use crate::{
     context::ControllerContext,
-    leadership::{Leadership, Role},
     names::Name,
     ready::Ready,
+    term::{Leadership, Role, Term},
 };
 
 /// Builds a controller's task. A controller on standby also counts as ready.
-pub(crate) fn task(controller: &'static Name, shared: Arc<ControllerContext>, leadership: Leadership) -> Task {
+pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leadership: Leadership) -> Task {
     let run = move |context: TaskContext| {
-        let (shared, mut leadership) = (shared.clone(), leadership.clone());
+        let (shared, leadership) = (shared.clone(), leadership.clone());
         async move {
             loop {
-                let role = tokio::select! {
-                    role = leadership.decided() => role,
+                let term = tokio::select! {
+                    term = next_term(&shared, &leadership, &context) => Arc::new(term),
                     () = context.cancelled() => return Ok(()),
                 };
-                if role == Role::StandsDown {
-                    context.ready();
-                    tokio::select! {
-                        () = leadership.until(Role::Leads) => continue,
-                        () = context.cancelled() => return Ok(()),
-                    }
-                }
+                let shared = Arc::new(ControllerContext { term: Arc::downgrade(&term), ..shared.clone() });
                 tracing::debug!(controller = controller.name, "a controller takes over");
                 tokio::select! {
-                    () = (controller.work)(shared.clone(), Ready::new(context.clone())) => {
+                    () = (controller.work)(shared, Ready::new(context.clone())) => {
                         return Err("a watch cache that it follows has stopped".into());
                     }
-                    () = leadership.until(Role::StandsDown) => {}
+                    () = term.ended() => {}
                     () = context.cancelled() => return Ok(()),
                 }
                 tracing::debug!(controller = controller.name, "a controller stands down");
             }
         }
     };
-    Task::new(controller.name, run).after("storage-readiness").after("rbac/bootstrap-roles")
+    Task::new(controller.name, run)
+        .after("storage-readiness")
+        .after("rbac/bootstrap-roles")
+        .after("crd-informer-synced")
+}
+
+/// Waits until this server leads and no restore is under way.
+async fn next_term(shared: &ControllerContext, leadership: &Leadership, context: &TaskContext) -> Term {
+    if leadership.until(|standing| standing.role != Role::Undecided).await.role == Role::StandsDown {
+        context.ready();
+    }
+    let standing = leadership.until(|standing| standing.role == Role::Leads).await;
+    Term::new(leadership.clone(), standing, shared.definitions.hold_restores().await)
 }

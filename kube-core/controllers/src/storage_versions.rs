@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{GrRef, Meta, status::Status},
+    meta::{GrRef, status::Status},
 };
 use kube_core::groups::apiserverinternal::of_servers;
 use registry::Lister;
@@ -15,7 +15,7 @@ use crate::{
     context::ControllerContext,
     follow::follow,
     kinds::StoredKind,
-    objects::written,
+    objects::{delete, written},
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
 };
@@ -42,8 +42,11 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         }
     };
     let lease_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        if new.is_none() && old.is_some_and(|lease| is_identity(lease)) {
-            let snapshot = known.cache().latest();
+        // Every version is synced when the cache of versions syncs.
+        if new.is_none()
+            && old.is_some_and(|lease| is_identity(lease))
+            && let Ok(snapshot) = known.cache().synced()
+        {
             snapshot.range("", None).filter_map(CacheEntry::object).for_each(|version| all.add(version.name().into()));
         }
     };
@@ -88,11 +91,7 @@ async fn sync(shared: &ControllerContext, kind: &StoredKind, name: &str) -> Resu
     }
     let (client, path) = (shared.client(), kind.path("", name));
     if left.is_empty() {
-        let deletion = Deletion { uid: Meta::of(&version).uid(), ..Deletion::default() };
-        return match client.delete(&path, deletion).await {
-            Err(status) if !status.is_not_found() && !status.is_conflict() => Err(status),
-            _ => Ok(Outcome::Done),
-        };
+        return delete(&client, &path, Deletion::unchanged(&version)).await;
     }
     written(client.update(&format!("{path}/status"), &of_servers(version, left)).await)
 }

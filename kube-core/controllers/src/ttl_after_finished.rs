@@ -36,13 +36,8 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     if left > 0 {
         return Ok(Outcome::After(Duration::from_secs(left.unsigned_abs())));
     }
-    let uid = Meta::of(&job).uid();
-    let deletion = Deletion { propagation: "Foreground", uid, version: "" };
-    match shared.client().delete(&key.path(JOBS.in_version("v1")), deletion).await {
-        Ok(()) => Ok(Outcome::Done),
-        Err(status) if status.is_not_found() => Ok(Outcome::Done),
-        Err(status) => Err(status),
-    }
+    let deletion = Deletion::unchanged(&job).propagating("Foreground");
+    objects::delete(&shared.client(), &key.path(JOBS.in_version("v1")), deletion).await
 }
 
 /// Returns the seconds until a job expires, or `None` if it does not.

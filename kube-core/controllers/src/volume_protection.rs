@@ -11,7 +11,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, Meta, status::Status},
 };
-use storage::cache::{CacheEntry, Object, ReadAt};
+use storage::cache::{CacheEntry, Object};
 
 use crate::{
     context::ControllerContext,
@@ -110,8 +110,7 @@ async fn sync_claims(
     namespace: Str,
 ) -> Result<Outcome, Status> {
     let lister = shared.lister(CLAIMS.group, CLAIMS.resource);
-    let read = lister.cache().read(ReadAt::Latest).await;
-    let snapshot = read.map_err(|error| Status::internal_error(error.to_string()))?;
+    let snapshot = objects::latest(lister).await?;
     let claims = snapshot.range(&lister.namespace_prefix(&namespace), None).filter_map(CacheEntry::object);
     let mut used: Option<HashSet<Str>> = None;
     let (mut outcome, mut waits) = (Outcome::Done, false);
@@ -146,10 +145,9 @@ async fn sync_claims(
 /// Returns the claims used by a namespace's scheduled pods. Kubelets never start a pod with a terminating claim.
 async fn used_claims(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
-    let read = lister.cache().read(ReadAt::Latest).await;
-    let snapshot = read.map_err(|error| Status::internal_error(error.to_string()))?;
+    let snapshot = objects::latest(lister).await?;
     let mut used = HashSet::new();
-    for pod in snapshot.range(&lister.namespace_prefix(namespace), None).filter_map(CacheEntry::object) {
+    for pod in objects::all(lister, &snapshot, namespace)? {
         used.extend(claims_of(&lister.decode(pod.bytes())?));
     }
     Ok(used)

@@ -1,5 +1,7 @@
 //! Deletes objects: immediately, after a grace period, or when the last finalizer is removed.
 
+mod deleted_kinds;
+
 use std::pin::pin;
 
 use apimachinery::{

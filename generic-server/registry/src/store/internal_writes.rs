@@ -10,8 +10,9 @@ use apimachinery::{
 use async_trait::async_trait;
 use auth::User;
 use bytes::Bytes;
+use storage::RestoreHold;
 
-use super::{Change, Deleted, Registry, Write, Written, metadata};
+use super::{Change, Deleted, Lister, Registry, Write, Written, metadata};
 use crate::{
     decode,
     options::{DeleteOptions, WriteOptions},
@@ -38,6 +39,14 @@ where
 {
     async fn apply(&self, current: Option<&Value>, _warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         current.map(|value| (self.0)(value)).transpose()
+    }
+}
+
+impl Lister {
+    /// Delays restores of the store until the hold is dropped. Work that writes because of what it has read takes a
+    /// hold first, and starts over when the hold is interrupted.
+    pub async fn hold_restores(&self) -> RestoreHold {
+        self.store.restore_gate().unwrap_or_default().hold().await
     }
 }
 

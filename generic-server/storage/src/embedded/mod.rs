@@ -36,7 +36,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -66,7 +66,7 @@ pub use self::{
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
 };
-use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
+use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, Watch, limits};
 
 /// Settings of an embedded store.
 #[derive(Clone)]
@@ -143,6 +143,9 @@ struct Shared {
     queue: Queue<Request>,
     /// The revision delivered to all sinks.
     delivered: AtomicU64,
+    /// Whether a restore has reached some sinks and not others.
+    restoring: AtomicBool,
+    restore_gate: RestoreGate,
     /// The number of times the database has been replaced.
     replaced: AtomicU64,
     clock: Clock,
@@ -177,6 +180,8 @@ impl Embedded {
         let shared = Arc::new(Shared {
             clock: Clock::new(options.wall_clock.unwrap_or_else(SystemTime::now), loaded.newest),
             delivered: AtomicU64::new(revision),
+            restoring: AtomicBool::new(false),
+            restore_gate: RestoreGate::default(),
             replaced: AtomicU64::new(0),
             index: RwLock::new(loaded.index),
             memtable: RwLock::new(memtable),
@@ -420,11 +425,17 @@ impl Store for Embedded {
 
     async fn revision(&self) -> Result<Revision, Error> {
         self.shared.open()?;
-        Ok(self.shared.delivered())
+        Ok(self.delivered_revision().unwrap_or_else(|| self.shared.index().revision))
     }
 
     fn delivered_revision(&self) -> Option<Revision> {
-        Some(self.shared.delivered())
+        // The writes of any other commit are concurrent, so readers may see them in any order. Whoever has seen a part
+        // of a restore must see the rest, although no revision that all sinks have is current.
+        (!self.shared.restoring.load(Ordering::SeqCst)).then(|| self.shared.delivered())
+    }
+
+    fn restore_gate(&self) -> Option<RestoreGate> {
+        Some(self.shared.restore_gate.clone())
     }
 
     async fn request_progress(&self, _prefix: &str) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::{
     restore::{Content, Restored},
     snapshot::Freeze,
 };
-use crate::{Error, Revision, watchers::Watcher};
+use crate::{Error, Revision, restores::Restoring, watchers::Watcher};
 
 /// A request to the writer.
 pub(crate) enum Request {
@@ -23,7 +23,7 @@ pub(crate) enum Request {
     /// Discards history before a revision.
     Compact { revision: Revision, answer: oneshot::Sender<Result<(), Error>> },
     /// Restores the store to a snapshot's content.
-    Restore { content: Box<Content>, answer: oneshot::Sender<Result<Restored, Error>> },
+    Restore { content: Box<Content>, restoring: Restoring, answer: oneshot::Sender<Result<Restored, Error>> },
     /// Writes a group that is too large for one journal frame.
     WriteWhole { writes: Writes, answer: oneshot::Sender<Result<Revision, Error>> },
     /// Freezes the current database, including all acknowledged writes.

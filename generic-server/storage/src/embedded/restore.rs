@@ -1,6 +1,6 @@
 //! Restores a snapshot into a running store.
 
-use std::{iter::Peekable, path::PathBuf};
+use std::{iter::Peekable, path::PathBuf, sync::atomic::Ordering};
 
 use bytes::Bytes;
 use redb::{Database, ReadTransaction, ReadableDatabase};
@@ -40,11 +40,14 @@ pub struct Restored {
 /// Writes each differing key at its own revision, in one commit that is atomic across crashes. Other writes are ordered
 /// before or after it, and every watch sees the changes. Keys with a TTL are restored with their remaining time. Fails
 /// with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors, and then changes nothing.
+///
+/// Interrupts every [`RestoreHold`](crate::RestoreHold), and waits until they are dropped.
 pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restored, Error> {
     let content = Box::new(blocking(move || Content::read(snapshot)).await?);
     check_prefix(&content.index, &store.shared.options.key_prefix)?;
     let (answer, answered) = oneshot::channel();
-    store.shared.queue.push(Request::Restore { content, answer }).await?;
+    let restoring = store.shared.restore_gate.enter().await;
+    store.shared.queue.push(Request::Restore { content, restoring, answer }).await?;
     answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
 }
 
@@ -62,7 +65,9 @@ impl Writer {
         disk_space::check(&self.shared, stored)?;
         let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
         self.commit_whole(entries)?;
+        self.shared.restoring.store(true, Ordering::SeqCst);
         self.publish(&batch);
+        self.shared.restoring.store(false, Ordering::SeqCst);
         Ok(restored)
     }
 

@@ -157,8 +157,9 @@ impl Writer {
                 let _ = answer.send(result);
             }
             Request::Progress => self.watchers.progress(self.shared.delivered()),
-            Request::Restore { content, answer } => {
+            Request::Restore { content, restoring, answer } => {
                 let result = self.restore(&content);
+                drop(restoring);
                 let _ = answer.send(result);
             }
             Request::WriteWhole { writes, answer } => {

@@ -36,13 +36,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     if left >= 0 {
         return Ok(Outcome::After(Duration::from_secs(left.unsigned_abs() + 1)));
     }
-    let path = key.path(REQUESTS.in_version("v1"));
-    let deletion = Deletion { uid: Meta::of(&request).uid(), ..Deletion::default() };
-    match shared.client().delete(&path, deletion).await {
-        Ok(()) => Ok(Outcome::Done),
-        Err(status) if status.is_not_found() => Ok(Outcome::Done),
-        Err(status) => Err(status),
-    }
+    objects::delete(&shared.client(), &key.path(REQUESTS.in_version("v1")), Deletion::unchanged(&request)).await
 }
 
 /// Returns when a request is no longer needed, in Unix seconds, or `None` if unknown.

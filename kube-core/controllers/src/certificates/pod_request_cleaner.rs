@@ -36,11 +36,7 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
     if left > 0 {
         return Ok(Outcome::After(Duration::from_secs(left.unsigned_abs())));
     }
-    let deletion = Deletion { uid: Meta::of(&request).uid(), ..Deletion::default() };
-    match shared.client().delete(&key.path(REQUESTS.in_version("v1beta1")), deletion).await {
-        Err(status) if !status.is_not_found() => Err(status),
-        _ => Ok(Outcome::Done),
-    }
+    objects::delete(&shared.client(), &key.path(REQUESTS.in_version("v1beta1")), Deletion::unchanged(&request)).await
 }
 
 /// Returns the seconds until a request is no longer needed.

@@ -138,7 +138,8 @@ async fn sync(shared: &ControllerContext, served: &Served) -> Result<Outcome, St
     // Clean up previously published bundles.
     let mut failed = None;
     for other in known.iter().filter(|bundle| bundle.name() != name) {
-        match client.delete(&format!("{bundles}/{}", segment(other.name())), Deletion::default()).await {
+        let (path, other) = (format!("{bundles}/{}", segment(other.name())), lister.decode(other.bytes())?);
+        match client.delete(&path, Deletion::unchanged(&other)).await {
             Err(status) if !status.is_not_found() => failed = Some(status),
             _ => {}
         }

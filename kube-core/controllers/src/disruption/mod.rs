@@ -16,7 +16,7 @@ use apimachinery::{
     meta::{GrRef, Meta, Timestamp, int_or_percent::IntOrPercent, selector::LabelSelector, status::Status},
 };
 use status::Counts;
-use storage::cache::{CacheEntry, Object, ReadAt};
+use storage::cache::Object;
 
 use crate::{
     context::ControllerContext,
@@ -151,9 +151,8 @@ impl Controller {
         let selector = budget.at(&["spec", "selector"]).map(LabelSelector::from_value);
         let selector = selector.and_then(Result::ok).unwrap_or_else(LabelSelector::nothing);
         let lister = self.shared.lister("", "pods");
-        let snapshot = lister.cache().read(ReadAt::Latest).await;
-        let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
-        let pods = snapshot.range(&lister.namespace_prefix(&key.namespace), None).filter_map(CacheEntry::object);
+        let snapshot = objects::latest(lister).await?;
+        let pods = objects::all(lister, &snapshot, &key.namespace)?.into_iter();
         let pods = pods.filter(|pod| selector.matches_with(|label| pod.labels().get(label)));
         let pods = pods.map(|pod| lister.decode(pod.bytes())).collect::<Result<Vec<_>, _>>()?;
         if pods.is_empty() {

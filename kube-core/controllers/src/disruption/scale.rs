@@ -4,10 +4,10 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Str, Value,
-    meta::{GrRef, Meta, OwnerReference, status::Status},
+    meta::{GrRef, Meta, OwnerReference},
 };
 
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, objects, objects::Key};
 
 /// The total scale of all controllers.
 #[derive(Debug, Default)]
@@ -78,11 +78,9 @@ async fn owner(
     reference: OwnerReference<'_>,
     namespace: &str,
 ) -> Result<Option<Value>, String> {
-    let lister = shared.lister(resource.group, resource.resource);
-    let text = |status: Status| status.message;
-    let Some(object) = lister.find(namespace, reference.name()).await.map_err(text)? else { return Ok(None) };
-    let object = lister.decode(object.bytes()).map_err(text)?;
-    Ok(Some(object).filter(|object| Meta::of(object).uid() == reference.uid()))
+    let key = Key { namespace: namespace.into(), name: reference.name().into() };
+    let object = objects::read(shared, resource, &key).await.map_err(|status| status.message)?;
+    Ok(object.filter(|object| Meta::of(object).uid() == reference.uid()))
 }
 
 fn replicas_of(object: &Value) -> (Str, i64) {

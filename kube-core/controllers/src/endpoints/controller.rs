@@ -118,7 +118,7 @@ impl Controller {
         let computed = compute(move || {
             let labels: Vec<(&str, &str)> =
                 selector.iter().map(|(k, v)| (k.as_str(), v.as_str().unwrap_or(""))).collect();
-            let pods = labelled(&lister, &snapshot, &namespace, &labels);
+            let pods = labelled(&lister, &snapshot, &namespace, &labels)?;
             let pods = pod::read(&mut known, &pods, &lister)?;
             let mut subsets = subsets::of_service(&service, &pods)
                 .ok_or_else(|| Status::internal_error("the ports and addresses of all pods are too many"))?;
@@ -136,13 +136,13 @@ impl Controller {
     }
 
     async fn delete(&self, key: &Key) -> Result<Outcome, Status> {
-        if objects::read(&self.shared, ENDPOINTS, key).await?.is_none() {
-            return Ok(Outcome::Done);
+        let Some(endpoints) = objects::read(&self.shared, ENDPOINTS, key).await? else { return Ok(Outcome::Done) };
+        // They may belong to a service that has been created since.
+        if objects::read(&self.shared, SERVICES, key).await?.is_some() {
+            return Ok(Outcome::Retry);
         }
-        match self.shared.client().delete(&key.path(ENDPOINTS.in_version("v1")), Deletion::default()).await {
-            Err(status) if !status.is_not_found() => Err(status),
-            _ => Ok(Outcome::Done),
-        }
+        let path = key.path(ENDPOINTS.in_version("v1"));
+        objects::delete(&self.shared.client(), &path, Deletion::unchanged(&endpoints)).await
     }
 
     async fn write(&self, key: &Key, new: Value, is_new: bool) -> Result<Outcome, Status> {

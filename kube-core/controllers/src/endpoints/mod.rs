@@ -25,7 +25,9 @@ pub(crate) use controller::run;
 pub(crate) use mirroring::run as mirror;
 use registry::Lister;
 pub(crate) use slices::run as slices;
-use storage::cache::{CacheEntry, Object, ReadAt, Snapshot, Term};
+use storage::cache::{Object, Snapshot, Term};
+
+use crate::objects::{all, latest};
 
 const SERVICES: GrRef<'static> = GrRef::new("", "services");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");
@@ -40,27 +42,20 @@ const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// Maximum number of labels looked up in the index. The rarest of these is selective enough.
 const MAX_TERMS: usize = 8;
 
-/// Returns the latest snapshot of a resource.
-async fn latest(lister: &Lister) -> Result<Snapshot, Status> {
-    let read = lister.cache().read(ReadAt::Latest).await;
-    read.map_err(|error| Status::internal_error(error.to_string()))
-}
-
-/// Returns the objects in a namespace that have all of these labels.
+/// Returns the objects in a namespace that have all of these labels. Fails if an unreadable one may be among them.
 fn labelled<'a>(
     lister: &Lister,
     snapshot: &'a Snapshot,
     namespace: &str,
     labels: &[(&str, &str)],
-) -> Vec<&'a Arc<Object>> {
+) -> Result<Vec<&'a Arc<Object>>, Status> {
     let term = |(key, value): &(&str, &str)| Term::Label((*key).into(), (*value).into());
     let terms: Vec<Term> = labels.iter().take(MAX_TERMS).map(term).collect();
     let prefix = lister.namespace_prefix(namespace);
     let holds = |object: &&Arc<Object>| labels.iter().all(|(key, value)| object.labels().get(key) == Some(value));
-    match snapshot.by_terms(&terms, &prefix, None) {
-        Some(found) => found.into_iter().filter(holds).collect(),
-        None => snapshot.range(&prefix, None).filter_map(CacheEntry::object).filter(holds).collect(),
-    }
+    // The index is not used while any object is unreadable.
+    let found = snapshot.by_terms(&terms, &prefix, None).map_or_else(|| all(lister, snapshot, namespace), Ok)?;
+    Ok(found.into_iter().filter(holds).collect())
 }
 
 /// Runs work on a blocking thread, since it may be slow for a service with many pods.

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     client::{Client, Deletion},
     context::ControllerContext,
-    objects::written,
+    objects::{waits_for, written},
     workqueue::Outcome,
 };
 
@@ -35,8 +35,8 @@ const MAX_ATTEMPTS: usize = 5;
 /// Delay before warning that an owner is waiting for a dependent held by its own finalizers.
 const FINALIZER_WARNING_DELAY: Duration = Duration::from_secs(10);
 
-/// Delay before querying unavailable servers again for dependents to orphan.
-const REMOTE_BACKOFF: Duration = Duration::from_secs(5);
+/// Delay before looking again for dependents that could not be read.
+const UNKNOWN_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Performs deletion and orphaning.
 pub(super) struct Collector {
@@ -61,6 +61,12 @@ fn shown_dependent(Place { kind, namespace, name }: &Place<Source>, uid: &str) -
     format!("[{}/{}, namespace: {namespace}, name: {name}, uid: {uid}]", kind.api_version(), kind.kind())
 }
 
+/// Returns whether a write failed in a way that only reading the object again explains. A 404 may also mean that the
+/// request's version has ceased to be served.
+fn is_stale(status: &Status) -> bool {
+    status.is_conflict() || status.is_not_found()
+}
+
 impl Collector {
     pub(super) fn new(
         shared: &ControllerContext,
@@ -69,7 +75,7 @@ impl Collector {
         queues: Queues,
     ) -> Self {
         let warnings = Arc::new(Warnings::new(shared.events("garbage-collector-controller")));
-        let owners = Owners::new(shared.client(), shared.kinds.clone(), warnings.clone());
+        let owners = Owners::new(shared, warnings.clone());
         Collector { client: shared.client(), monitors, remotes, queues, owners, warnings }
     }
 
@@ -114,8 +120,9 @@ impl Collector {
         if facts.owners.is_empty() || facts.deleting {
             return Ok(Outcome::Done);
         }
-        let classes = match self.classify(&facts.owners, &node.place, uid).await {
+        let classes = match self.classify(&latest, &node.place).await {
             Ok(classes) => classes,
+            Err(Unresolved::Redefined) => return Ok(Outcome::Retry),
             Err(Unresolved::Failed(status)) => return Err(status),
             Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // the kind may appear later, and is reported
             Err(Unresolved::InNamespace) => return Ok(Outcome::Done),
@@ -137,7 +144,7 @@ impl Collector {
             (_, true) => "Foreground",
             _ => "Background",
         };
-        self.delete(&node.place, uid, &latest, propagation).await
+        self.delete(&node.place, &latest, propagation).await
     }
 
     /// Returns an object's live state, or `None` if it is gone.
@@ -150,21 +157,10 @@ impl Collector {
         self.monitors.removed(uid);
     }
 
-    async fn classify<'a>(
-        &self,
-        owners: &'a [Reference],
-        place: &Place<Source>,
-        uid: &str,
-    ) -> Result<Classes<'a>, Unresolved> {
-        let mut classes = Classes::default();
-        for reference in owners {
-            let mut found = self.owners.find(reference, place, uid).await;
-            // A deleted CRD stops being served before the dependents of its objects are collected.
-            if matches!(found, Err(Unresolved::NoKind))
-                && self.monitors.graph().was_deleted(&reference.uid, &place.namespace)
-            {
-                found = Ok(Owner::Absent);
-            }
+    async fn classify<'a>(&self, latest: &'a Live, place: &Place<Source>) -> Result<Classes<'a>, Unresolved> {
+        let (mut classes, uid) = (Classes::default(), &latest.facts.uid);
+        for reference in &latest.facts.owners {
+            let found = self.owners.find(reference, place, latest).await;
             if let Err(why) = &found {
                 self.tell_unresolved(reference, place, uid, why).await;
             }
@@ -189,14 +185,14 @@ impl Collector {
                 let message = format!("ownerRef {owner} cannot be looked for, the object stays: {}", status.message);
                 self.warnings.once(place, uid, "OwnerRefUnreachable", &message).await;
             }
-            Unresolved::InNamespace => {}
+            Unresolved::InNamespace | Unresolved::Redefined => {}
         }
     }
 
     /// Releases a waiting owner once nothing blocks it. Until then, processes the blocking dependents.
     async fn let_go(&self, place: &Place<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
-        if !self.monitors.catch_up().await {
-            return Ok(Outcome::Retry); // an unseen object may block it
+        if let Some(later) = self.catch_up(place, uid).await {
+            return Ok(later); // an unseen object may block it
         }
         let blocking: Vec<(Str, bool)> = {
             let graph = self.monitors.graph();
@@ -211,6 +207,17 @@ impl Collector {
         }
         blocking.into_iter().filter(|(_, waits)| !waits).for_each(|(dependent, _)| self.queues.delete.add(dependent));
         self.warn_of_finalizers(place, uid, latest).await
+    }
+
+    /// Brings all of an owner's local dependents into the graph. If that fails, returns when to try again.
+    async fn catch_up(&self, owner: &Place<Source>, uid: &str) -> Option<Outcome> {
+        let why = match self.monitors.catch_up(&owner.namespace).await {
+            Ok(is_complete) => return (!is_complete).then_some(Outcome::Retry),
+            Err(status) => status.message,
+        };
+        let message = format!("objects that may be dependents cannot be read, they are waited for: {why}");
+        self.warnings.about(owner, uid, "DependentsUnknown", &message).await;
+        Some(Outcome::After(UNKNOWN_BACKOFF))
     }
 
     /// Reports the finalizers of a dependent that has blocked its owner for a while.
@@ -246,19 +253,14 @@ impl Collector {
     /// there may be a cycle, so the object stops blocking its owners.
     async fn delete_in_foreground(&self, node: &Node<Source>, uid: &Str, latest: &Live) -> Result<Outcome, Status> {
         let is_cycle = self.monitors.graph().dependents(uid).any(|(_, dependent)| dependent.facts.waits());
-        if is_cycle {
-            match self.unblock_owners(&node.place, latest).await {
-                Ok(_) => {}
-                Err(status) if status.is_conflict() => return Ok(Outcome::Retry),
-                Err(status) if status.is_not_found() => return Ok(Outcome::Done),
-                Err(status) => return Err(status),
-            }
-            return match self.read(&node.place, uid).await? {
-                Some(latest) => self.delete(&node.place, uid, &latest, "Foreground").await,
-                None => Ok(Outcome::Done),
-            };
+        if !is_cycle {
+            return self.delete(&node.place, latest, "Foreground").await;
         }
-        self.delete(&node.place, uid, latest, "Foreground").await
+        match self.unblock_owners(&node.place, latest).await {
+            Ok(unblocked) => self.delete(&node.place, &Live::of(unblocked), "Foreground").await,
+            Err(status) if is_stale(&status) => Ok(Outcome::Retry),
+            Err(status) => Err(status),
+        }
     }
 
     /// Clears `blockOwnerDeletion` in an object's owner references.
@@ -276,47 +278,21 @@ impl Collector {
         self.patch(place, &object, object! { "ownerReferences" => owners }).await
     }
 
-    async fn delete(
-        &self,
-        place: &Place<Source>,
-        uid: &Str,
-        latest: &Live,
-        propagation: &str,
-    ) -> Result<Outcome, Status> {
-        let version = latest.version();
-        let path = place.kind.path(&place.namespace, &place.name);
-        match self.client.delete(&path, Deletion { propagation, uid, version: &version }).await {
-            Ok(()) => Ok(Outcome::Done),
-            Err(status) if status.is_not_found() => {
-                self.gone(uid);
-                Ok(Outcome::Done)
+    /// Deletes an object, even one that keeps changing, as long as the facts that doom it stay the same.
+    async fn delete(&self, place: &Place<Source>, seen: &Live, propagation: &str) -> Result<Outcome, Status> {
+        let (path, uid) = (place.kind.path(&place.namespace, &place.name), &seen.facts.uid);
+        let mut version = seen.version();
+        for _ in 0..MAX_ATTEMPTS {
+            match self.client.delete(&path, Deletion::at(uid, &version).propagating(propagation)).await {
+                Err(status) if is_stale(&status) => {}
+                deleted => return deleted.map(|()| Outcome::Done),
             }
-            Err(status) if status.is_conflict() => self.delete_changed(place, uid, latest, propagation).await,
-            Err(status) => Err(status),
+            match self.read(place, uid).await? {
+                Some(now) if now.facts == seen.facts => version = now.version(),
+                _ => break,
+            }
         }
-    }
-
-    /// Deletes an object even if it keeps changing, as long as its owners stay the same.
-    async fn delete_changed(
-        &self,
-        place: &Place<Source>,
-        uid: &Str,
-        seen: &Live,
-        propagation: &str,
-    ) -> Result<Outcome, Status> {
-        let Some(now) = self.read(place, uid).await? else {
-            self.gone(uid);
-            return Ok(Outcome::Done);
-        };
-        if now.facts.owners != seen.facts.owners {
-            return Ok(Outcome::Retry);
-        }
-        let path = place.kind.path(&place.namespace, &place.name);
-        match self.client.delete(&path, Deletion { propagation, uid, version: "" }).await {
-            Ok(()) => Ok(Outcome::Done),
-            Err(status) if status.is_not_found() || status.is_conflict() => Ok(Outcome::Retry),
-            Err(status) => Err(status),
-        }
+        Ok(Outcome::Retry)
     }
 
     /// Removes the owner references that do not match `keep`.
@@ -331,8 +307,7 @@ impl Collector {
         let patch = object! { "ownerReferences" => if kept.is_empty() { Value::Null } else { kept.into() } };
         match self.patch(place, latest, patch).await {
             Ok(_) => Ok(Outcome::Done),
-            Err(status) if status.is_not_found() => Ok(Outcome::Done),
-            Err(status) if status.is_conflict() => Ok(Outcome::Retry),
+            Err(status) if is_stale(&status) => Ok(Outcome::Retry),
             Err(status) => Err(status),
         }
     }
@@ -351,15 +326,14 @@ impl Collector {
             let Some(latest) = self.read(place, uid).await? else { return Ok(Outcome::Done) };
             let latest = latest.decode()?;
             let meta = Meta::of(&latest);
-            if !meta.has_finalizer(finalizer) {
+            if !waits_for(&latest, finalizer) {
                 return Ok(Outcome::Done);
             }
             let others: Vec<&str> = meta.finalizers().filter(|other| *other != finalizer).collect();
             let others = if others.is_empty() { array![] } else { others.into() };
             match self.patch(place, &latest, object! { "finalizers" => others }).await {
                 Ok(_) => return Ok(Outcome::Done),
-                Err(status) if status.is_not_found() => return Ok(Outcome::Done),
-                Err(status) if status.is_conflict() => {}
+                Err(status) if is_stale(&status) => {}
                 Err(status) => return Err(status),
             }
         }
@@ -368,24 +342,20 @@ impl Collector {
 
     /// Removes an object from its dependents' owner references, then releases it.
     pub(super) async fn attempt_to_orphan(&self, uid: &Str) -> Result<Outcome, Status> {
-        if !self.monitors.catch_up().await {
-            return Ok(Outcome::Retry); // an unseen object may be a dependent, and would be deleted
+        let Some(node) = self.monitors.graph().node(uid).cloned() else { return Ok(Outcome::Done) };
+        if self.read(&node.place, uid).await?.is_none_or(|latest| !latest.facts.orphans()) {
+            return Ok(Outcome::Done);
+        }
+        if let Some(later) = self.catch_up(&node.place, uid).await {
+            return Ok(later); // an unseen object may be a dependent, and would be deleted
         }
         if let Err(why) = self.remotes.catch_up().await {
-            let Some(place) = self.monitors.graph().node(uid).map(|node| node.place.clone()) else {
-                return Ok(Outcome::Done);
-            };
             let message = format!("dependents in other API servers are not known, they are waited for: {why}");
-            self.warnings.about(&place, uid, "DependentsUnknown", &message).await;
-            return Ok(Outcome::After(REMOTE_BACKOFF));
+            self.warnings.about(&node.place, uid, "DependentsUnknown", &message).await;
+            return Ok(Outcome::After(UNKNOWN_BACKOFF));
         }
-        let (node, dependents) = {
-            let graph = self.monitors.graph();
-            let Some(node) = graph.node(uid).cloned() else { return Ok(Outcome::Done) };
-            let dependents: Vec<_> =
-                graph.dependents(uid).map(|(uid, node)| (uid.clone(), node.place.clone())).collect();
-            (node, dependents)
-        };
+        let dependents: Vec<_> =
+            self.monitors.graph().dependents(uid).map(|(uid, node)| (uid.clone(), node.place.clone())).collect();
         let forget = stream::iter(dependents).map(|(dependent, place)| self.forget_owner(place, dependent, uid));
         let outcomes: Vec<_> = forget.buffer_unordered(ORPHAN_CONCURRENCY).collect().await;
         for outcome in outcomes {

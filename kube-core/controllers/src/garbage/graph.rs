@@ -44,8 +44,6 @@ struct Dependents {
     uids: BTreeSet<Str>,
     /// Number of dependents that block the owner's deletion.
     blocking: usize,
-    /// The owner's namespace (empty if cluster-scoped), if its deletion was observed.
-    deleted_in: Option<Str>,
 }
 
 impl<K> Default for Graph<K> {
@@ -88,19 +86,6 @@ impl<K: Clone + PartialEq> Graph<K> {
         seen.contains(uid)
     }
 
-    /// Remembers an owner's deletion for as long as it has dependents.
-    pub(super) fn mark_deleted(&mut self, uid: &str, namespace: &str) {
-        if let Some(dependents) = self.dependents.get_mut(uid) {
-            dependents.deleted_in = Some(namespace.into());
-        }
-    }
-
-    /// Returns whether an owner's deletion was observed, and it could own objects in `namespace`.
-    pub(super) fn was_deleted(&self, uid: &str, namespace: &str) -> bool {
-        let deleted_in = self.dependents.get(uid).and_then(|dependents| dependents.deleted_in.as_ref());
-        deleted_in.is_some_and(|own| own.is_empty() || own.as_str() == namespace)
-    }
-
     /// Records an added or updated object. `is_known` returns whether an owner definitely exists; other owners are
     /// looked up.
     pub(super) fn observe(
@@ -111,9 +96,6 @@ impl<K: Clone + PartialEq> Graph<K> {
         work: &mut Vec<Work>,
     ) {
         let uid = facts.uid.clone();
-        if let Some(dependents) = self.dependents.get_mut(&uid) {
-            dependents.deleted_in = None; // a restore can bring an owner back
-        }
         let before = self.nodes.remove(&uid);
         let (old_orphans, old_waits) = before.as_ref().map_or((false, false), |n| (n.facts.orphans(), n.facts.waits()));
         let old_owners = before.map(|node| node.facts.owners).unwrap_or_default();
@@ -293,18 +275,6 @@ mod tests {
         t.observe("b", &[owner("a", true)], "foreground", true);
         t.observe("outside", &[owner("a", true)], "foreground", true);
         assert!(t.graph.blocks_itself("a") && !t.graph.blocks_itself("outside"));
-    }
-
-    #[test]
-    fn an_observed_deletion_is_remembered_until_the_owner_returns() {
-        let mut t = Fixture::default();
-        t.observe("d", &[owner("o", false)], "", true);
-        t.remove("o");
-        assert!(!t.graph.was_deleted("o", "ns"), "a 404 may only mean that the kind is not served");
-        t.graph.mark_deleted("o", "ns");
-        assert!(t.graph.was_deleted("o", "ns") && !t.graph.was_deleted("o", ""));
-        t.observe("o", &[], "", true);
-        assert!(!t.graph.was_deleted("o", "ns"));
     }
 
     #[test]

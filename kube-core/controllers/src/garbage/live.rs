@@ -24,6 +24,11 @@ enum Form {
 }
 
 impl Live {
+    /// Wraps an object that a request has returned.
+    pub(super) fn of(object: Value) -> Live {
+        Live { facts: Facts::of(&object), form: Form::Decoded(object) }
+    }
+
     /// Reads the object with this UID. Returns `None` if it is gone or another object has its name.
     pub(super) async fn read(client: &Client, place: &Place<Source>, uid: &str) -> Result<Option<Live>, Status> {
         let read = match &place.kind {
@@ -34,7 +39,7 @@ impl Live {
             }
             Source::Remote(resource) => {
                 let object = client.get_remote(&resource.path(&place.namespace, &place.name)).await;
-                object.map(|object| Live { facts: Facts::of(&object), form: Form::Decoded(object) })
+                object.map(Live::of)
             }
         };
         match read {
@@ -49,6 +54,14 @@ impl Live {
         match &self.form {
             Form::Stored(_, object) => object.revision().to_string().into(),
             Form::Decoded(object) => Meta::of(object).resource_version().into(),
+        }
+    }
+
+    /// Returns the revision that created the object, or 0 if it is in another server's store.
+    pub(super) fn created(&self) -> u64 {
+        match &self.form {
+            Form::Stored(_, object) => object.create_revision(),
+            Form::Decoded(_) => 0,
         }
     }
 

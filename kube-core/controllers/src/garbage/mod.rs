@@ -17,6 +17,7 @@ mod monitors;
 mod owners;
 mod remotes;
 mod source;
+mod tombstones;
 mod warnings;
 
 use std::sync::Arc;
@@ -78,6 +79,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     tokio::select! {
         () = monitors.run(&shared.definitions, || ready.synced()) => {}
         () = remotes.run() => {}
+        () = tombstones::run(&shared.definitions) => {}
         () = queues.delete.work(WORKERS, deletes) => {}
         () = queues.orphan.work(WORKERS, orphans) => {}
     }

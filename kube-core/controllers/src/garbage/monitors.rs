@@ -1,19 +1,20 @@
 //! One monitor per kind, which feeds all objects and their changes to the graph.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use apimachinery::{
     json::scan,
-    meta::{GrRef, GroupResource},
+    meta::{GrRef, GroupResource, status::Status},
     request::Verb,
 };
+use generic_server::table::Lookup;
 use registry::Lister;
-use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
-use tokio::{sync::mpsc, task::JoinSet};
+use storage::cache::{CacheEntry, CacheError, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
+use tokio::{sync::Notify, task::JoinSet, time::sleep};
 
 use super::{
     Queues,
@@ -25,9 +26,9 @@ use crate::kinds::{Kinds, List, StoredKind};
 
 /// Number of objects processed before yielding to other tasks.
 const BATCH: usize = 128;
-/// Poll interval and maximum attempts for finding the successor of a kind's stopped cache.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const MAX_LOOKS: usize = 100;
+/// Initial and maximum delay before looking again at kinds that are unconfirmed or being replaced.
+const BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// The graph and the monitors that feed it.
 pub(super) struct Monitors {
@@ -35,13 +36,23 @@ pub(super) struct Monitors {
     queues: Queues,
     graph: Mutex<Graph<Source>>,
     running: Mutex<HashMap<GroupResource, Arc<Monitor>>>,
+    /// Signals that the monitors may differ from the served kinds.
+    outdated: Notify,
 }
 
 /// The monitor for one kind.
 struct Monitor {
     kind: Arc<StoredKind>,
-    /// The last snapshot applied to the graph.
-    told: tokio::sync::Mutex<Option<Snapshot>>,
+    told: tokio::sync::Mutex<Told>,
+}
+
+/// What the graph has been told about a kind.
+#[derive(Default)]
+struct Told {
+    /// The last snapshot applied.
+    snapshot: Option<Snapshot>,
+    /// Its unreadable entries, by key.
+    unreadable: BTreeMap<String, CacheEntry>,
 }
 
 /// Returns whether a kind is monitored. Events are not collected and own nothing.
@@ -53,7 +64,7 @@ fn is_monitored(kind: &StoredKind) -> bool {
 
 impl Monitors {
     pub(super) fn new(kinds: Arc<Kinds>, queues: Queues) -> Self {
-        Monitors { kinds, queues, graph: Mutex::default(), running: Mutex::default() }
+        Monitors { kinds, queues, graph: Mutex::default(), running: Mutex::default(), outdated: Notify::new() }
     }
 
     /// Locks the graph. Hold the guard only briefly.
@@ -65,17 +76,33 @@ impl Monitors {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Brings the graph up to date with the store. Returns whether it succeeded, since a cache may be temporarily
-    /// disconnected.
-    pub(super) async fn catch_up(&self) -> bool {
-        let all: Vec<_> = self.running().values().cloned().collect();
-        for monitor in all {
-            if monitor.kind.lister.cache().read(ReadAt::Latest).await.is_err() {
-                return false;
+    /// Brings the graph up to date with the store, so that it has every dependent of an owner in `namespace` (empty if
+    /// it is cluster-scoped). Returns whether it succeeded, since a monitor or cache may lag.
+    ///
+    /// # Errors
+    /// An object that may be a dependent, or its CRD, cannot be read.
+    pub(super) async fn catch_up(&self, namespace: &str) -> Result<bool, Status> {
+        for kind in self.kinds.confirmed(Lookup::All).await?.all().iter().filter(|kind| is_monitored(kind)) {
+            let monitor = self.running().get(&kind.group_resource()).cloned();
+            let Some(monitor) = monitor.filter(|monitor| Arc::ptr_eq(&monitor.kind.lister, &kind.lister)) else {
+                self.outdated.notify_one();
+                return Ok(false);
+            };
+            // This read falls back to the store, whereas the graph follows the cache.
+            let cache = kind.lister.cache();
+            let is_current = cache.read(ReadAt::Latest).await.is_ok_and(|read| read.revision() <= cache.revision());
+            if !is_current || self.pull(&monitor).await.is_err() {
+                return Ok(false);
             }
-            self.pull(&monitor).await;
+            if kind.namespaced || namespace.is_empty() {
+                let (told, prefix) = (monitor.told.lock().await, kind.lister.namespace_prefix(namespace));
+                let first = told.unreadable.range(prefix.clone()..).next();
+                if let Some((_, entry)) = first.filter(|(key, _)| key.starts_with(&prefix)) {
+                    return Err(kind.lister.unreadable_items(&[entry]));
+                }
+            }
         }
-        true
+        Ok(true)
     }
 
     /// Records an added or updated object of an aggregated server.
@@ -104,51 +131,44 @@ impl Monitors {
         for kind in self.kinds.list().all().iter().filter(|kind| is_monitored(kind)) {
             let _ = kind.lister.cache().ready().await; // a stopped cache has a successor
         }
-        let (ended, mut ends) = mpsc::unbounded_channel::<Arc<StoredKind>>();
         let mut tasks = JoinSet::new();
-        let mut changes = definitions.cache().follow(Scope::All, Arc::new(Everything));
-        self.adapt(&mut tasks, &ended);
-        if !self.catch_up().await {
-            tracing::warn!("some watch caches are behind, their objects are looked at later");
+        self.adapt(&mut tasks);
+        let monitors: Vec<_> = self.running().values().cloned().collect();
+        for monitor in monitors {
+            let _ = self.pull(&monitor).await; // a stopped cache has a successor
         }
         synced();
-        loop {
-            tokio::select! {
-                next = changes.next() => match next {
-                    Some(_) => self.adapt(&mut tasks, &ended),
-                    None => return,
-                },
-                Some(kind) = ends.recv() => {
-                    let (monitors, again) = (self.clone(), ended.clone());
-                    if self.is_served(&kind) {
-                        // The kind's table is about to be replaced.
-                        tasks.spawn(async move { monitors.look_for_successor(kind, again).await });
-                    } else {
-                        self.adapt(&mut tasks, &ended);
-                    }
-                }
-                Some(_) = tasks.join_next() => {}
+        let mut changes = definitions.cache().follow(Scope::All, Arc::new(Everything));
+        let changed = async {
+            while changes.next().await.is_some() {
+                self.outdated.notify_one();
             }
+        };
+        tokio::select! {
+            () = changed => {}
+            () = self.keep_adapting(&mut tasks) => {}
         }
     }
 
-    fn is_served(&self, kind: &Arc<StoredKind>) -> bool {
-        let list = self.kinds.list();
-        list.resource(GrRef::new(&kind.group, &kind.plural)).is_some_and(|now| Arc::ptr_eq(&now.lister, &kind.lister))
-    }
-
-    async fn look_for_successor(self: Arc<Self>, kind: Arc<StoredKind>, again: mpsc::UnboundedSender<Arc<StoredKind>>) {
-        for _ in 0..MAX_LOOKS {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if !self.is_served(&kind) {
-                let _ = again.send(kind);
-                return;
+    /// Adapts the monitors after each change, repeatedly until the resource tables have caught up with it.
+    async fn keep_adapting(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+        let mut pause = BACKOFF;
+        loop {
+            let is_complete = self.kinds.confirmed(Lookup::All).await.is_ok();
+            self.adapt(tasks);
+            while tasks.try_join_next().is_some() {}
+            let is_stopped =
+                |monitor: &Arc<Monitor>| matches!(monitor.kind.lister.cache().synced(), Err(CacheError::Stopped));
+            let is_settled = is_complete && !self.running().values().any(is_stopped);
+            tokio::select! {
+                () = self.outdated.notified() => pause = BACKOFF,
+                () = sleep(pause), if !is_settled => pause = (pause * 2).min(MAX_BACKOFF),
             }
         }
     }
 
     /// Starts monitors for new kinds and stops those for removed kinds.
-    fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>, ended: &mpsc::UnboundedSender<Arc<StoredKind>>) {
+    fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         let list = self.kinds.list();
         let mut running = self.running();
         let gone: Vec<GroupResource> = running
@@ -159,6 +179,7 @@ impl Monitors {
             })
             .map(|(name, _)| name.clone())
             .collect();
+        let has_gap = !gone.is_empty();
         for name in gone {
             running.remove(&name);
             if list.resource(name.as_ref()).is_none() {
@@ -172,11 +193,15 @@ impl Monitors {
             }
             let monitor = Arc::new(Monitor { kind: kind.clone(), told: tokio::sync::Mutex::default() });
             running.insert(name, monitor.clone());
-            let (monitors, ended) = (self.clone(), ended.clone());
+            let monitors = self.clone();
             tasks.spawn(async move {
                 monitors.follow(&monitor).await;
-                let _ = ended.send(monitor.kind.clone());
+                monitors.outdated.notify_one();
             });
+        }
+        drop(running);
+        if has_gap {
+            self.recheck(); // the last deletions in a stopped cache are not delivered
         }
     }
 
@@ -188,14 +213,15 @@ impl Monitors {
                 // The object may have been created and deleted between two cache reads.
                 Followed::Event(WatchEvent::Object { kind: EventType::Deleted, object, .. }) => {
                     let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default();
-                    self.graph().mark_deleted(&uid, object.namespace().unwrap_or_default());
                     self.removed(&uid);
                 }
                 Followed::Event(_) => {}
                 Followed::Reset(_) if std::mem::take(&mut is_first) => {}
                 Followed::Reset(_) => self.recheck(),
             }
-            self.pull(monitor).await;
+            if self.pull(monitor).await.is_err() {
+                return; // the cache has stopped
+            }
         }
     }
 
@@ -206,12 +232,12 @@ impl Monitors {
     }
 
     /// Applies a cache's changes since the last call to the graph.
-    async fn pull(&self, monitor: &Monitor) {
+    async fn pull(&self, monitor: &Monitor) -> Result<(), CacheError> {
         let mut told = monitor.told.lock().await;
-        let latest = monitor.kind.lister.cache().latest();
+        let latest = monitor.kind.lister.cache().synced()?;
         let mut changes: Vec<(Option<CacheEntry>, Option<CacheEntry>)> = Vec::new();
-        match &*told {
-            Some(last) if last.shares(&latest) => return,
+        match &told.snapshot {
+            Some(last) if last.shares(&latest) => return Ok(()),
             Some(last) => last.changes(&latest, |old, new| changes.push((old.cloned(), new.cloned()))),
             None => changes.extend(latest.range("", None).map(|entry| (None, Some(entry.clone())))),
         }
@@ -227,7 +253,16 @@ impl Monitors {
             self.queues.add(work);
             tokio::task::yield_now().await;
         }
-        *told = Some(latest);
+        for (old, new) in changes {
+            if let Some(CacheEntry::Broken(old)) = old {
+                told.unreadable.remove(&*old.key);
+            }
+            if let Some(new @ CacheEntry::Broken(_)) = new {
+                told.unreadable.insert(new.key().to_string(), new);
+            }
+        }
+        told.snapshot = Some(latest);
+        Ok(())
     }
 
     fn tell(
@@ -267,7 +302,7 @@ fn is_known(list: &List, reference: &Reference, place: &Place<Source>) -> bool {
     if kind.namespaced && namespace.is_empty() {
         return false;
     }
-    let snapshot = kind.lister.cache().latest();
+    let Ok(snapshot) = kind.lister.cache().synced() else { return false };
     let found = snapshot.get(&kind.lister.key(namespace, &reference.name)).and_then(CacheEntry::object);
     found.is_some_and(|owner| scan::text(owner.bytes(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
 }

@@ -12,17 +12,21 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, GvrRef, status::Status},
 };
+use generic_server::table::Lookup;
+use registry::Lister;
 use storage::cache::{CacheEntry, ReadAt};
 use tokio::time::Instant;
 
 use super::{
     facts::{Facts, Reference},
     graph::Place,
+    live::Live,
     source::Source,
     warnings::{Warnings, shown},
 };
 use crate::{
     client::{Client, segment},
+    context::ControllerContext,
     kinds::{Kinds, StoredKind, collection},
 };
 
@@ -49,6 +53,8 @@ pub(super) enum Unresolved {
     NoKind,
     /// A cluster-scoped object references a namespaced owner, which cannot be resolved.
     InNamespace,
+    /// The kind's CRD changed during the lookup.
+    Redefined,
     /// The request failed.
     Failed(Status),
 }
@@ -57,43 +63,85 @@ pub(super) enum Unresolved {
 pub(super) struct Owners {
     client: Client,
     kinds: Arc<Kinds>,
+    definitions: Arc<Lister>,
     warnings: Arc<Warnings>,
     /// When each owner was searched for in all namespaces and whether it was found, by UID.
     searched: Mutex<HashMap<Str, (Instant, bool)>>,
 }
 
 impl Owners {
-    pub(super) fn new(client: Client, kinds: Arc<Kinds>, warnings: Arc<Warnings>) -> Self {
-        Owners { client, kinds, warnings, searched: Mutex::default() }
+    pub(super) fn new(shared: &ControllerContext, warnings: Arc<Warnings>) -> Self {
+        let (kinds, definitions) = (shared.kinds.clone(), shared.definitions.clone());
+        Owners { client: shared.client(), kinds, definitions, warnings, searched: Mutex::default() }
     }
 
-    /// Returns the state of an owner of the object at `place`, whose UID is `dependent`.
+    /// Returns the state of an owner of the dependent at `place`.
     pub(super) async fn find(
         &self,
         reference: &Reference,
         place: &Place<Source>,
-        dependent: &str,
+        dependent: &Live,
     ) -> Result<Owner, Unresolved> {
-        let list = self.kinds.list();
-        let facts = match list.find(&reference.api_version, &reference.kind) {
-            Some(kind) => {
-                if kind.namespaced && place.namespace.is_empty() {
-                    self.tell_misplaced(kind, reference, place, dependent).await;
-                    return Err(Unresolved::InNamespace);
-                }
-                let found = self.read(kind, reference, &place.namespace).await.map_err(Unresolved::Failed)?;
-                if found.as_ref().is_none_or(|facts| facts.uid != reference.uid) && kind.namespaced {
-                    self.tell_misplaced(kind, reference, place, dependent).await;
-                }
-                found
-            }
-            None => self.read_remote(reference, &place.namespace).await?,
+        let found = match self.kinds.list().find(&reference.api_version, &reference.kind) {
+            Some(kind) => self.read_local(kind, reference, place, &dependent.facts.uid).await,
+            None => self.read_remote(reference, &place.namespace).await,
+        };
+        let facts = match found {
+            Err(Unresolved::NoKind) => self.read_unserved(reference, place, dependent).await?,
+            found => found?,
         };
         Ok(match facts.filter(|facts| facts.uid == reference.uid) {
             None => Owner::Absent,
             Some(facts) if facts.waits() => Owner::Waiting,
             Some(_) => Owner::Solid,
         })
+    }
+
+    /// Reads an owner from this server's store.
+    async fn read_local(
+        &self,
+        kind: &StoredKind,
+        reference: &Reference,
+        place: &Place<Source>,
+        dependent: &str,
+    ) -> Result<Option<Facts>, Unresolved> {
+        if kind.namespaced && place.namespace.is_empty() {
+            self.tell_misplaced(kind, reference, place, dependent).await;
+            return Err(Unresolved::InNamespace);
+        }
+        let found = self.read(kind, reference, &place.namespace).await.map_err(Unresolved::Failed)?;
+        if found.as_ref().is_none_or(|facts| facts.uid != reference.uid) {
+            if !self.kinds.is_current(kind).await.map_err(Unresolved::Failed)? {
+                return Err(Unresolved::NoKind);
+            }
+            if kind.namespaced {
+                self.tell_misplaced(kind, reference, place, dependent).await;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Looks for an owner whose kind is not served. It is only known to be absent if it went with its CRD.
+    async fn read_unserved(
+        &self,
+        reference: &Reference,
+        place: &Place<Source>,
+        dependent: &Live,
+    ) -> Result<Option<Facts>, Unresolved> {
+        let Some((group, _)) = reference.api_version.split_once('/') else { return Err(Unresolved::NoKind) };
+        let list = self.kinds.confirmed(Lookup::Group(group)).await.map_err(Unresolved::Failed)?;
+        if list.find(&reference.api_version, &reference.kind).is_some() {
+            return Err(Unresolved::Redefined);
+        }
+        let owner = (place.namespace.as_str(), reference.name.as_str());
+        let is_deleted = self.definitions.is_deleted_with_kind((group, &reference.kind), owner, dependent.created());
+        if !is_deleted.await.map_err(Unresolved::Failed)? {
+            return Err(Unresolved::NoKind);
+        }
+        match list.kind(group, &reference.kind) {
+            Some(successor) => self.read_local(successor, reference, place, &dependent.facts.uid).await,
+            None => Ok(None),
+        }
     }
 
     async fn read(&self, kind: &StoredKind, reference: &Reference, namespace: &str) -> Result<Option<Facts>, Status> {
@@ -111,30 +159,36 @@ impl Owners {
         if self.kinds.has_version(group, version) {
             return Err(Unresolved::NoKind);
         }
-        let listed =
-            self.client.get(&format!("/apis/{}/{}", segment(group), segment(version)), "application/json").await;
-        let resources = match listed {
-            Ok(list) => list,
-            Err(status) if status.is_not_found() => return Err(Unresolved::NoKind),
-            Err(status) => return Err(Unresolved::Failed(status)),
-        };
-        let resources = resources.get("resources").and_then(Value::as_array).unwrap_or_default();
-        let name = |resource: &Value| resource.str_at(&["name"]).unwrap_or_default().to_owned();
-        let found = resources
-            .iter()
-            .find(|resource| resource.str_at(&["kind"]) == Some(&reference.kind) && !name(resource).contains('/'))
-            .ok_or(Unresolved::NoKind)?;
+        let found = self.discover(group, version, &reference.kind).await?;
         let namespaced = found.get("namespaced").and_then(Value::as_bool).unwrap_or(false);
         if namespaced && namespace.is_empty() {
             return Err(Unresolved::InNamespace);
         }
-        let plural = name(found);
-        let objects = collection(GvrRef::new(group, version, &plural), if namespaced { namespace } else { "" });
+        let plural = found.str_at(&["name"]).unwrap_or_default();
+        let objects = collection(GvrRef::new(group, version, plural), if namespaced { namespace } else { "" });
         match self.client.get_remote(&format!("{objects}/{}", segment(&reference.name))).await {
             Ok(object) => Ok(Some(Facts::of(&object))),
-            Err(status) if status.is_not_found() => Ok(None),
+            // A path that has ceased to be served answers 404 too.
+            Err(status) if status.is_not_found() => self.discover(group, version, &reference.kind).await.map(|_| None),
             Err(status) => Err(Unresolved::Failed(status)),
         }
+    }
+
+    /// Returns the discovery entry of a kind.
+    async fn discover(&self, group: &str, version: &str, kind: &str) -> Result<Value, Unresolved> {
+        let listed =
+            self.client.get(&format!("/apis/{}/{}", segment(group), segment(version)), "application/json").await;
+        let list = match listed {
+            Ok(list) => list,
+            Err(status) if status.is_not_found() => return Err(Unresolved::NoKind),
+            Err(status) => return Err(Unresolved::Failed(status)),
+        };
+        let is_it = |resource: &&Value| {
+            resource.str_at(&["kind"]) == Some(kind)
+                && resource.str_at(&["name"]).is_some_and(|name| !name.contains('/'))
+        };
+        let resources = list.get("resources").and_then(Value::as_array).unwrap_or_default();
+        resources.iter().find(is_it).cloned().ok_or(Unresolved::NoKind)
     }
 
     /// Emits an event if an owner is in another namespace.
@@ -164,7 +218,9 @@ impl Owners {
     fn search(&self, kind: &StoredKind, reference: &Reference) -> bool {
         let list = self.kinds.list();
         let Some(namespaces) = list.resource(GrRef::new("", "namespaces")) else { return false };
-        let (namespaces, owners) = (namespaces.lister.cache().latest(), kind.lister.cache().latest());
+        let (Ok(namespaces), Ok(owners)) = (namespaces.lister.cache().synced(), kind.lister.cache().synced()) else {
+            return false; // this only decides about a warning
+        };
         namespaces.range("", None).filter_map(CacheEntry::object).any(|namespace| {
             let key = kind.lister.key(namespace.name(), &reference.name);
             let owner = owners.get(&key).and_then(CacheEntry::object);

@@ -26,6 +26,7 @@ use super::{facts::Facts, graph::Place, monitors::Monitors, source::Source};
 use crate::{
     client::Client,
     kinds::{Kinds, StoredKind},
+    objects,
     remote::{self, Resource},
 };
 
@@ -74,13 +75,14 @@ impl Remotes {
         self.kinds.list().resource(GrRef::new("apiregistration.k8s.io", "apiservices")).cloned()
     }
 
-    /// Returns whether any APIService points to another server.
-    fn has_others(&self) -> bool {
-        let is_other = |object: &Arc<storage::cache::Object>| {
-            scan::field(object.bytes(), &["spec", "service"]).is_some_and(|service| service.starts_with(b"{"))
+    /// Returns whether any APIService points to another server, or may do so because it is unreadable.
+    async fn has_others(&self) -> Result<bool, Status> {
+        let is_other = |entry: &CacheEntry| {
+            let service = entry.object().map(|object| scan::field(object.bytes(), &["spec", "service"]));
+            service.is_none_or(|service| service.is_some_and(|service| service.starts_with(b"{")))
         };
-        let Some(services) = self.services() else { return false };
-        services.lister.cache().latest().range("", None).filter_map(CacheEntry::object).any(is_other)
+        let Some(services) = self.services() else { return Ok(false) };
+        Ok(objects::latest(&services.lister).await?.range("", None).any(is_other))
     }
 
     /// Follows the resources of aggregated servers as they are added and removed.
@@ -89,7 +91,7 @@ impl Remotes {
         let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
         let mut tasks = JoinSet::new();
         loop {
-            let others = self.has_others();
+            let others = self.has_others().await.unwrap_or(true);
             if others || !self.running().is_empty() {
                 self.adapt(&mut tasks).await;
             }
@@ -108,7 +110,7 @@ impl Remotes {
     }
 
     async fn discover(&self) -> Result<remote::Found, Status> {
-        match self.has_others() {
+        match self.has_others().await? {
             true => remote::discover(&self.client, &self.kinds, WANTED).await,
             false => Ok(remote::Found::default()),
         }

@@ -15,13 +15,14 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, Meta, Timestamp, status::Status},
 };
-use storage::cache::{CacheEntry, Object, ReadAt};
+use generic_server::table::Lookup;
+use storage::cache::{CacheEntry, Object};
 
 use crate::{
     client::segment,
     context::ControllerContext,
     follow::follow,
-    objects::written,
+    objects::{latest, written},
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
 };
@@ -70,8 +71,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 /// Returns the migrations for a resource.
 async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Value>, Status> {
     let lister = shared.lister(MIGRATIONS.group, MIGRATIONS.resource);
-    let snapshot = lister.cache().read(ReadAt::Latest).await;
-    let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
+    let snapshot = latest(lister).await?;
     let migrations =
         snapshot.range("", None).filter_map(CacheEntry::object).map(|object| lister.decode(object.bytes()));
     let migrations = migrations.collect::<Result<Vec<_>, _>>()?;
@@ -138,13 +138,17 @@ async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration:
             if made.is_some_and(|made| made.seconds() + TIMEOUT_SECONDS > Timestamp::now().seconds()) {
                 return Ok(Outcome::After(RETRY));
             }
+            let kinds = shared.kinds.confirmed(Lookup::Group(&resource.group)).await?;
+            if kinds.resource(GrRef::new(&resource.group, &resource.plural)).is_some() {
+                return Ok(Outcome::Retry);
+            }
             return fail(shared, migration, "resource does not exist in discovery").await;
         }
         Err(objects::Unfit::Verbs(why)) => return fail(shared, migration, &why).await,
     };
     let until = migration.str_at(&["status", "resourceVersion"]).unwrap_or_default();
     if until.is_empty() {
-        let revision = objects::latest(&kind).await?.revision();
+        let revision = latest(&kind.lister).await?.revision();
         migration.set(&["status", "resourceVersion"], revision.to_string());
         return write(shared, &migration).await;
     }

@@ -10,10 +10,15 @@ use apimachinery::{
 };
 use bytes::Bytes;
 use http::Method;
-use storage::cache::{CacheEntry, Object, ReadAt, Snapshot};
+use storage::cache::Object;
 
 use super::{NAME, Resource};
-use crate::{client::Client, context::ControllerContext, kinds::StoredKind};
+use crate::{
+    client::Client,
+    context::ControllerContext,
+    kinds::StoredKind,
+    objects::{all, latest},
+};
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
@@ -37,13 +42,6 @@ pub(super) fn find(shared: &ControllerContext, resource: &Resource) -> Result<Ar
     if can { Ok(kind) } else { Err(lacks(&kind.version)) }
 }
 
-/// Returns the latest snapshot of a kind.
-pub(super) async fn latest(kind: &StoredKind) -> Result<Snapshot, Status> {
-    kind.lister.ready().await?;
-    let read = kind.lister.cache().read(ReadAt::Latest).await;
-    read.map_err(|error| Status::internal_error(error.to_string()))
-}
-
 /// Rewrites the objects last written at or before this revision, since later ones need no migration. Returns the reason
 /// if that fails permanently.
 pub(super) async fn migrate(
@@ -51,9 +49,10 @@ pub(super) async fn migrate(
     kind: &StoredKind,
     until: u64,
 ) -> Result<Option<String>, Status> {
-    let snapshot = latest(kind).await?;
+    let snapshot = latest(&kind.lister).await?;
     let client = shared.client();
-    for object in snapshot.range("", None).filter_map(CacheEntry::object).filter(|object| object.revision() <= until) {
+    // Success drops the old stored versions, so an unreadable object must not be skipped.
+    for object in all(&kind.lister, &snapshot, "")?.into_iter().filter(|object| object.revision() <= until) {
         match write(&client, kind, object).await {
             Ok(()) => {}
             Err(status) if status.is_conflict() => {}

@@ -1,6 +1,9 @@
 //! Deletes one resource's objects in a namespace and counts those that remain.
+//!
+//! Objects are listed first, then the namespace is confirmed against the store, and then exactly those objects are
+//! deleted. However long that takes, it cannot reach the content of a later namespace with the same name.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use apimachinery::{
     Str, Value,
@@ -9,23 +12,21 @@ use apimachinery::{
     meta::{GvrRef, Meta, Timestamp, status::Status},
     request::Verb,
 };
-use futures_util::{StreamExt, stream};
-use storage::cache::{CacheEntry, Object, ReadAt};
+use registry::Lister;
+use storage::cache::CacheEntry;
+use tokio::task::JoinSet;
 
 use crate::{
     client::{Client, Deletion},
     kinds::StoredKind,
+    objects,
     remote::Resource,
 };
 
-/// Dependents are deleted as namespace content anyway, so there is no need to wait for them.
-const BACKGROUND: Deletion<'static> = Deletion { propagation: "Background", uid: "", version: "" };
 /// Seconds allowed for content blocked on finalizers (upstream's estimate).
 const FINALIZER_ESTIMATE: i64 = 15;
 /// The maximum number of concurrent deletions per kind.
 const AT_ONCE: usize = 32;
-/// The object count from which concurrent deletes replace a collection delete, which is sequential.
-const MANY: usize = 64;
 
 /// The result of deleting a resource's objects.
 #[derive(Debug, Default)]
@@ -43,8 +44,18 @@ pub(super) struct Deleted {
 /// The content of a namespace.
 pub(super) struct Content<'a> {
     pub(super) client: &'a Client,
+    pub(super) namespaces: &'a Lister,
     pub(super) namespace: &'a str,
+    /// The UID of the terminating namespace, or `None` for the leftovers of a deleted one.
+    pub(super) uid: Option<&'a str>,
     pub(super) deleted_at: Timestamp,
+}
+
+/// An object to delete.
+struct Doomed {
+    path: String,
+    uid: String,
+    version: String,
 }
 
 impl Content<'_> {
@@ -65,56 +76,60 @@ impl Content<'_> {
         if kind.group.is_empty() && kind.plural == "pods" {
             deleted.estimate = self.estimate(&entries);
         }
-        if entries.len() >= MANY {
-            self.delete_seen(kind, &entries).await?;
-        }
-        if entries.len() < MANY || !self.entries(kind).await?.is_empty() {
-            self.delete_rest(kind).await?;
-        }
+        self.delete_seen(kind, &entries).await?;
         let left = self.entries(kind).await?;
         let finalizers = left.iter().filter_map(CacheEntry::object).flat_map(|object| finalizers_of(object.bytes()));
         deleted.count(left.len(), finalizers);
+        if left.iter().any(|entry| entry.object().is_none()) {
+            return Err(kind.lister.unreadable_items(&left.iter().collect::<Vec<_>>()));
+        }
         deleted.judge(self.namespace, GvrRef::new(&kind.group, &kind.version, &kind.plural))
     }
 
     /// Returns the existing objects, consistent with the store.
     async fn entries(&self, kind: &StoredKind) -> Result<Vec<CacheEntry>, Status> {
-        kind.lister.ready().await?;
-        let snapshot = kind.lister.cache().read(ReadAt::Latest).await;
-        let snapshot = snapshot.map_err(|error| Status::internal_error(error.to_string()))?;
+        let snapshot = objects::latest(&kind.lister).await?;
         Ok(snapshot.range(&kind.lister.namespace_prefix(self.namespace), None).cloned().collect())
     }
 
-    async fn delete_rest(&self, kind: &StoredKind) -> Result<(), Status> {
-        if kind.verbs.contains(Verb::DeleteCollection) {
-            return self.client.delete_collection(&kind.collection(self.namespace), BACKGROUND).await;
+    /// Returns whether the store still has the namespace in the state that dooms its content.
+    async fn is_doomed(&self) -> Result<bool, Status> {
+        match self.namespaces.get_value("", self.namespace).await {
+            Ok(now) => Ok(self.uid == Some(Meta::of(&now).uid()) && Meta::of(&now).is_terminating()),
+            Err(status) if status.is_not_found() => Ok(self.uid.is_none()),
+            Err(status) => Err(status),
         }
-        let entries = self.entries(kind).await?;
-        self.delete_seen(kind, &entries).await
     }
 
-    /// Deletes exactly these objects concurrently, never others with the same names.
+    /// Deletes exactly these objects, never others with the same names.
     pub(super) async fn delete_seen(&self, kind: &StoredKind, entries: &[CacheEntry]) -> Result<(), Status> {
-        let path_and_uid = |object: &Arc<Object>| {
-            let uid = scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default().into_owned();
-            (kind.path(self.namespace, object.name()), uid)
-        };
-        let objects: Vec<_> = entries.iter().filter_map(CacheEntry::object).map(path_and_uid).collect();
-        let results = stream::iter(objects).map(|(path, uid)| {
-            let client = self.client.clone();
-            // Spawn separate tasks to use all cores.
-            let delete = async move { client.delete(&path, Deletion { uid: &uid, ..BACKGROUND }).await };
-            async move { tokio::spawn(delete).await }
+        let doomed = entries.iter().filter_map(CacheEntry::object).map(|object| Doomed {
+            path: kind.path(self.namespace, object.name()),
+            uid: scan::text(object.bytes(), &["metadata", "uid"]).unwrap_or_default().into_owned(),
+            version: object.revision().to_string(),
         });
-        let results: Vec<_> = results.buffer_unordered(AT_ONCE).collect().await;
-        for result in results {
-            match result.map_err(Status::internal_error)? {
-                Ok(()) => {}
-                Err(status) if status.is_not_found() || status.is_conflict() => {} // deleted or replaced
-                Err(status) => return Err(status),
-            }
+        self.delete_each(doomed.collect()).await
+    }
+
+    /// Confirms the namespace and deletes the objects concurrently. One that cannot be deleted does not stop the others.
+    async fn delete_each(&self, objects: Vec<Doomed>) -> Result<(), Status> {
+        if objects.is_empty() || !self.is_doomed().await? {
+            return Ok(());
         }
-        Ok(())
+        // Separate tasks use all cores, and end with the set.
+        let (mut objects, mut running, mut failed) = (objects.into_iter(), JoinSet::new(), None);
+        loop {
+            for Doomed { path, uid, version } in objects.by_ref().take(AT_ONCE - running.len()) {
+                let client = self.client.clone();
+                running.spawn(async move {
+                    // Dependents are deleted as namespace content anyway, so there is no need to wait for them.
+                    let deletion = Deletion::at(&uid, &version).in_any_version().propagating("Background");
+                    objects::delete(&client, &path, deletion).await
+                });
+            }
+            let Some(result) = running.join_next().await else { return failed.map_or(Ok(()), Err) };
+            failed = failed.or(result.map_err(Status::internal_error)?.err());
+        }
     }
 
     /// Returns the longest time any of these pods may take to terminate, or 0 once it has elapsed.
@@ -143,38 +158,37 @@ impl Content<'_> {
 
     async fn try_delete_remote(&self, resource: &Resource, deleted: &mut Deleted) -> Result<(), Status> {
         let path = resource.collection(self.namespace);
-        let unsupported = |status: &Status| status.is_not_found() || status.code == 405;
-        let is_deleted = match resource.verbs.contains(Verb::DeleteCollection) {
-            true => match self.client.delete_collection(&path, BACKGROUND).await {
-                Ok(()) => true,
-                Err(status) if unsupported(&status) => false,
-                Err(status) => return Err(status),
-            },
-            false => false,
-        };
         if !resource.verbs.contains(Verb::List) {
+            if resource.verbs.contains(Verb::DeleteCollection) && self.is_doomed().await? {
+                return unless_unsupported(self.client.delete_collection(&path).await);
+            }
             return Ok(());
         }
-        if !is_deleted {
-            for item in self.list_remote(&path).await? {
-                let name = Meta::of(&item).name();
-                match self.client.delete(&resource.path(self.namespace, name), BACKGROUND).await {
-                    Ok(()) => {}
-                    Err(status) if unsupported(&status) => {}
-                    Err(status) => return Err(status),
-                }
-            }
+        let items = self.list_remote(&path).await?;
+        if items.is_empty() {
+            return Ok(());
         }
+        let doomed = items.iter().map(Meta::of).map(|meta| Doomed {
+            path: resource.path(self.namespace, meta.name()),
+            uid: meta.uid().into(),
+            version: meta.resource_version().into(),
+        });
+        unless_unsupported(self.delete_each(doomed.collect()).await)?;
         let left = self.list_remote(&path).await?;
         deleted.count(left.len(), left.iter().flat_map(|item| Meta::of(item).finalizers().map(Str::from)));
         deleted.judge(self.namespace, GvrRef::new(&resource.group, &resource.version, &resource.plural))
     }
 
     async fn list_remote(&self, path: &str) -> Result<Vec<Value>, Status> {
-        match self.client.list_metadata(path).await {
-            Err(status) if status.is_not_found() || status.code == 405 => Ok(Vec::new()),
-            listed => listed,
-        }
+        unless_unsupported(self.client.list_metadata(path).await)
+    }
+}
+
+/// Takes a request that another server does not support as one that found nothing.
+fn unless_unsupported<T: Default>(result: Result<T, Status>) -> Result<T, Status> {
+    match result {
+        Err(status) if status.is_not_found() || status.code == 405 => Ok(T::default()),
+        result => result,
     }
 }
 

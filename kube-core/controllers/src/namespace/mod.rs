@@ -18,6 +18,8 @@ use apimachinery::{
 };
 use conditions::Conditions;
 use content::{Content, Deleted};
+use generic_server::table::Lookup;
+use registry::read_error;
 use remaining::Watchers;
 use storage::cache::{Object, ReadAt};
 
@@ -140,7 +142,7 @@ impl Controller {
         self.write(name, "status", namespace, |namespace| namespace.set(&["status", "phase"], "Terminating")).await
     }
 
-    /// Updates a namespace subresource, retrying on conflict. Returns `None` if the namespace is gone.
+    /// Updates a namespace subresource, retrying on conflict. Returns `None` if it is gone or no longer terminating.
     async fn write(
         &self,
         name: &str,
@@ -159,7 +161,7 @@ impl Controller {
                 Err(status) => return Err(status),
             }
             namespace = match self.shared.lister("", "namespaces").get_value("", name).await {
-                Ok(namespace) if Meta::of(&namespace).uid() == uid => namespace,
+                Ok(now) if Meta::of(&now).uid() == uid && Meta::of(&now).is_terminating() => now,
                 Ok(_) => return Ok(None),
                 Err(status) if status.is_not_found() => return Ok(None),
                 Err(status) => return Err(status),
@@ -183,11 +185,20 @@ impl Controller {
         self.write(name, "finalize", namespace.clone(), edit).await.map(|_| ())
     }
 
+    fn content<'a>(&'a self, namespace: &'a str, uid: Option<&'a str>, deleted_at: Timestamp) -> Content<'a> {
+        Content { client: &self.client, namespaces: self.shared.lister("", "namespaces"), namespace, uid, deleted_at }
+    }
+
     /// Deletes the namespace's content and records the result.
     async fn delete_content(&self, name: &Str, namespace: &Value, deleted_at: Timestamp) -> Result<Left, Status> {
-        let content = Content { client: &self.client, namespace: name, deleted_at };
+        let content = self.content(name, Some(Meta::of(namespace).uid()), deleted_at);
         let mut pass = Pass::default();
-        let list = self.shared.kinds.list();
+        // What is known is deleted, but the namespace stays while a kind may be missing.
+        let list = self.shared.kinds.confirmed(Lookup::All).await.unwrap_or_else(|status| {
+            pass.conditions.discovery_failed(&status.message);
+            pass.errors.push(status.message);
+            self.shared.kinds.list()
+        });
         let mut kinds = list.in_namespaces();
         let mut waits = false;
         let pods_first = self.shared.features().is_on("OrderedNamespaceDeletion");
@@ -231,29 +242,20 @@ impl Controller {
         }
     }
 
-    /// Deletes the leftovers of a deleted namespace. Only objects seen before confirming its absence are deleted,
-    /// because it may have been recreated since.
+    /// Deletes the leftovers of a deleted namespace.
     async fn sweep(&self, name: &Str) -> Result<Outcome, Status> {
-        let mut late = Vec::new();
+        let content = self.content(name, None, Timestamp::now());
         for kind in self.shared.kinds.list().in_namespaces() {
-            let Ok(snapshot) = kind.lister.cache().read(ReadAt::Any).await else { continue };
+            let snapshot = kind.lister.cache().read(ReadAt::Any).await.map_err(|error| read_error(&error))?;
             let seen: Vec<_> = snapshot.range(&kind.lister.namespace_prefix(name), None).cloned().collect();
             if !seen.is_empty() {
-                late.push((kind, seen));
+                tracing::info!(
+                    namespace = name.as_str(),
+                    kind = kind.kind.as_str(),
+                    "late writes go with their namespace"
+                );
+                content.delete_seen(&kind, &seen).await?;
             }
-        }
-        if late.is_empty() {
-            return Ok(Outcome::Done);
-        }
-        match self.shared.lister("", "namespaces").get("", name, ReadAt::Latest).await {
-            Err(status) if status.is_not_found() => {}
-            Err(status) => return Err(status),
-            Ok(_) => return Ok(Outcome::Done),
-        }
-        let content = Content { client: &self.client, namespace: name, deleted_at: Timestamp::now() };
-        for (kind, seen) in late {
-            tracing::info!(namespace = name.as_str(), kind = kind.kind.as_str(), "late writes go with their namespace");
-            content.delete_seen(&kind, &seen).await?;
         }
         Ok(Outcome::Done)
     }

@@ -42,7 +42,7 @@ async fn wait(kind: Arc<StoredKind>, namespace: Str, queue: Queue<Str>) {
     let prefix = kind.lister.namespace_prefix(&namespace);
     let mut follower = cache.follow(Scope::Namespace(namespace.clone()), Arc::new(Everything));
     while follower.next().await.is_some() {
-        if cache.latest().range(&prefix, None).next().is_none() {
+        if cache.synced().is_ok_and(|snapshot| snapshot.range(&prefix, None).next().is_none()) {
             break;
         }
     }

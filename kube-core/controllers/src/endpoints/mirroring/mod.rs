@@ -125,8 +125,9 @@ impl Controller {
     }
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
-        let endpoints = self.mirrored(key).await?;
+        // The slices are read first, so that none is deleted for a reason that is older than it.
         let existing = slices::managed(&self.shared, key, CONTROLLER).await?;
+        let endpoints = self.mirrored(key).await?;
         let Some(endpoints) = endpoints else {
             self.metrics.totals.forget(key);
             let plan = Plan { delete: existing, ..Plan::default() };
@@ -189,7 +190,7 @@ impl Controller {
             count("update");
         }
         for slice in &plan.delete {
-            slices::delete(&client, &all, slice.name()).await?;
+            slices::delete(&client, &all, slice).await?;
             count("delete");
         }
         Ok(Outcome::Done)

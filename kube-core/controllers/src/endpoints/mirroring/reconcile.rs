@@ -144,7 +144,7 @@ fn group(endpoints: &Value, mut present: Vec<Slice>, mut desired: Desired, of: (
     desired.fill(&mut new, MAX_ADDRESSES);
     match present.pop() {
         Some(old) => {
-            new.replace(old.name());
+            new.replace(&old);
             plan.update.push(new);
         }
         None => plan.create.push(new),
@@ -201,7 +201,7 @@ pub(super) fn recycle(plan: &mut Plan) {
         match plan.create.iter().position(|new| new.address_type() == slice.address_type()) {
             Some(at) => {
                 let mut new = plan.create.remove(at);
-                new.replace(slice.name());
+                new.replace(&slice);
                 plan.update.push(new);
             }
             None => gone.push(slice),
@@ -239,7 +239,7 @@ mod tests {
 
     fn done(plan: Plan) -> Vec<Slice> {
         let named = |(i, mut slice): (usize, Slice)| {
-            slice.replace(&format!("e-{i}"));
+            slice.object.set(&["metadata", "name"], format!("e-{i}"));
             slice
         };
         plan.update.into_iter().chain(plan.create.into_iter().enumerate().map(named)).collect()

@@ -152,7 +152,7 @@ pub(super) async fn managed(shared: &ControllerContext, key: &Key, manager: &str
     let lister = shared.lister(SLICES.group, SLICES.resource);
     let snapshot = latest(lister).await?;
     let labels = [(SERVICE_NAME, key.name.as_str()), (MANAGED_BY, manager)];
-    let found = labelled(lister, &snapshot, &key.namespace, &labels).into_iter();
+    let found = labelled(lister, &snapshot, &key.namespace, &labels)?.into_iter();
     let slices = found.map(|slice| lister.decode(slice.bytes()).map(Slice::read)).collect::<Result<Vec<_>, _>>()?;
     Ok(slices.into_iter().filter(|slice| !slice.meta().is_terminating()).collect())
 }
@@ -164,10 +164,11 @@ struct Zones {
 }
 
 impl Zones {
-    /// Returns a node's zone, or `None` if the node does not exist.
+    /// Returns a node's zone, or `None` if the node does not exist. An unreadable node is in no zone.
     fn of(&self, node: &str) -> Option<reconcile::Zone> {
-        let node = self.snapshot.get(&self.nodes.key("", node)).filter(|_| !node.is_empty())?.object()?;
-        Some(node.labels().get(topology::ZONE).filter(|zone| !zone.is_empty()).map(Str::from))
+        let node = self.snapshot.get(&self.nodes.key("", node)).filter(|_| !node.is_empty())?;
+        let zone = node.object().and_then(|node| node.labels().get(topology::ZONE));
+        Some(zone.filter(|zone| !zone.is_empty()).map(Str::from))
     }
 }
 
@@ -180,7 +181,7 @@ impl Controller {
     async fn look_at_nodes(&self, changed: &Notify, queue: &Queue<Key>) {
         let nodes = self.shared.lister("", "nodes");
         loop {
-            let (snapshot, lister) = (nodes.cache().latest(), nodes.clone());
+            let (Ok(snapshot), lister) = (nodes.cache().synced(), nodes.clone()) else { return };
             let read = compute(move || {
                 let nodes = snapshot.range("", None).filter_map(CacheEntry::object);
                 nodes.filter_map(|node| lister.decode(node.bytes()).ok()).collect::<Vec<Value>>()
@@ -197,6 +198,8 @@ impl Controller {
     }
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
+        // The slices are read first, so that none is deleted for a reason that is older than it.
+        let existing = managed(&self.shared, key, CONTROLLER).await?;
         let Some(service) = objects::read(&self.shared, SERVICES, key).await? else {
             self.times.forget(key);
             self.pods.take(key);
@@ -208,7 +211,6 @@ impl Controller {
         let Some(selector) = service.selector().filter(|_| service.is_served()).cloned() else {
             return Ok(Outcome::Done);
         };
-        let existing = managed(&self.shared, key, CONTROLLER).await?;
         let lister = self.shared.lister("", "pods").clone();
         let snapshot = latest(&lister).await?;
         let nodes = self.shared.lister("", "nodes").clone();
@@ -217,7 +219,7 @@ impl Controller {
         let computed = compute(move || {
             let labels: Vec<(&str, &str)> =
                 selector.iter().map(|(k, v)| (k.as_str(), v.as_str().unwrap_or(""))).collect();
-            let pods = labelled(&lister, &snapshot, &namespace, &labels);
+            let pods = labelled(&lister, &snapshot, &namespace, &labels)?;
             let pods = pod::read(&mut known, &pods, &lister)?;
             let families = reconcile::families(&service);
             let (by_family, others) = reconcile::by_family(existing, &families);
@@ -238,7 +240,7 @@ impl Controller {
         }
         for slice in others {
             self.topology().remove(key, slice.address_type());
-            if let Err(status) = self.delete(key, slice.name()).await {
+            if let Err(status) = self.delete(key, &slice).await {
                 let what = format!("error deleting {} EndpointSlice for Service", slice.name());
                 errors.push(format!("{what} {}/{}: {}", key.namespace, key.name, status.message));
             }
@@ -301,14 +303,14 @@ impl Controller {
             self.metrics.changes.with_label_values(&["update"]).inc();
         }
         for slice in &plan.delete {
-            let deleted = self.delete(key, slice.name()).await;
+            let deleted = self.delete(key, slice).await;
             deleted.map_err(|status| format!("failed to delete {} {place}: {}", slice.name(), status.message))?;
         }
         Ok(changed)
     }
 
-    async fn delete(&self, key: &Key, name: &str) -> Result<(), Status> {
-        delete(&self.shared.client(), &slices_of(&key.namespace), name).await?;
+    async fn delete(&self, key: &Key, slice: &Slice) -> Result<(), Status> {
+        delete(&self.shared.client(), &slices_of(&key.namespace), slice).await?;
         self.metrics.changes.with_label_values(&["delete"]).inc();
         Ok(())
     }
@@ -345,9 +347,9 @@ pub(super) async fn update(client: &Client, all: &str, slice: &Slice) -> Result<
     client.update(&format!("{all}/{}", segment(slice.name())), &slice.body()).await.map(drop)
 }
 
-/// Deletes a slice, ignoring NotFound.
-pub(super) async fn delete(client: &Client, all: &str, name: &str) -> Result<(), Status> {
-    match client.delete(&format!("{all}/{}", segment(name)), Deletion::default()).await {
+/// Deletes a slice unless it has changed, ignoring NotFound.
+pub(super) async fn delete(client: &Client, all: &str, slice: &Slice) -> Result<(), Status> {
+    match client.delete(&format!("{all}/{}", segment(slice.name())), Deletion::unchanged(&slice.object)).await {
         Err(status) if !status.is_not_found() => Err(status),
         _ => Ok(()),
     }

@@ -231,7 +231,7 @@ pub(super) fn recycle(service: &Service, plan: &mut Plan) {
         let fits = |new: &Slice| new.address_type() == slice.address_type() && is_owned(&slice, service);
         match plan.create.pop_if(|new| fits(new)) {
             Some(mut new) => {
-                new.replace(slice.name());
+                new.replace(&slice);
                 plan.update.push(new);
             }
             None => gone.push(slice),

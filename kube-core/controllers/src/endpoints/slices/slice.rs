@@ -59,8 +59,12 @@ impl Slice {
     }
 
     /// Turns this slice into an update of one that would otherwise be deleted.
-    pub(in crate::endpoints) fn replace(&mut self, name: &str) {
-        MetaMut::of(&mut self.object).set_name(name);
+    pub(in crate::endpoints) fn replace(&mut self, old: &Slice) {
+        for member in ["name", "uid", "resourceVersion"] {
+            if let Some(value) = old.object.at(&["metadata", member]) {
+                self.object.set(&["metadata", member], value.clone());
+            }
+        }
     }
 
     pub(super) fn set_trigger_time(&mut self, time: Option<&str>) {

@@ -55,7 +55,7 @@ fn done(plan: Plan, round: &str) -> Vec<Slice> {
     let mut all = plan.unchanged;
     all.extend(plan.update);
     for (i, mut slice) in plan.create.into_iter().enumerate() {
-        slice.replace(&format!("s-{round}{i}"));
+        slice.object.set(&["metadata", "name"], format!("s-{round}{i}"));
         all.push(slice);
     }
     all
