@@ -3,7 +3,8 @@
 //! GET streams a snapshot; PUT restores the store from one. A snapshot holds all of the server's data, including
 //! secrets (encrypted as stored), and read access to paths or to all resources must not grant it. So in addition to
 //! permission on the path, it requires a dedicated verb, `snapshot` or `restore`, on the virtual resource
-//! `embeddedstores` in the group `internal.apiserver.k8s.io`.
+//! `embeddedstores` in the group `internal.apiserver.k8s.io`. A rule that names the path itself, without a wildcard, is
+//! as deliberate and also suffices.
 
 use std::{
     io,
@@ -19,7 +20,7 @@ use apimachinery::{
     request::resource_info,
 };
 use async_trait::async_trait;
-use auth::authorize_info;
+use auth::{NonResourceRule, authorize_info};
 use bytes::Bytes;
 use futures_util::stream;
 use http::{Method, StatusCode};
@@ -111,15 +112,25 @@ impl Snapshots {
 #[async_trait]
 impl Endpoint for Snapshots {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
-        let verb = match request.method {
-            Method::GET => "snapshot",
-            Method::PUT => "restore",
+        let (verb, verb_on_path) = match request.method {
+            Method::GET => ("snapshot", "get"),
+            Method::PUT => ("restore", "put"),
             _ => return Err(Status::method_not_allowed()),
         };
         let wanted = resource_info(verb, GvrRef::new("internal.apiserver.k8s.io", "v1", "embeddedstores"));
-        authorize_info(&*request.authorizer, &wanted, &request.user).await?;
+        if let Err(refusal) = authorize_info(&*request.authorizer, &wanted, &request.user).await {
+            let rules = request.authorizer.rules_of(&request.user, "").await;
+            if !rules.non_resource.iter().any(|rule| names_path(rule, verb_on_path, &request.info.path)) {
+                return Err(refusal);
+            }
+        }
         if request.method == Method::GET { self.make().await } else { self.restore(request).await }
     }
+}
+
+/// Returns whether a rule allows a verb on a path that it spells out.
+fn names_path(rule: &NonResourceRule, verb: &str, path: &str) -> bool {
+    rule.urls.iter().any(|url| url == path) && rule.verbs.iter().any(|allowed| allowed == verb || allowed == "*")
 }
 
 /// Reads a snapshot piece by piece, as the client consumes it.

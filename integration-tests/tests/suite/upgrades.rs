@@ -1,1 +1,209 @@
-//! Stores and snapshots that earlier releases wrote.
+//! Stores and snapshots that earlier releases wrote, and what their clients and roles may rely on.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use integration_tests::{Reply, Server, Watch, send};
+use serde_json::{Value, json};
+
+const SNAPSHOT: &str = "/debug/storage/snapshot";
+const MAPS: &str = "/api/v1/namespaces/kept/configmaps";
+
+/// Unpacks the archive of a format (see `formats/README.md`).
+fn unpack(format: u32) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("a directory");
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/format{format}.tar.xz"));
+    assert!(
+        Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(dir.path()).status().expect("tar runs").success()
+    );
+    dir
+}
+
+/// Prepares a server that has the archives' encryption key.
+fn prepare(more: &[&str]) -> Server {
+    let mut server = Server::prepare();
+    let keys = json!([{"name": "test", "secret": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="}]);
+    let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}]});
+    let path = server.dir().join("encryption.json");
+    fs::write(&path, config.to_string()).expect("written");
+    server.set_arguments(&[&[&*format!("--encryption-provider-config={}", path.display())], more].concat());
+    server
+}
+
+fn start_from(snapshot: &Path) -> Server {
+    let mut server = prepare(&[&format!("--from-snapshot={}", snapshot.display())]);
+    server.run();
+    server
+}
+
+fn restore(server: &Server, snapshot: &[u8]) -> Reply {
+    send(server.port(), "PUT", SNAPSHOT, "application/octet-stream", snapshot).expect("an answer")
+}
+
+fn save(server: &Server) -> PathBuf {
+    let path = server.dir().join("snapshot");
+    fs::write(&path, server.request("GET", SNAPSHOT, None).body).expect("written");
+    path
+}
+
+fn version(object: &Value) -> u64 {
+    object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).expect("a version")
+}
+
+/// Checks that a server has exactly the expected objects (null for deleted ones), and that they can be written.
+fn check(server: &Server, expected: &Value, keeps_versions: bool) {
+    let probe = server.made(MAPS, json!({"metadata": {"generateName": "probe-"}}));
+    for (path, wanted) in expected.as_object().expect("objects by path") {
+        let reply = server.request("GET", path, None);
+        assert_eq!(reply.status, if wanted.is_null() { 404 } else { 200 }, "{path}: {}", reply.text());
+        if wanted.is_null() {
+            continue;
+        }
+        let mut found = reply.json();
+        assert!(version(&probe) > version(&found), "{path}");
+        let written = server.request("PUT", &format!("{path}?dryRun=All"), Some(&found));
+        assert_eq!(written.status, 200, "{path}: {}", written.text());
+        if !keeps_versions {
+            found["metadata"]["resourceVersion"] = wanted["metadata"]["resourceVersion"].clone();
+        }
+        assert_eq!(found, *wanted, "{path}");
+    }
+}
+
+fn opens_whole(format: u32, stores: &[&str]) {
+    let dir = unpack(format);
+    let expected: Value =
+        serde_json::from_slice(&fs::read(dir.path().join("expected.json")).expect("read")).expect("JSON");
+    for name in stores {
+        let mut server = prepare(&[]);
+        server.set_data(dir.path().join(name));
+        for is_upgrade in [format < 3, false] {
+            server.run();
+            assert_eq!(server.log().contains("upgraded the store's format"), is_upgrade, "{}", server.log());
+            check(&server, &expected[name], true);
+            server.kill();
+        }
+    }
+    let snapshot = dir.path().join("snapshot");
+    check(&start_from(&snapshot), &expected["stopped"], true);
+    let mut server = prepare(&[]);
+    server.run();
+    let reply = restore(&server, &fs::read(snapshot).expect("read"));
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    check(&server, &expected["stopped"], false);
+}
+
+#[test]
+fn format_1_opens_whole() {
+    opens_whole(1, &["stopped"]);
+}
+
+#[test]
+fn format_2_opens_whole() {
+    opens_whole(2, &["stopped", "killed"]);
+}
+
+#[test]
+fn format_3_opens_whole() {
+    opens_whole(3, &["stopped", "killed"]);
+}
+
+#[test]
+fn damaged_snapshot_without_trailer_is_refused() {
+    let dir = unpack(2);
+    let whole = fs::read(dir.path().join("snapshot")).expect("read");
+    let flipped = |at: usize| {
+        let mut bytes = whole.clone();
+        bytes[at] ^= 1;
+        bytes
+    };
+    let value = whole.windows(1000).position(|part| part.iter().all(|byte| *byte == b'x')).expect("the large value");
+    let database = fs::read(dir.path().join("stopped/store/store.redb")).expect("read");
+    let cut = [100, 4096, whole.len() / 2, whole.len() - 4096, whole.len() - 1].map(|len| whole[..len].to_vec());
+    let damaged = [flipped(value), flipped(22), flipped(200), [&whole[..], &[0; 4096]].concat(), database];
+    let (server, file) = (Server::start(), dir.path().join("damaged"));
+    for (n, bytes) in cut.iter().chain(&damaged).enumerate() {
+        let reply = restore(&server, bytes);
+        assert_eq!(reply.status, 400, "{n}: {}", reply.text());
+        fs::write(&file, bytes).expect("written");
+        let said = prepare(&[&format!("--from-snapshot={}", file.display())]).run_in_vain();
+        assert!(said.contains("cannot start from the snapshot"), "{n}: {said}");
+    }
+    assert_eq!(server.request("GET", "/api/v1/namespaces/kept", None).status, 404);
+}
+
+#[test]
+fn role_that_names_the_path_may_back_up() {
+    let server = Server::start();
+    let grant = |name: &str, verbs: &[&str], urls: &[&str]| {
+        let rbac = "/apis/rbac.authorization.k8s.io/v1";
+        let rules = json!([{"verbs": verbs, "nonResourceURLs": urls}]);
+        server.made(&format!("{rbac}/clusterroles"), json!({"metadata": {"name": name}, "rules": rules}));
+        let binding = json!({"metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},
+            "subjects": [{"kind": "User", "name": "bob"}]});
+        server.made(&format!("{rbac}/clusterrolebindings"), binding);
+    };
+    // A restore that is allowed fails on its body.
+    let codes = || ["GET", "PUT"].map(|method| server.ask("bobtoken", method, SNAPSHOT, Some(&json!({}))).status);
+    grant("wildcards", &["*"], &["*", "/debug/*", "/debug/storage/snapshot*"]);
+    assert_eq!(codes(), [403, 403]);
+    grant("backup", &["get"], &[SNAPSHOT]);
+    assert_eq!(codes(), [200, 403]);
+    grant("restore", &["put"], &[SNAPSHOT]);
+    assert_eq!(codes(), [200, 400]);
+    assert_eq!(server.ask("bobtoken", "POST", "/debug/storage/fork", None).status, 403);
+}
+
+fn write(server: &Server, value: &str) -> u64 {
+    let map = json!({"metadata": {"name": "map"}, "data": {"k": value}});
+    version(&server.request("PUT", &format!("{MAPS}/map"), Some(&map)).json())
+}
+
+/// Checks that a version which the server never issued is good for nothing but a relist.
+fn check_lost(server: &Server, lost: u64) {
+    let mut watch = Watch::open(server.port(), &format!("{MAPS}?watch=true&resourceVersion={lost}")).expect("a watch");
+    let event = watch.next_event().expect("an event");
+    assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)), "{event}");
+    let code = |path: String| server.request("GET", &path, None).status;
+    assert_eq!(code(format!("{MAPS}?resourceVersion={lost}&resourceVersionMatch=Exact")), 410);
+    assert_eq!(code(format!("/debug/storage/diff?from={lost}")), 410);
+    assert_eq!(code(format!("{MAPS}?resourceVersion={lost}")), 200, "a reflector's relist");
+    let stale = json!({"metadata": {"name": "map", "resourceVersion": lost.to_string()}});
+    assert_eq!(server.request("PUT", &format!("{MAPS}/map"), Some(&stale)).status, 409);
+}
+
+#[test]
+fn versions_after_a_snapshot_are_never_reused() {
+    let original = Server::start();
+    original.made("/api/v1/namespaces", json!({"metadata": {"name": "kept"}}));
+    let first = version(&original.made(MAPS, json!({"metadata": {"name": "map"}, "data": {"k": "first"}})));
+    let saved = write(&original, "saved");
+    let snapshot = save(&original);
+    let lost = write(&original, "lost");
+
+    let mut second = start_from(&snapshot);
+    check_lost(&second, lost);
+    assert!((0..20).all(|n| write(&second, &n.to_string()) > lost));
+    second.kill();
+    second.run();
+    check_lost(&second, lost);
+    let later_snapshot = save(&second);
+    let lost_again = write(&second, "lost again");
+
+    for snapshot in [snapshot, later_snapshot] {
+        let third = start_from(&snapshot);
+        assert!(write(&third, "third") > lost_again);
+        check_lost(&third, lost);
+        check_lost(&third, lost_again);
+        // The snapshot's own history stays readable, by version and by time.
+        let diff = third.request("GET", &format!("/debug/storage/diff?from={first}&to={saved}&namespace=kept"), None);
+        let time = diff.json()["time"].as_str().expect("a time").to_owned();
+        assert_eq!(third.request("GET", &format!("{MAPS}/map?at={time}"), None).json()["data"]["k"], "saved");
+        let diff = third.request("GET", &format!("/debug/storage/diff?from={saved}&namespace=kept"), None);
+        assert_eq!(diff.json()["verb"], "update", "{}", diff.text());
+    }
+}

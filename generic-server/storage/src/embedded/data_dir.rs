@@ -3,6 +3,7 @@
 use std::{
     fs::{File, OpenOptions, TryLockError},
     io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, PoisonError,
@@ -18,6 +19,7 @@ use super::{
     format::{
         LOG, Record, STATE, STATE_APPLIED, STATE_FLOOR, STATE_FORMAT, STATE_JOURNAL, STATE_OLDEST, VALUES, VERSION,
     },
+    gaps,
     index::Index,
     journal::{self, Files},
     snapshot::KEPT,
@@ -123,17 +125,26 @@ impl Folder {
         let loaded = load(&database)?;
         let number = match loaded.state.journal {
             Some(number) => number,
-            None => self.add_journal(&database, loaded.index.revision)?,
+            None => self.add_journal(&database, loaded.index.revision, None)?,
         };
         let journal = Files::open(&self.dir, &*self.files, number)?;
         if format != Some(VERSION) {
             self.write_format()?;
+            if let Some(from) = format {
+                tracing::warn!(from, to = VERSION, "upgraded the store's format: older versions can no longer open it");
+            }
         }
         Ok(Opened { database, loaded, journal })
     }
 
-    /// Creates a journal for a database that has none, and returns its ID.
-    pub(crate) fn add_journal(&self, database: &Database, revision: Revision) -> Result<u64, Error> {
+    /// Creates a journal for a database that has none, and returns its ID. It continues after `revision`, which is
+    /// the end of `gap` if there is one.
+    pub(crate) fn add_journal(
+        &self,
+        database: &Database,
+        revision: Revision,
+        gap: Option<&Range<Revision>>,
+    ) -> Result<u64, Error> {
         journal::make(&self.dir, &*self.files)?;
         let mut number = [0; 8];
         aws_lc_rs::rand::fill(&mut number).map_err(|_| Error::Unavailable("no random numbers".into()))?;
@@ -146,6 +157,7 @@ impl Folder {
             for (name, value) in numbers {
                 state.insert(name, value).map_err(|error| in_table("state", error))?;
             }
+            gap.map_or(Ok(()), |gap| gaps::write(&mut state, gap))?;
         }
         write.commit().map_err(failed)?;
         Ok(number)
@@ -266,6 +278,7 @@ pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
         Ok(())
     })?;
     sound("table values", || read.open_table(VALUES).map(drop).map_err(failed))?;
+    loaded.index.gaps = sound("table state", || gaps::read(&read.open_table(STATE).map_err(failed)?))?;
     let State { oldest, floor, applied, .. } = loaded.state;
     loaded.index.revision = loaded.index.revision.max(floor).max(oldest).max(applied);
     Ok(loaded)

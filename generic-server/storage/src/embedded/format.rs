@@ -30,6 +30,8 @@ pub(crate) const STATE_FLOOR: &str = "floor";
 pub(crate) const STATE_APPLIED: &str = "applied";
 /// In [`STATE`]: the store ID in the journal's frames. Absent until the store has a journal.
 pub(crate) const STATE_JOURNAL: &str = "journal";
+/// In [`STATE`], followed by the first revision of a gap (see [`super::gaps`]): the revision after that gap.
+pub(crate) const STATE_GAP: &str = "gap ";
 
 const DELETE: u8 = 1;
 const TTL: u8 = 2;

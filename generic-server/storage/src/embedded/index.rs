@@ -3,7 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap, VecDeque},
-    ops::Bound,
+    ops::{Bound, Range},
     sync::Arc,
 };
 
@@ -54,6 +54,8 @@ pub(crate) struct Index {
     pub(crate) revision: Revision,
     /// The oldest revision that can be read.
     pub(crate) oldest: Revision,
+    /// Revisions that this store skipped, and another may have issued.
+    pub(crate) gaps: Vec<Range<Revision>>,
     /// Bytes of all records and values that the store holds.
     pub(crate) stored: u64,
 }
@@ -66,6 +68,7 @@ impl Index {
             deadlines: BinaryHeap::new(),
             revision,
             oldest,
+            gaps: Vec::new(),
             stored: 0,
         }
     }
@@ -157,7 +160,20 @@ impl Index {
         if at < self.oldest {
             return Err(Error::Compacted { oldest: self.oldest });
         }
-        Ok(())
+        self.check_issued(at)
+    }
+
+    /// Checks that all changes after a revision are retained. Fails with [`Error::Compacted`].
+    pub(crate) fn check_watchable(&self, after: Revision) -> Result<(), Error> {
+        if after + 1 < self.oldest {
+            return Err(Error::Compacted { oldest: self.oldest });
+        }
+        self.check_issued(after)
+    }
+
+    fn check_issued(&self, revision: Revision) -> Result<(), Error> {
+        let gap = self.gaps.iter().find(|gap| gap.contains(&revision));
+        gap.map_or(Ok(()), |gap| Err(Error::Compacted { oldest: gap.end }))
     }
 
     /// Returns whether there are records to drop.

@@ -15,8 +15,10 @@ mod files;
 mod format;
 mod frame;
 mod frozen;
+mod gaps;
 mod index;
 mod journal;
+mod legacy_snapshot;
 mod memtable;
 mod multi_key;
 mod overlay;
@@ -90,6 +92,9 @@ pub struct EmbeddedOptions {
     /// A snapshot that initializes the store if the directory has none. The snapshot is not modified. If the file
     /// system supports it, the two share blocks, and this takes little longer than reading the snapshot's log. An
     /// existing store is opened as is.
+    ///
+    /// New revisions continue far above the snapshot's. Those in between, which its source may have issued, fail with
+    /// [`Error::Compacted`].
     pub from_snapshot: Option<PathBuf>,
     /// The prefix of the caller's keys. A snapshot whose keys all lie outside it is neither started from nor restored.
     pub key_prefix: String,
@@ -163,8 +168,9 @@ impl Embedded {
     pub fn open(dir: &Path, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
         let folder = Folder::take(dir, options.files.clone())?;
         let begins = options.from_snapshot.as_deref().filter(|_| folder.is_used().is_ok_and(|used| !used));
+        let now = options.wall_clock.unwrap_or_else(SystemTime::now);
         let Opened { database, mut loaded, journal } = match begins {
-            Some(snapshot) => folder.open_as(snapshot, options.cache, &options.key_prefix)?,
+            Some(snapshot) => folder.open_as(snapshot, options.cache, &options.key_prefix, Some(now))?,
             None => folder.open(options.cache)?,
         };
         let applied = loaded.state.applied;
@@ -178,7 +184,7 @@ impl Embedded {
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
         let shared = Arc::new(Shared {
-            clock: Clock::new(options.wall_clock.unwrap_or_else(SystemTime::now), loaded.newest),
+            clock: Clock::new(now, loaded.newest),
             delivered: AtomicU64::new(revision),
             restoring: AtomicBool::new(false),
             restore_gate: RestoreGate::default(),

@@ -41,10 +41,7 @@ fn catch_up(shared: &Shared, prefix: &str, mut watcher: Watcher) -> Result<Watch
         let delivered = shared.delivered();
         let found = shared.reading(|| {
             let view = shared.view()?;
-            let oldest = shared.index().oldest;
-            if watcher.after + 1 < oldest {
-                return Err(Error::Compacted { oldest });
-            }
+            shared.index().check_watchable(watcher.after)?;
             changes(&view, prefix, watcher.after, CHUNK, |key| shared.key(key))
         })?;
         // The writer sends changes that are committed but not yet delivered.

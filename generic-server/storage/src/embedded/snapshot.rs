@@ -6,12 +6,15 @@
 //! history and lifetimes, and a new store can share its blocks.
 //!
 //! The size is what etcd's clients expect of a file with a checksum: 32 bytes more than a multiple of 512.
+//!
+//! Snapshots of older formats have no trailer ([`super::legacy_snapshot`]).
 
 use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::SystemTime,
 };
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
@@ -27,8 +30,10 @@ use super::{
     files::{FileSystem, parent},
     format::VERSION,
     frozen::Frozen,
+    gaps,
     index::Index,
     journal::Files,
+    legacy_snapshot,
     overlay::Overlay,
     request::Request,
 };
@@ -97,19 +102,31 @@ impl End {
             false => Err(Error::Corrupt(format!("it should have {pages} bytes and its end, and has {len}"))),
         }
     }
+}
 
-    /// Reads a snapshot's trailer and its recorded checksum, which may be the placeholder.
-    fn read(file: &dyn StorageBackend, path: &Path) -> Result<(End, [u8; SHA256_OUTPUT_LEN]), Error> {
-        let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
-        let len = file.len().map_err(tell)?;
-        let mut bytes = [0; END as usize];
-        let there = len.min(END);
-        file.read(len - there, &mut bytes[..there as usize]).map_err(tell)?;
-        let (block, sum) = bytes.split_at(BLOCK);
-        let mut told = UNSUMMED;
-        told.copy_from_slice(sum);
-        Ok((End::decode(block, len)?, told))
+/// What vouches for the content of a snapshot file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Proof {
+    /// The checksum after the trailer, which may be the placeholder.
+    Trailer([u8; SHA256_OUTPUT_LEN]),
+    /// The engine's checksums, in a snapshot without a trailer.
+    Engine,
+}
+
+/// Returns the size of the database in a snapshot file, in bytes. Fails if the file is truncated.
+fn inspect(file: &dyn StorageBackend, path: &Path) -> Result<(u64, Proof), Error> {
+    let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
+    let len = file.len().map_err(tell)?;
+    if legacy_snapshot::is_closed_database(file).map_err(tell)? {
+        return Ok((len, Proof::Engine));
     }
+    let mut bytes = [0; END as usize];
+    let there = len.min(END);
+    file.read(len - there, &mut bytes[..there as usize]).map_err(tell)?;
+    let (block, sum) = bytes.split_at(BLOCK);
+    let mut told = UNSUMMED;
+    told.copy_from_slice(sum);
+    Ok((End::decode(block, len)?.pages, Proof::Trailer(told)))
 }
 
 /// A snapshot being read.
@@ -294,14 +311,16 @@ fn partial(file: &Path) -> PathBuf {
     partial.into()
 }
 
-/// Initializes a data directory from a snapshot unless it already contains a store, and returns whether it did. See
-/// [`EmbeddedOptions::from_snapshot`].
+/// Initializes a data directory from a snapshot unless it already contains a store, and returns whether it did.
+///
+/// Unlike with [`EmbeddedOptions::from_snapshot`], revisions continue right after the snapshot's. This is for stores
+/// whose revisions no client sees.
 pub fn start_from(snapshot: &Path, dir: &Path) -> Result<bool, Error> {
     let folder = Folder::take(dir, EmbeddedOptions::default().files)?;
     if folder.is_used()? {
         return Ok(false);
     }
-    folder.open_as(snapshot, 0, "")?.database.close().map_err(failed)?;
+    folder.open_as(snapshot, 0, "", None)?.database.close().map_err(failed)?;
     Ok(true)
 }
 
@@ -316,16 +335,14 @@ pub fn holds_store(dir: &Path) -> bool {
 pub fn verify(snapshot: &Path) -> Result<(), Error> {
     let tell = |error: io::Error| io_failed(&error, &snapshot.display().to_string());
     let file = files::open_to_read(snapshot).map_err(tell)?;
-    let (end, told) = End::read(&*file, snapshot)?;
-    if told == UNSUMMED {
-        return Ok(());
-    }
+    let (pages, told) = match inspect(&*file, snapshot)? {
+        (_, Proof::Engine) => return legacy_snapshot::verify(snapshot),
+        (_, Proof::Trailer(UNSUMMED)) => return Ok(()),
+        (pages, Proof::Trailer(told)) => (pages, told),
+    };
     let mut sum = Context::new(&SHA256);
-    io::copy(
-        &mut io::Read::take(File::open(snapshot).map_err(tell)?, end.pages + BLOCK as u64),
-        &mut Summing(&mut sum),
-    )
-    .map_err(tell)?;
+    io::copy(&mut io::Read::take(File::open(snapshot).map_err(tell)?, pages + BLOCK as u64), &mut Summing(&mut sum))
+        .map_err(tell)?;
     match sum.finish().as_ref() == told {
         true => Ok(()),
         false => Err(Error::Corrupt("it is damaged: its checksum is another".into())),
@@ -349,8 +366,8 @@ impl io::Write for Summing<'_> {
 pub(crate) fn open_snapshot(path: &Path) -> Result<Database, Error> {
     let name = path.display().to_string();
     let file = files::open_to_read(path).map_err(|error| io_failed(&error, &name))?;
-    let (end, _) = End::read(&*file, path)?;
-    let overlay = Overlay::new(file, end.pages);
+    let (pages, _) = inspect(&*file, path)?;
+    let overlay = Overlay::new(file, pages);
     sound(&name, || redb::Builder::new().set_cache_size(1 << 20).create_with_backend(overlay).map_err(failed))
 }
 
@@ -364,37 +381,53 @@ pub(crate) fn check_prefix(index: &Index, prefix: &str) -> Result<(), Error> {
 
 impl Folder {
     /// Initializes this unused directory from a snapshot and opens the store. The directory stays unused after an
-    /// error.
-    pub(crate) fn open_as(&self, snapshot: &Path, cache: usize, prefix: &str) -> Result<Opened, Error> {
-        let copy = self.dir.join(COPY);
-        self.begin_as(snapshot, &copy, cache, prefix).inspect_err(|_| {
+    /// error. Given the time, it leaves a gap after the snapshot's revisions.
+    pub(crate) fn open_as(
+        &self,
+        snapshot: &Path,
+        cache: usize,
+        prefix: &str,
+        now: Option<SystemTime>,
+    ) -> Result<Opened, Error> {
+        self.begin_as(snapshot, cache, prefix, now).inspect_err(|_| {
             // The next startup recreates it.
-            let _ = self.files.remove(&copy);
+            let _ = self.files.remove(&self.dir.join(COPY));
         })
     }
 
-    fn begin_as(&self, snapshot: &Path, copy: &Path, cache: usize, prefix: &str) -> Result<Opened, Error> {
+    fn begin_as(&self, snapshot: &Path, cache: usize, prefix: &str, now: Option<SystemTime>) -> Result<Opened, Error> {
+        let copy = &self.dir.join(COPY);
         let tell = |error: io::Error| io_failed(&error, &snapshot.display().to_string());
         let from = files::open_to_read(snapshot).map_err(tell)?;
-        let (end, _) = End::read(&*from, snapshot)?;
+        let (pages, proof) = inspect(&*from, snapshot)?;
+        if proof == Proof::Engine {
+            legacy_snapshot::verify(snapshot)?;
+        }
         let files = &*self.files;
         let told = |error: io::Error| io_failed(&error, &copy.display().to_string());
         match files.share(snapshot, copy).map_err(told)? {
-            true => files.open(copy).and_then(|copy| copy.set_len(end.pages)).map_err(told)?,
+            true => files.open(copy).and_then(|copy| copy.set_len(pages)).map_err(told)?,
             false => {
-                disk_space::check_file(files, &self.dir, end.pages)?;
-                copy_pages(&*from, end.pages, &*files.create(copy).map_err(told)?).map_err(told)?;
+                disk_space::check_file(files, &self.dir, pages)?;
+                copy_pages(&*from, pages, &*files.create(copy).map_err(told)?).map_err(told)?;
             }
         }
         // A commit's sync also persists everything that was copied.
         let database = open_database(files, copy, cache, &self.unsynced_database())?;
-        let loaded = load(&database)?;
+        let mut loaded = load(&database)?;
         check_prefix(&loaded.index, prefix)?;
-        let number = self.add_journal(&database, loaded.index.revision)?;
+        let gap = now.map(|now| gaps::after(loaded.index.revision, now));
+        loaded.index.revision = gap.as_ref().map_or(loaded.index.revision, |gap| gap.end);
+        let number = self.add_journal(&database, loaded.index.revision, gap.as_ref())?;
+        loaded.state.applied = loaded.index.revision;
+        loaded.index.gaps.extend(gap);
         self.put_in_place(copy)?;
         self.sync()?;
         let journal = Files::open(&self.dir, files, number)?;
         self.write_format()?;
+        if proof == Proof::Engine {
+            tracing::info!(to = VERSION, "upgraded the format of the snapshot's copy");
+        }
         Ok(Opened { database, loaded, journal })
     }
 }

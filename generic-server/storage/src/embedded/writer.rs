@@ -221,10 +221,7 @@ impl Writer {
     fn watch(&mut self, prefix: String, mut watcher: Watcher) -> Result<(), Error> {
         let delivered = self.shared.delivered();
         if watcher.after < delivered {
-            let oldest = self.shared.index().oldest;
-            if watcher.after + 1 < oldest {
-                return Err(Error::Compacted { oldest });
-            }
+            self.shared.index().check_watchable(watcher.after)?;
             let missed = self.shared.reading(|| {
                 let view = self.shared.view()?;
                 changes(&view, &prefix, watcher.after, usize::MAX, |key| self.shared.key(key))
