@@ -173,7 +173,7 @@ fn recreated_namespace_keeps_its_content() {
 fn changed_objects_escape_deletion() {
     let server = start(&["--controllers=*,token-cleaner-controller"]);
     let hold = Hold::install(&server);
-    let (tokens, endpoints) = ("/api/v1/namespaces/kube-system/secrets", format!("{DEFAULT}/endpoints"));
+    let (tokens, jobs) = ("/api/v1/namespaces/kube-system/secrets", "/apis/batch/v1/namespaces/default/jobs");
     let token = |expiration: &str| {
         json!({"metadata": {"name": "held"}, "type": "bootstrap.kubernetes.io/token",
             "stringData": {"expiration": expiration}})
@@ -182,18 +182,23 @@ fn changed_objects_escape_deletion() {
     let owner = server.made(MAPS, named("owner"));
     server.made(MAPS, owned("held", &owner));
     delete(&server, &format!("{MAPS}/owner"), "Background");
-    let service =
-        |selector| json!({"metadata": {"name": "held"}, "spec": {"selector": selector, "ports": [{"port": 80}]}});
-    server.made(&format!("{DEFAULT}/services"), service(json!({"app": "web"})));
-    server.in_the_end("the service has Endpoints", || exists(&server, &format!("{endpoints}/held")));
-    delete(&server, &format!("{DEFAULT}/services/held"), "Background");
+    let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]});
+    let spec = json!({"ttlSecondsAfterFinished": 1, "template": {"spec": pod}});
+    let mut job = server.made(jobs, json!({"metadata": {"name": "held"}, "spec": spec}));
+    let time = "2001-01-01T00:00:00Z";
+    let ended =
+        ["FailureTarget", "Failed"].map(|kind| json!({"type": kind, "status": "True", "lastTransitionTime": time}));
+    job["status"] = json!({"startTime": time, "conditions": ended});
+    let failed = server.request("PUT", &format!("{jobs}/held/status"), Some(&job));
+    assert_eq!(failed.status, 200, "{}", failed.text());
+    job = failed.json();
+    job["spec"]["ttlSecondsAfterFinished"] = Value::Null;
     let changes = [
         (format!("{tokens}/held"), token("2999-01-01T00:00:00Z")),
         (format!("{MAPS}/held"), named("held")),
-        (format!("{endpoints}/held"), named("held")),
+        (format!("{jobs}/held"), job),
     ];
     let requests = hold.during(&server, 3, || {
-        server.made(&format!("{DEFAULT}/services"), service(Value::Null));
         changes.iter().for_each(|(path, new)| assert_eq!(server.request("PUT", path, Some(new)).status, 200));
     });
     for request in requests {
@@ -202,7 +207,10 @@ fn changed_objects_escape_deletion() {
         assert_eq!(request["options"]["preconditions"], wanted, "{}", request["kind"]);
     }
     collector_catches_up(&server);
-    assert!(changes.iter().all(|(path, _)| exists(&server, path)));
+    for (path, _) in changes {
+        let reply = server.request("GET", &path, None);
+        assert!(reply.status == 200 && reply.json()["metadata"]["deletionTimestamp"].is_null(), "{}", reply.text());
+    }
 }
 
 #[test]

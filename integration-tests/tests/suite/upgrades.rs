@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use integration_tests::{Reply, Server, Watch, send};
+use integration_tests::{Reply, Server, send};
 use serde_json::{Value, json};
 
 const SNAPSHOT: &str = "/debug/storage/snapshot";
@@ -165,8 +165,8 @@ fn write(server: &Server, value: &str) -> u64 {
 
 /// Checks that a version which the server never issued is good for nothing but a relist.
 fn check_lost(server: &Server, lost: u64) {
-    let mut watch = Watch::open(server.port(), &format!("{MAPS}?watch=true&resourceVersion={lost}")).expect("a watch");
-    let event = watch.next_event().expect("an event");
+    let event =
+        server.request("GET", &format!("{MAPS}?watch=true&timeoutSeconds=5&resourceVersion={lost}"), None).json();
     assert_eq!((&event["type"], &event["object"]["code"]), (&json!("ERROR"), &json!(410)), "{event}");
     let code = |path: String| server.request("GET", &path, None).status;
     assert_eq!(code(format!("{MAPS}?resourceVersion={lost}&resourceVersionMatch=Exact")), 410);
