@@ -1,0 +1,91 @@
+# shellcheck shell=bash
+# Functions for the cluster's setup and for the commands that run in it.
+
+# retry COMMAND...: repeats a command until it succeeds, for about three minutes.
+retry() {
+    local deadline=$((SECONDS + 180))
+    while ((SECONDS < deadline)); do
+        "$@" &>/dev/null && return
+        sleep 1
+    done
+    "$@"
+}
+
+# confine NODE: moves this shell into a node's cgroups.
+confine() { for c in $CGROUPS; do echo $BASHPID >"$c/$1/cgroup.procs"; done; }
+
+# on cp|worker COMMAND...: runs a command on a node.
+on() (
+    confine "$1"
+    exec nsenter -t "$(<"$WORK/$1/pid")" -m -n -p -u -i -C env -i PATH=/mnt/bin:/usr/sbin:/usr/bin "${@:2}"
+)
+
+# net COMMAND...: runs a command of this machine in the control plane's network.
+net() { nsenter -t "$(<"$WORK/cp/pid")" -n "$@"; }
+
+# image NAME CONFIG [SOURCE:TARGET...]: loads local.test/NAME into $NODES: busybox, the files and their libraries.
+image() (
+    set -e
+    d=$(mktemp -d -p "$WORK")
+    r=$d/root
+    mkdir -p "$r"/{bin,etc}
+    mkdir -m 1777 "$r/tmp"
+    echo root:x:0:0::/:/bin/sh >"$r/etc/passwd"
+    echo root:x:0: >"$r/etc/group"
+    cp /bin/busybox "$r/bin"
+    "$r/bin/busybox" --install "$r/bin"
+    for f in /bin/true:/bin/true "${@:3}"; do # true brings the loader, which ldd omits for Go programs
+        mkdir -p "$(dirname "$r${f#*:}")"
+        cp -rLT --remove-destination "${f%:*}" "$r${f#*:}"
+        { ldd "${f%:*}" 2>/dev/null || true; } | sed -nE 's,.*\s(/\S+) .*,\1,p' | xargs -r cp -L --parents -t "$r"
+    done
+    cd "$d"
+    tar -C root -cf layer.tar .
+    jq -n --arg id "sha256:$(sha256sum layer.tar | cut -c-64)" --arg arch "$(dpkg --print-architecture)" \
+        "{os: \"linux\", architecture: \$arch, rootfs: {type: \"layers\", diff_ids: [\$id]},
+          config: ({Env: [\"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin\"]} + $2)}" >config.json
+    jq -n --arg name "local.test/$1" '[{Config: "config.json", RepoTags: [$name], Layers: ["layer.tar"]}]' >manifest.json
+    tar -cf image.tar ./*.json layer.tar
+    for n in ${NODES:-cp worker}; do retry on "$n" ctr -n k8s.io images import "/mnt/${d##*/}/image.tar"; done
+    rm -rf "$d"
+)
+
+# address REPLICA: prints the address of replica 0, 1 or 2.
+address() { echo "192.0.2.$(($1 + 1))0"; }
+
+# write_manifest REPLICA go|ours: installs kubeadm's static pod, with the replica's address and this image.
+write_manifest() {
+    local ip edits=()
+    ip=$(address "$1")
+    [ "$STORE" = etcd ] || edits=(
+        -e 's,--etcd-servers=.*,--data-dir=/data,; /--etcd-/d'
+        -e '/volumeMounts:/a\    - {name: data, mountPath: /data}'
+        -e '/ volumes:/a\  - {name: data, hostPath: {path: /var/lib/kube-apiserver}}'
+    )
+    sed -e "s,image: .*,image: local.test/kube-apiserver:$2,; s,192\.0\.2\.10,$ip," \
+        -e "s,^  name: kube-apiserver$,&-$1,; /containerPort:/a\      hostIP: $ip" \
+        "${edits[@]}" "$WORK/kube-apiserver.yaml" >"$WORK/manifest.yaml"
+    on cp sh -c "cd /etc/kubernetes/manifests && cp /mnt/manifest.yaml .new && mv .new kube-apiserver-$1.yaml"
+}
+
+# ask REPLICA PATH: gets a public path from one replica.
+ask() { net curl --insecure --silent --fail --max-time 5 "https://$(address "$1"):6443$2"; }
+
+is_ready() { ask "$1" /readyz; }
+
+# runs REPLICA go|ours: whether that server is the one that answers, and is ready.
+runs() {
+    local answer found=ours
+    answer=$(ask "$1" /version) || return
+    [[ $answer != *"\"$VERSION"* ]] || found=go
+    [ "$found" = "$2" ] && is_ready "$1"
+}
+
+# replica REPLICA go|ours: starts or replaces a replica, and waits until it is ready.
+replica() {
+    write_manifest "$1" "$2"
+    retry runs "$1" "$2"
+}
+
+# server_pid REPLICA: prints the ID that a replica's process has on the node.
+server_pid() { on cp pgrep -f "^kube-apiserver .*--bind-address=$(address "$1")"; }
