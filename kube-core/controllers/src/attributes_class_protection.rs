@@ -81,7 +81,7 @@ async fn sync(shared: &ControllerContext, kind: &StoredKind, name: &Str) -> Resu
     }
     for plural in USERS {
         let lister = shared.lister("", plural);
-        let users = objects::latest(lister).await?;
+        let users = lister.current().await?;
         if objects::all(lister, &users, "")?.iter().any(|user| classes_of(user.bytes()).contains(name)) {
             return Ok(Outcome::Done);
         }

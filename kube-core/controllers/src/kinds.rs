@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use apimachinery::{
@@ -11,10 +12,13 @@ use apimachinery::{
     request::{Verb, Verbs},
 };
 use arc_swap::ArcSwap;
-use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm};
+use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm, loaded};
 use registry::Lister;
 
 use crate::client::segment;
+
+/// The interval at which tables are checked until they are loaded.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// One stored resource, across all its served versions.
 pub(crate) struct StoredKind {
@@ -154,6 +158,13 @@ pub(crate) struct Kinds {
 impl Kinds {
     pub(crate) fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         Kinds { tables, last: Mutex::default() }
+    }
+
+    /// Waits until the tables are loaded.
+    pub(crate) async fn loaded(&self) {
+        while loaded(&self.tables).is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Returns the kinds, which agree with the store's CRDs as far as `lookup` is concerned.

@@ -95,7 +95,7 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
         return Ok(());
     }
     let secrets = shared.lister("", "secrets");
-    let snapshot = objects::latest(secrets).await?;
+    let snapshot = secrets.current().await?;
     let mut failed = None;
     let mut mounted: HashMap<Str, HashSet<Str>> = HashMap::new();
     for object in snapshot.range("", None).filter_map(CacheEntry::object) {
@@ -149,7 +149,7 @@ async fn is_generated(shared: &ControllerContext, key: &Key, secret: &Value) -> 
 /// Returns all Secrets referenced anywhere in a namespace's pods: every `secretName`, and the names in references.
 async fn secrets_of_pods(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
-    let snapshot = objects::latest(lister).await?;
+    let snapshot = lister.current().await?;
     let mut names = HashSet::new();
     for pod in objects::all(lister, &snapshot, namespace)? {
         collect(lister.decode(pod.bytes())?.get("spec").unwrap_or(&Value::Null), &mut names);

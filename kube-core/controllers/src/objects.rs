@@ -6,8 +6,8 @@ use apimachinery::{
     Str, Value,
     meta::{GrRef, GvrRef, Meta, MetaMut, status::Status},
 };
-use registry::{Lister, read_error};
-use storage::cache::{Object, ReadAt, Snapshot};
+use registry::Lister;
+use storage::cache::{Object, Snapshot};
 
 use crate::{
     client::{Client, Deletion},
@@ -82,20 +82,14 @@ pub(crate) async fn read(
     }
 }
 
-/// Returns the state of a resource, with every write that was acknowledged before the call.
-pub(crate) async fn latest(lister: &Lister) -> Result<Snapshot, Status> {
-    lister.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))
-}
-
 /// Returns all objects of a snapshot in a namespace, or in all if it is empty. Fails if one is unreadable, for
 /// conclusions that are drawn from what is not among them.
 pub(crate) fn all<'a>(
-    lister: &Lister,
+    lister: &'a Lister,
     snapshot: &'a Snapshot,
     namespace: &str,
 ) -> Result<Vec<&'a Arc<Object>>, Status> {
-    let entries = snapshot.range(&lister.namespace_prefix(namespace), None);
-    entries.map(|entry| entry.object().ok_or_else(|| lister.unreadable_items(&[entry]))).collect()
+    lister.objects(snapshot, namespace).collect()
 }
 
 /// Deletes an object. Requests a retry if the preconditions no longer hold.

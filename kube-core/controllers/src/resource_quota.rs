@@ -227,7 +227,7 @@ impl Controller {
             if !count.counts(&kind.group, &kind.plural) {
                 continue;
             }
-            let snapshot = objects::latest(&kind.lister).await?;
+            let snapshot = kind.lister.current().await?;
             counted.push((kind, snapshot));
         }
         let namespace = key.namespace.clone();

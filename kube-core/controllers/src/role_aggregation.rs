@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 
 async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result<Outcome, Status> {
     let lister = shared.lister(RBAC, "clusterroles");
-    let snapshot = objects::latest(lister).await?;
+    let snapshot = lister.current().await?;
     let roles = objects::all(lister, &snapshot, "")?;
     let Some(role) = roles.iter().find(|role| role.name() == name) else { return Ok(Outcome::Done) };
     let role = lister.decode(role.bytes())?;

@@ -34,17 +34,15 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
             }
         }
     };
-    Task::new(controller.name, run)
-        .after("storage-readiness")
-        .after("rbac/bootstrap-roles")
-        .after("crd-informer-synced")
+    Task::new(controller.name, run).after("storage-readiness").after("rbac/bootstrap-roles")
 }
 
-/// Waits until this server leads and no restore is under way.
+/// Waits until this server leads, its resource tables are loaded, and no restore is under way.
 async fn next_term(shared: &ControllerContext, leadership: &Leadership, context: &TaskContext) -> Term {
     if leadership.until(|standing| standing.role != Role::Undecided).await.role == Role::StandsDown {
         context.ready();
     }
+    shared.kinds.loaded().await;
     let standing = leadership.until(|standing| standing.role == Role::Leads).await;
     Term::new(leadership.clone(), standing, shared.definitions.hold_restores().await)
 }

@@ -110,7 +110,7 @@ async fn sync_claims(
     namespace: Str,
 ) -> Result<Outcome, Status> {
     let lister = shared.lister(CLAIMS.group, CLAIMS.resource);
-    let snapshot = objects::latest(lister).await?;
+    let snapshot = lister.current().await?;
     let claims = snapshot.range(&lister.namespace_prefix(&namespace), None).filter_map(CacheEntry::object);
     let mut used: Option<HashSet<Str>> = None;
     let (mut outcome, mut waits) = (Outcome::Done, false);
@@ -145,7 +145,7 @@ async fn sync_claims(
 /// Returns the claims used by a namespace's scheduled pods. Kubelets never start a pod with a terminating claim.
 async fn used_claims(shared: &ControllerContext, namespace: &str) -> Result<HashSet<Str>, Status> {
     let lister = shared.lister("", "pods");
-    let snapshot = objects::latest(lister).await?;
+    let snapshot = lister.current().await?;
     let mut used = HashSet::new();
     for pod in objects::all(lister, &snapshot, namespace)? {
         used.extend(claims_of(&lister.decode(pod.bytes())?));

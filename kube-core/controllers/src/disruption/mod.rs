@@ -151,7 +151,7 @@ impl Controller {
         let selector = budget.at(&["spec", "selector"]).map(LabelSelector::from_value);
         let selector = selector.and_then(Result::ok).unwrap_or_else(LabelSelector::nothing);
         let lister = self.shared.lister("", "pods");
-        let snapshot = objects::latest(lister).await?;
+        let snapshot = lister.current().await?;
         let pods = objects::all(lister, &snapshot, &key.namespace)?.into_iter();
         let pods = pods.filter(|pod| selector.matches_with(|label| pod.labels().get(label)));
         let pods = pods.map(|pod| lister.decode(pod.bytes())).collect::<Result<Vec<_>, _>>()?;

@@ -13,7 +13,7 @@ use apimachinery::{
 use storage::cache::Object;
 
 use super::{
-    ENDPOINTS, HEADLESS, LEADER, SERVICES, TRIGGER_TIME, compute, labelled, latest,
+    ENDPOINTS, HEADLESS, LEADER, SERVICES, TRIGGER_TIME, compute, labelled,
     pod::{self, Pods},
     selection::Selecting,
     service::Service,
@@ -111,7 +111,7 @@ impl Controller {
             return Ok(Outcome::Done);
         };
         let lister = self.shared.lister("", "pods").clone();
-        let snapshot = latest(&lister).await?;
+        let snapshot = lister.current().await?;
         let current = objects::read(&self.shared, ENDPOINTS, key).await?;
         let is_new = current.is_none();
         let (namespace, mut known) = (key.namespace.clone(), self.pods.take(key));

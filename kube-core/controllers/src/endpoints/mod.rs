@@ -27,7 +27,7 @@ use registry::Lister;
 pub(crate) use slices::run as slices;
 use storage::cache::{Object, Snapshot, Term};
 
-use crate::objects::{all, latest};
+use crate::objects::all;
 
 const SERVICES: GrRef<'static> = GrRef::new("", "services");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");
@@ -44,7 +44,7 @@ const MAX_TERMS: usize = 8;
 
 /// Returns the objects in a namespace that have all of these labels. Fails if an unreadable one may be among them.
 fn labelled<'a>(
-    lister: &Lister,
+    lister: &'a Lister,
     snapshot: &'a Snapshot,
     namespace: &str,
     labels: &[(&str, &str)],

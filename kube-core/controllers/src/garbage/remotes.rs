@@ -26,7 +26,6 @@ use super::{facts::Facts, graph::Place, monitors::Monitors, source::Source};
 use crate::{
     client::Client,
     kinds::{Kinds, StoredKind},
-    objects,
     remote::{self, Resource},
 };
 
@@ -82,7 +81,7 @@ impl Remotes {
             service.is_none_or(|service| service.is_some_and(|service| service.starts_with(b"{")))
         };
         let Some(services) = self.services() else { return Ok(false) };
-        Ok(objects::latest(&services.lister).await?.range("", None).any(is_other))
+        Ok(services.lister.current().await?.range("", None).any(is_other))
     }
 
     /// Follows the resources of aggregated servers as they are added and removed.

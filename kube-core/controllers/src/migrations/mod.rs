@@ -22,7 +22,7 @@ use crate::{
     client::segment,
     context::ControllerContext,
     follow::follow,
-    objects::{latest, written},
+    objects::written,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},
 };
@@ -71,7 +71,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 /// Returns the migrations for a resource.
 async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Value>, Status> {
     let lister = shared.lister(MIGRATIONS.group, MIGRATIONS.resource);
-    let snapshot = latest(lister).await?;
+    let snapshot = lister.current().await?;
     let migrations =
         snapshot.range("", None).filter_map(CacheEntry::object).map(|object| lister.decode(object.bytes()));
     let migrations = migrations.collect::<Result<Vec<_>, _>>()?;
@@ -148,7 +148,7 @@ async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration:
     };
     let until = migration.str_at(&["status", "resourceVersion"]).unwrap_or_default();
     if until.is_empty() {
-        let revision = latest(&kind.lister).await?.revision();
+        let revision = kind.lister.current().await?.revision();
         migration.set(&["status", "resourceVersion"], revision.to_string());
         return write(shared, &migration).await;
     }

@@ -13,12 +13,7 @@ use http::Method;
 use storage::cache::Object;
 
 use super::{NAME, Resource};
-use crate::{
-    client::Client,
-    context::ControllerContext,
-    kinds::StoredKind,
-    objects::{all, latest},
-};
+use crate::{client::Client, context::ControllerContext, kinds::StoredKind, objects::all};
 
 /// Why a resource cannot be migrated.
 pub(super) enum Unfit {
@@ -49,7 +44,7 @@ pub(super) async fn migrate(
     kind: &StoredKind,
     until: u64,
 ) -> Result<Option<String>, Status> {
-    let snapshot = latest(&kind.lister).await?;
+    let snapshot = kind.lister.current().await?;
     let client = shared.client();
     // Success drops the old stored versions, so an unreadable object must not be skipped.
     for object in all(&kind.lister, &snapshot, "")?.into_iter().filter(|object| object.revision() <= until) {

@@ -88,7 +88,7 @@ impl Content<'_> {
 
     /// Returns the existing objects, consistent with the store.
     async fn entries(&self, kind: &StoredKind) -> Result<Vec<CacheEntry>, Status> {
-        let snapshot = objects::latest(&kind.lister).await?;
+        let snapshot = kind.lister.current().await?;
         Ok(snapshot.range(&kind.lister.namespace_prefix(self.namespace), None).cloned().collect())
     }
 

@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 use topology::Topology;
 
 use super::{
-    SERVICES, SLICES, compute, labelled, latest,
+    SERVICES, SLICES, compute, labelled,
     pod::{self, Pods},
     selection::Selecting,
     service::Service,
@@ -150,7 +150,7 @@ fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
 /// Returns a service's slices that are managed by `manager` and not terminating.
 pub(super) async fn managed(shared: &ControllerContext, key: &Key, manager: &str) -> Result<Vec<Slice>, Status> {
     let lister = shared.lister(SLICES.group, SLICES.resource);
-    let snapshot = latest(lister).await?;
+    let snapshot = lister.current().await?;
     let labels = [(SERVICE_NAME, key.name.as_str()), (MANAGED_BY, manager)];
     let found = labelled(lister, &snapshot, &key.namespace, &labels)?.into_iter();
     let slices = found.map(|slice| lister.decode(slice.bytes()).map(Slice::read)).collect::<Result<Vec<_>, _>>()?;
@@ -212,9 +212,9 @@ impl Controller {
             return Ok(Outcome::Done);
         };
         let lister = self.shared.lister("", "pods").clone();
-        let snapshot = latest(&lister).await?;
+        let snapshot = lister.current().await?;
         let nodes = self.shared.lister("", "nodes").clone();
-        let zones = Zones { snapshot: latest(&nodes).await?, nodes };
+        let zones = Zones { snapshot: nodes.current().await?, nodes };
         let (namespace, mut known) = (key.namespace.clone(), self.pods.take(key));
         let computed = compute(move || {
             let labels: Vec<(&str, &str)> =
