@@ -109,7 +109,7 @@ impl Registry {
                 state.set(&["metadata", "managedFields"], managers.clone());
             }
             field_manager::track(&write, self, Some(&before), &mut state).await;
-            encoded.push(self.form.encode(&state));
+            encoded.push(self.form.encode_normalized(&mut state));
             before = state;
         }
         encoded
