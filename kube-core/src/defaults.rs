@@ -1,7 +1,7 @@
 //! Helpers for computed defaults. A field counts as unset if it has its Go zero value: strings when empty, numbers when
 //! zero, and pointers only when absent.
 
-use apimachinery::{Value, meta::Quantity, object};
+use apimachinery::{Value, meta::Quantity, object, value::Size};
 
 /// Defaults an absent or empty string.
 pub(crate) fn text(object: &mut Value, key: &str, default: &'static str) {
@@ -37,11 +37,18 @@ pub(crate) fn within(object: &mut Value, key: &str, rule: impl FnOnce(&mut Value
     }
 }
 
-/// Applies the rule to every item of the list at `key`.
+/// Applies the rule to every item of the list at `key`. Stops once the list alone exceeds [`Size::LIMIT`], for which the
+/// object is refused.
 pub(crate) fn each(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Value)) {
     if object.get(key).and_then(Value::as_array).is_some_and(|items| !items.is_empty()) {
         let items = object.get_mut(key).and_then(Value::as_array_mut).expect("found above");
-        items.iter_mut().for_each(&mut rule);
+        let mut size = (items.len() > 16).then(Size::default); // short lists are not worth measuring
+        for item in items {
+            rule(item);
+            if size.as_mut().is_some_and(|size| size.add(item).is_err()) {
+                return;
+            }
+        }
     }
 }
 

@@ -38,6 +38,16 @@ pub(super) fn borrow() -> Lent {
     Lent(kept.unwrap_or_else(|| Stacks { values: Vec::with_capacity(32), members: Vec::with_capacity(64) }))
 }
 
+/// Removes a finished container's contents from a stack. A large one that fills the stack is not copied.
+#[inline]
+pub(super) fn pop_from<T>(stack: &mut Vec<T>, first: usize) -> Vec<T> {
+    if first > 0 || stack.len() <= MAX_KEPT {
+        return stack.split_off(first);
+    }
+    stack.shrink_to_fit();
+    std::mem::take(stack)
+}
+
 impl Deref for Lent {
     type Target = Stacks;
 

@@ -13,6 +13,7 @@ use apimachinery::{
     },
     schema,
     schema::{DecodeError, builtin, builtin::Scheme},
+    value::{Size, TooLarge},
 };
 use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
@@ -42,7 +43,8 @@ pub fn decode_object(
     let (value, mut problems, cut) = expected.parse(bytes, media, validation)?;
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
-    let value = conform_text(row, kind, value, text, &mut problems).map_err(|e| expected.unhandled(e))?;
+    let value =
+        conform_text(row, kind, value, text, &mut problems).map_err(|e| refusal(e, |e| expected.unhandled(e)))?;
     if cut && json::depth(&value) >= json::max_depth() {
         let too_deep = json::decode(bytes).err().map_or_else(String::new, |e| e.to_string());
         return Err(expected.unhandled(too_deep));
@@ -133,7 +135,10 @@ impl Expected<'_> {
         }
         let no_message = || self.unhandled(no_message("unstructured.Unstructured"));
         let id = builtin::by_gvk(found).ok_or_else(no_message)?;
-        protobuf::decode_raw(id, envelope.raw).map_err(|e| self.unhandled(e))
+        protobuf::decode_raw(id, envelope.raw).map_err(|e| match e {
+            protobuf::ProtoError::TooMany => Status::request_entity_too_large(TooLarge),
+            e => self.unhandled(e),
+        })
     }
 
     /// Returns the document's declared apiVersion and kind. For a custom resource, the keys must match exactly.
@@ -193,7 +198,7 @@ impl Expected<'_> {
             }
             if (api_version != expected || kind != self.gvk.kind) && self.gvk.kind == self.row.kind {
                 // Metadata is decoded before the type is checked.
-                schema::read_custom(&self.row.schema, &mut value.clone()).map_err(|why| {
+                schema::read_sent(&self.row.schema, &mut value.clone()).map_err(|why| {
                     let version = api_version.rsplit('/').next().unwrap_or_default();
                     let wanted = self.gvk.kind;
                     Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {wanted}: {why}"))
@@ -306,7 +311,7 @@ pub(crate) fn conform_applied(
 /// Coerces a document to the row's type. Unknown fields are dropped and recorded in `problems`.
 ///
 /// # Errors
-/// The document does not match the type, or the kind rejects it.
+/// The document does not match the type, the kind rejects it, or its zero values and defaults exceed [`Size::LIMIT`].
 pub fn conform(
     row: &Resource,
     kind: GvkRef<'_>,
@@ -334,7 +339,7 @@ fn conform_text(
     };
     if !row.built_in && own {
         let mut value = value;
-        let unknown = schema::read_custom(shape, &mut value)?;
+        let unknown = schema::read_sent(shape, &mut value)?;
         problems.extend(unknown.iter().map(|path| unknown_field(path)));
         return Ok(value);
     }
@@ -345,14 +350,20 @@ fn conform_text(
     }
     let (mut value, unknown) = schema::decode_text(shape, value, text)?;
     problems.extend(unknown.iter().map(|path| unknown_field(path)));
-    schema::apply_defaults(shape, &mut value);
+    schema::try_apply_defaults(shape, &mut value)?;
     if own {
         value = default_in_storage_version(row, value);
         if let Some(why) = (row.strategy.traits().refuse_document)(&value) {
             return Err(DecodeError(why));
         }
     }
+    Size::of(&value)?;
     Ok(value)
+}
+
+/// Converts an error of [`conform`] for the client: 413 for a document over the size limit, or else as `other` does.
+pub fn refusal(error: DecodeError, other: impl FnOnce(DecodeError) -> Status) -> Status {
+    if error.is_too_large() { Status::request_entity_too_large(error) } else { other(error) }
 }
 
 /// Applies defaults to an object of the row's type.

@@ -1,19 +1,21 @@
 //! The list of errors that validation has found.
 
-use apimachinery::meta::field_error::FieldError;
+use apimachinery::meta::field_error::{FieldError, is_full};
 use registry::features::Features;
 
 /// Validation errors in the order clients see them, and the feature gates that rules depend on.
 #[derive(Default)]
 pub(crate) struct Errors {
     found: Vec<FieldError>,
+    /// The number of errors after `found`, which are counted but not kept.
+    omitted: usize,
     features: Features,
 }
 
 impl Errors {
     /// Creates an empty list with these features.
     pub(crate) fn with(features: &Features) -> Self {
-        Errors { found: Vec::new(), features: features.clone() }
+        Errors { found: Vec::new(), omitted: 0, features: features.clone() }
     }
 
     /// Creates an empty list with the same features.
@@ -28,25 +30,30 @@ impl Errors {
 
     /// Adds an error.
     pub(crate) fn push(&mut self, error: FieldError) {
-        self.found.push(error);
+        if self.omitted > 0 || is_full(&self.found) {
+            self.omitted += 1;
+        } else {
+            self.found.push(error);
+        }
     }
 
     /// Adds another rule's errors.
     pub(crate) fn extend(&mut self, errors: impl IntoIterator<Item = FieldError>) {
-        self.found.extend(errors);
+        errors.into_iter().for_each(|error| self.push(error));
     }
 
     /// Returns the error count. Comparing it before and after a rule shows whether the rule failed.
     pub(crate) fn len(&self) -> usize {
-        self.found.len()
+        self.found.len() + self.omitted
     }
 
     /// Discards errors after the first `len`.
     pub(crate) fn truncate(&mut self, len: usize) {
+        self.omitted = self.omitted.min(len.saturating_sub(self.found.len()));
         self.found.truncate(len);
     }
 
-    /// Filters the errors after the first `len`.
+    /// Filters the errors after the first `len`. Those that were not kept still count.
     pub(crate) fn retain(&mut self, len: usize, mut keep: impl FnMut(&FieldError) -> bool) {
         let mut position = 0;
         self.found.retain(|error| {
@@ -56,7 +63,25 @@ impl Errors {
     }
 
     /// Returns the errors.
-    pub(crate) fn into_vec(self) -> Vec<FieldError> {
+    pub(crate) fn into_vec(mut self) -> Vec<FieldError> {
+        if self.omitted > 0 {
+            self.found.push(FieldError::forbidden("", format!("{} more errors are not shown", self.omitted)));
+        }
         self.found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn omitted_errors_still_count() {
+        let mut errors = Errors::default();
+        errors.extend((0..30_000).map(|_| FieldError::required("a", "")));
+        errors.truncate(20_000);
+        assert_eq!((errors.len(), errors.found.len()), (20_000, 10_000));
+        errors.retain(0, |_| false);
+        assert_eq!(errors.into_vec(), [FieldError::forbidden("", "10000 more errors are not shown")]);
     }
 }

@@ -145,7 +145,7 @@ impl<'a, 's> Parser<'a, 's> {
         self.lexer.bump();
         if self.lexer.peek() == Some(b'}') {
             self.lexer.bump();
-            return Ok(Some(Value::object()));
+            return Ok(Some(Value::Object(Map::empty())));
         }
         self.open(Open::Object(self.stacks.members.len()));
         self.key()?;
@@ -241,7 +241,7 @@ impl<'a, 's> Parser<'a, 's> {
                         }
                         Some(b']') => {
                             self.close();
-                            value = Value::Array(Arc::new(self.stacks.values.split_off(first)));
+                            value = Value::Array(Arc::new(stacks::pop_from(&mut self.stacks.values, first)));
                             if self.open.len() >= self.max_depth {
                                 value = Value::Null;
                             }

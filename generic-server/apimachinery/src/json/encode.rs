@@ -96,7 +96,11 @@ fn write_pretty(out: &mut Vec<u8>, value: &Value, level: usize) {
     }
 }
 
+/// Differs: indentation ends after 16 MiB of output, because many deeply nested values would take gigabytes.
 pub(super) fn new_line(out: &mut Vec<u8>, level: usize) {
+    if out.len() > 16 << 20 {
+        return;
+    }
     out.push(b'\n');
     out.resize(out.len() + 2 * level, b' ');
 }

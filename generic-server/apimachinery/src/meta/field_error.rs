@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use super::go_text;
-use crate::{Str, Value};
+use crate::{Str, Value, value::clipped};
 
 /// The kinds of field errors. Their names appear as the reasons of Status causes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -134,7 +134,7 @@ impl FieldError {
         value: impl Into<BadValue>,
         detail: impl Into<String>,
     ) -> Self {
-        let mut field = field.to_string();
+        let mut field = clipped(field);
         if field.is_empty() {
             field.push_str("<nil>");
         }
@@ -233,6 +233,28 @@ impl std::error::Error for FieldError {}
 
 /// The maximum size of reported errors, in bytes. A list can have one error per item, each printing the whole list.
 const MAX_TEXT: usize = 4 << 20;
+
+/// The number of errors after which validation stops collecting them.
+const MAX_ERRORS: usize = 10_000;
+
+/// Returns whether a list has all the errors worth collecting. A loop over a client's items ends then: an error takes a
+/// hundred times the memory of the smallest invalid item. The last error stands for the size of all.
+pub fn is_full(errors: &[FieldError]) -> bool {
+    let text = |last: &FieldError| errors.len() * (last.field.len() + last.detail.len());
+    errors.len() >= MAX_ERRORS || errors.last().is_some_and(|last| text(last) > MAX_TEXT)
+}
+
+/// Collects errors until the list [`is_full`].
+pub fn collect(found: impl IntoIterator<Item = FieldError>) -> Vec<FieldError> {
+    let mut errors = Vec::new();
+    for error in found {
+        errors.push(error);
+        if is_full(&errors) {
+            break;
+        }
+    }
+    errors
+}
 
 /// Returns the leading errors that fit the size limit for a response. Only hostile objects reach the limit.
 ///

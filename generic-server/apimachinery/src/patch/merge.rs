@@ -72,13 +72,16 @@ fn without_nulls(value: &Value) -> Value {
 
 fn drop_nulls(value: &Value) -> Value {
     match value {
-        Value::Array(items) => Value::Array(Arc::new(items.iter().filter(|v| !v.is_null()).map(drop_nulls).collect())),
-        Value::Object(members) => members
-            .iter()
-            .filter(|(_, v)| !v.is_null())
-            .map(|(k, v)| (k.clone(), drop_nulls(v)))
-            .collect::<Map>()
-            .into(),
+        Value::Array(items) => {
+            let mut kept = Vec::with_capacity(items.len());
+            kept.extend(items.iter().filter(|v| !v.is_null()).map(drop_nulls));
+            Value::Array(Arc::new(kept))
+        }
+        Value::Object(members) => {
+            let mut kept = Vec::with_capacity(members.len());
+            kept.extend(members.iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k.clone(), drop_nulls(v))));
+            Value::Object(Map::from_sorted(kept))
+        }
         other => other.clone(),
     }
 }

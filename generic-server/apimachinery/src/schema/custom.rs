@@ -3,9 +3,9 @@
 use super::{
     DecodeError, Schema, apply_defaults, decode, drop_nulls,
     embedded::{coerce_embedded, object_meta},
-    prune,
+    prune, try_apply_defaults,
 };
-use crate::Value;
+use crate::{Value, value::TooLarge};
 
 /// Decodes a custom resource against its version's schema: decodes root and embedded metadata as ObjectMeta, applies
 /// defaults, and removes unknown fields and meaningless nulls. Returns the removed fields in upstream's strict decoding
@@ -14,21 +14,31 @@ use crate::Value;
 /// Copies nothing if nothing changes. An error holds the part of upstream's message after `cannot be handled as a KIND:
 /// `.
 pub fn read_custom(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
-    read(schema, value, drop_nulls)
+    let defaults = |schema: &Schema, value: &mut Value| {
+        apply_defaults(schema, value);
+        Ok(())
+    };
+    read(schema, value, defaults, drop_nulls)
 }
 
-/// Like [`read_custom`], for the result of an apply. Its nulls are intentional and are kept for validation.
+/// Like [`read_custom`], for a client's document, whose defaults are limited in size ([`try_apply_defaults`]).
+pub fn read_sent(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    read(schema, value, try_apply_defaults, drop_nulls)
+}
+
+/// Like [`read_sent`], for the result of an apply. Its nulls are intentional and are kept for validation.
 pub fn read_applied(schema: &Schema, value: &mut Value) -> Result<Vec<String>, DecodeError> {
-    read(schema, value, |_, _| {})
+    read(schema, value, try_apply_defaults, |_, _| {})
 }
 
 fn read(
     schema: &Schema,
     value: &mut Value,
+    defaults: impl FnOnce(&Schema, &mut Value) -> Result<(), TooLarge>,
     drop_nulls: impl FnOnce(&Schema, &mut Value),
 ) -> Result<Vec<String>, DecodeError> {
     let mut unknown = read_metadata(value)?;
-    apply_defaults(schema, value);
+    defaults(schema, value)?;
     unknown.extend(prune(schema, value));
     drop_nulls(schema, value);
     unknown.extend(coerce_embedded(schema, value).map_err(|error| DecodeError(error.to_string()))?);

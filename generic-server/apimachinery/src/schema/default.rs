@@ -1,7 +1,10 @@
 //! Applies static schema defaults to absent fields, with structural schema semantics.
 
 use super::{Field, Object, Schema, Shape};
-use crate::Value;
+use crate::{
+    Value,
+    value::{Size, TooLarge},
+};
 
 /// Applies defaults to absent fields in every object present, including nested objects, list items and map values. A
 /// `null` in a non-nullable field counts as absent. Copies nothing if no field is missing.
@@ -9,8 +12,16 @@ use crate::Value;
 /// Defaults apply recursively, as upstream: a default may be an object whose members have defaults.
 pub fn apply_defaults(schema: &Schema, value: &mut Value) {
     if lacks(schema, value) {
-        fill(schema, value);
+        fill(schema, value, &mut None).expect("there is no limit");
     }
+}
+
+/// Like [`apply_defaults`], for a client's document, where many small items may each get a large default.
+///
+/// # Errors
+/// The defaults alone exceed [`Size::LIMIT`]. The document is then partly defaulted.
+pub fn try_apply_defaults(schema: &Schema, value: &mut Value) -> Result<(), TooLarge> {
+    if lacks(schema, value) { fill(schema, value, &mut Some(Size::default())) } else { Ok(()) }
 }
 
 /// Removes null fields whose schema is not nullable and has no default.
@@ -71,9 +82,12 @@ fn lacks_item(schema: &Schema, value: &Value) -> bool {
     if value.is_null() { replaces(schema) && default_of(schema).is_some() } else { lacks(schema, value) }
 }
 
-fn fill(schema: &Schema, value: &mut Value) {
+/// The size of the defaults added so far, if it is limited.
+type Added = Option<Size>;
+
+fn fill(schema: &Schema, value: &mut Value, added: &mut Added) -> Result<(), TooLarge> {
     if schema.plain {
-        return;
+        return Ok(());
     }
     match (&schema.resolve().shape, value) {
         (Shape::Object(object), Value::Object(members)) => {
@@ -84,31 +98,36 @@ fn fill(schema: &Schema, value: &mut Value) {
                 .filter_map(|f| Some((f.name.clone(), member_default(object, f)?.clone())))
                 .collect();
             if !missing.is_empty() {
+                if let Some(added) = added {
+                    added.add_members(&missing)?;
+                    missing.iter().try_for_each(|(_, default)| added.add(default))?;
+                }
                 members.extend(missing);
             }
-            for (name, v) in members.iter_mut().filter(|(_, v)| is_open(v)) {
-                match object.field(name) {
-                    Some(field) => fill(&field.schema, v),
-                    None => object.additional.iter().for_each(|s| fill_item(s, v)),
-                }
-            }
+            members.iter_mut().filter(|(_, v)| is_open(v)).try_for_each(|(name, v)| match object.field(name) {
+                Some(field) => fill(&field.schema, v, added),
+                None => object.additional.iter().try_for_each(|s| fill_item(s, v, added)),
+            })
         }
-        (Shape::Map(values), Value::Object(members)) => members.iter_mut().for_each(|(_, v)| fill_item(values, v)),
+        (Shape::Map(values), Value::Object(members)) => {
+            members.iter_mut().try_for_each(|(_, v)| fill_item(values, v, added))
+        }
         (Shape::List(items), value @ Value::Array(_)) => {
-            value.as_array_mut().into_iter().flatten().for_each(|v| fill_item(items, v));
+            value.as_array_mut().into_iter().flatten().try_for_each(|v| fill_item(items, v, added))
         }
-        _ => {}
+        _ => Ok(()),
     }
 }
 
-fn fill_item(schema: &Schema, value: &mut Value) {
+fn fill_item(schema: &Schema, value: &mut Value, added: &mut Added) -> Result<(), TooLarge> {
     if value.is_null()
         && replaces(schema)
         && let Some(default) = default_of(schema)
     {
+        added.iter_mut().try_for_each(|added| added.add(default))?;
         *value = default.clone();
     }
-    fill(schema, value);
+    fill(schema, value, added)
 }
 
 /// Returns whether the schema neither allows nor defaults `null`.

@@ -1,11 +1,11 @@
 //! Resources embedded in custom resources (`x-kubernetes-embedded-resource`): decodes their metadata as ObjectMeta and
 //! validates them as objects.
 
-use super::{Schema, Shape, builtin, decode};
+use super::{Schema, Shape, builtin, decode, prune::MAX_REPORTED};
 use crate::{
     Map, Value,
-    meta::{FieldError, GroupVersion, Meta, names, validation::validate_object_meta},
-    value::Path,
+    meta::{FieldError, GroupVersion, Meta, field_error::is_full, names, validation::validate_object_meta},
+    value::{Path, clipped},
 };
 
 /// Coerces the metadata of embedded resources to ObjectMeta and returns the sorted paths of unknown fields. Copies
@@ -107,7 +107,8 @@ pub(super) fn own_metadata(members: &mut Map, at: &Path<'_>, unknown: &mut Vec<S
     let path = at.field("metadata");
     let (coerced, foreign) = decode(object_meta(), metadata.clone())
         .map_err(|error| FieldError::invalid(path, metadata, error.to_string()))?;
-    unknown.extend(foreign.iter().map(|name| path.field(name).to_string()));
+    let room = MAX_REPORTED.saturating_sub(unknown.len());
+    unknown.extend(foreign.iter().take(room).map(|name| clipped(path.field(name))));
     if coerced != *metadata {
         members.insert("metadata", coerced);
     }
@@ -125,6 +126,9 @@ pub fn validate_embedded(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<F
 }
 
 fn check(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
+    if is_full(errors) {
+        return;
+    }
     match value {
         Value::Object(members) => {
             if schema.embedded_resource {

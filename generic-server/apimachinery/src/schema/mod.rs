@@ -16,10 +16,10 @@ mod types;
 mod validate;
 
 pub(crate) use builtin::named_go_type;
-pub use custom::{read_applied, read_custom, read_metadata};
+pub use custom::{read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
 pub use decode::{DecodeError, decode, decode_text, omit_empty, packed_base64, settle};
-pub use default::{apply_defaults, drop_nulls};
+pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
 pub use embedded::{coerce_embedded, validate_embedded};
 pub use lazy::LazySchema;
 pub use pattern::Pattern;

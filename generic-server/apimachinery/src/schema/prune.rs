@@ -1,7 +1,13 @@
 //! Prunes fields that a structural schema does not specify.
 
 use super::{Field, Schema, Shape, types::FieldsInOrder};
-use crate::{Map, Value, value::Path};
+use crate::{
+    Map, Value,
+    value::{Path, clipped},
+};
+
+/// The maximum number of removed fields that are reported.
+pub(super) const MAX_REPORTED: usize = 10_000;
 
 /// Removes the fields that a custom resource's schema does not specify and returns their sorted paths in strict
 /// decoding format (`spec.items[1].m`). Keeps `apiVersion`, `kind` and `metadata` at the root and in embedded
@@ -94,7 +100,8 @@ impl<'a> Spec<'a> {
                     match self.fate_of(name, field) {
                         Fate::Keep => {}
                         Fate::Prune(spec) => spec.find(value, &at.field(name), removed),
-                        Fate::Remove => removed.push(at.field(name).to_string()),
+                        Fate::Remove if removed.len() == MAX_REPORTED => return,
+                        Fate::Remove => removed.push(clipped(at.field(name))),
                     }
                 }
             }

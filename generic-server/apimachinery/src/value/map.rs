@@ -25,6 +25,12 @@ impl Map {
         Self::default()
     }
 
+    /// Returns this thread's shared empty map, so that `{}` in a document allocates nothing.
+    pub(crate) fn empty() -> Self {
+        thread_local!(static EMPTY: Map = Map::new());
+        EMPTY.try_with(Map::clone).unwrap_or_default()
+    }
+
     /// Builds a map from unordered entries. The last duplicate key wins, as in Go's decoder.
     pub fn from_entries(mut entries: Vec<(Str, Value)>) -> Self {
         if !entries.is_sorted_by(|a, b| a.0 < b.0) {
@@ -38,13 +44,13 @@ impl Map {
             }
             entries = kept;
         }
-        Map(Arc::new(entries))
+        if entries.is_empty() { Map::empty() } else { Map(Arc::new(entries)) }
     }
 
     /// Builds a map from entries with sorted, unique keys.
     pub fn from_sorted(entries: Vec<(Str, Value)>) -> Self {
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "sorted by key");
-        Map(Arc::new(entries))
+        if entries.is_empty() { Map::empty() } else { Map(Arc::new(entries)) }
     }
 
     /// Returns the member's index, or its insertion point.
@@ -114,6 +120,8 @@ impl Map {
     /// Sets many members in O(n log n).
     pub fn extend(&mut self, more: impl IntoIterator<Item = (Str, Value)>) {
         let mut entries = std::mem::take(Arc::make_mut(&mut self.0));
+        let more = more.into_iter();
+        entries.reserve_exact(more.size_hint().0);
         entries.extend(more);
         *self = Map::from_entries(entries);
     }

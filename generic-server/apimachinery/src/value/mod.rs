@@ -4,13 +4,16 @@ mod map;
 mod number;
 mod path;
 mod seen;
+mod size;
 mod tree;
 
 pub use map::Map;
 pub(crate) use map::order;
 pub use number::write_float;
+pub(crate) use path::clipped;
 pub use path::{Path, Segment};
 pub use seen::{Content, Seen, repeated};
+pub use size::{Size, TooLarge};
 pub use tree::Value;
 
 /// A string that is cheap to clone: short ones (up to 23 bytes, most keys) live inline, longer ones are shared.

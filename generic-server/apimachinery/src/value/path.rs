@@ -83,9 +83,33 @@ impl fmt::Display for Path<'_> {
     }
 }
 
+/// Formats a path for a message, cut off after 4 KiB. Otherwise each of many errors would copy one huge key.
+pub(crate) fn clipped(path: impl fmt::Display) -> String {
+    struct Clipped(String);
+    impl fmt::Write for Clipped {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            let room = (4 << 10) - self.0.len();
+            self.0.push_str(&text[..text.floor_char_boundary(room)]);
+            if text.len() > room { Err(fmt::Error) } else { Ok(()) }
+        }
+    }
+    let mut out = Clipped(String::new());
+    if fmt::write(&mut out, format_args!("{path}")).is_err() {
+        out.0.push_str("...");
+    }
+    out.0
+}
+
 #[cfg(test)]
 mod tests {
     use super::Path;
+
+    #[test]
+    fn long_paths_are_clipped() {
+        let name = "€".repeat(5000);
+        assert_eq!(super::clipped(Path::ROOT.field(&name).index(1)), "€".repeat(1365) + "...");
+        assert_eq!(super::clipped(Path::ROOT.field("a").index(1)), "a[1]");
+    }
 
     #[test]
     fn a_path_reads_like_upstreams() {

@@ -8,7 +8,7 @@ use apimachinery::{
     schema::builtin,
 };
 
-use super::{Expected, TypeMetaError, conform_text};
+use super::{Expected, TypeMetaError, conform_text, refusal};
 use crate::options::FieldValidation;
 
 /// Returns the apiVersion and kind that a document declares.
@@ -31,7 +31,7 @@ impl Expected<'_> {
             let value = self.check_kind(self.parse_cbor(bytes)?, bytes, Media::Cbor, validation)?;
             // Fields outside the definition are pruned silently here.
             let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
-            return Ok((value.map_err(|why| self.unhandled(why))?, Vec::new()));
+            return Ok((value.map_err(|why| refusal(why, |why| self.unhandled(why)))?, Vec::new()));
         }
         let (api_version, kind) = type_of(bytes).map_err(|why| self.unrecognized(&why.to_string(), bytes))?;
         let said = object! { "apiVersion" => api_version, "kind" => kind };
@@ -48,7 +48,7 @@ impl Expected<'_> {
         }
         let problems = unknown.iter().map(ToString::to_string).collect();
         let value = conform_text(self.row, self.gvk, value, None, &mut Vec::new());
-        Ok((value.map_err(|why| self.unhandled(why))?, problems))
+        Ok((value.map_err(|why| refusal(why, |why| self.unhandled(why)))?, problems))
     }
 
     /// Parses a custom resource, which must declare its type.

@@ -15,6 +15,7 @@ use apimachinery::{
     },
     schema,
     schema::{Schema, builtin},
+    value::Size,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -239,6 +240,11 @@ impl<'a> Apply<'a> {
         options: &'a WriteOptions,
     ) -> Result<Self, Status> {
         let (config, repeated) = read_applied(bytes, media, options.field_validation)?;
+        // Merging copies the configuration several times, and puts the defaults of list keys into field sets.
+        Size::of(&config).map_err(Status::request_entity_too_large)?;
+        if !row.built_in {
+            schema::try_apply_defaults(&row.schema, &mut config.clone()).map_err(Status::request_entity_too_large)?;
+        }
         Ok(Apply { row, registry, namespace, name, subresource, options, config, repeated })
     }
 
@@ -274,7 +280,8 @@ impl Change for Apply<'_> {
         }
         let (row, kind) = (self.row, self.row.gvk());
         let mut problems = Vec::new();
-        let object = decode::conform_applied(row, kind, object, &mut problems).map_err(Status::unknown_error)?;
+        let object = decode::conform_applied(row, kind, object, &mut problems)
+            .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         match self.options.field_validation {
             FieldValidation::Strict if !problems.is_empty() => {
                 return Err(Status::bad_request(format!("strict decoding error: {}", problems.join(", "))));

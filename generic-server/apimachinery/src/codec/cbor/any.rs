@@ -283,6 +283,7 @@ impl<'a> Reader<'a> {
             }
         }
         self.leave();
+        items.shrink_to_fit();
         wrong.map_or(Ok(Value::from(items)), Err)
     }
 
@@ -331,6 +332,7 @@ impl<'a> Reader<'a> {
                 Err(error) => _ = wrong.get_or_insert(error),
             }
         }
+        members.shrink_to_fit();
         wrong.map_or(Ok(members), Err)
     }
 

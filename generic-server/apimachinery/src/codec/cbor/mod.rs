@@ -25,6 +25,7 @@ pub use encode::{begin_array, begin_map, encode, encode_plain, put, put_text};
 pub use error::CborError;
 pub use notation::notation;
 pub use typed::{decode_as, type_meta};
+pub use wellformed::check_size;
 
 use crate::{
     Value,

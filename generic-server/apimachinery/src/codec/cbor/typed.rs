@@ -270,6 +270,7 @@ impl Decoder<'_> {
             }
         }
         self.reader.leave();
+        values.shrink_to_fit();
         wrong.map_or(Ok(Value::from(values)), Err)
     }
 
@@ -338,6 +339,7 @@ impl Decoder<'_> {
                 }
             }
         }
+        members.shrink_to_fit();
         wrong.map_or(Ok(members), Err)
     }
 

@@ -2,6 +2,7 @@
 //! not the stack.
 
 use super::{error::CborError, head::*};
+use crate::value::{Size, TooLarge};
 
 /// The maximum nesting depth of arrays, maps and nested tags.
 const MAX_DEPTH: usize = 10_000;
@@ -31,7 +32,7 @@ enum Left {
 pub(super) fn check(bytes: &[u8]) -> Result<(), CborError> {
     let end = match bytes.is_empty() {
         true => return Err(CborError::Other("EOF".into())),
-        false => item(bytes)?,
+        false => item(bytes, &mut 0)?,
     };
     match bytes.len() - end {
         0 => Ok(()),
@@ -39,8 +40,22 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), CborError> {
     }
 }
 
-/// Returns the end offset of the first item.
-fn item(bytes: &[u8]) -> Result<usize, CborError> {
+/// Checks, without decoding it, that a document's tree is no larger than that of 3 MiB of JSON. A list in a list takes
+/// only one byte in CBOR.
+///
+/// # Errors
+/// The document holds more than the largest object.
+pub fn check_size(bytes: &[u8]) -> Result<(), TooLarge> {
+    const MAX_PARTS: usize = 3 * Size::LIMIT.values;
+    let mut parts = 0;
+    if bytes.len() > MAX_PARTS / 2 {
+        _ = item(bytes, &mut parts); // the decoder reports malformed input
+    }
+    if parts > MAX_PARTS { Err(TooLarge) } else { Ok(()) }
+}
+
+/// Returns the end offset of the first item. Counts its items into `parts`, containers twice.
+fn item(bytes: &[u8], parts: &mut usize) -> Result<usize, CborError> {
     let mut open: Vec<Open> = Vec::new();
     let mut at = 0;
     loop {
@@ -79,7 +94,9 @@ fn item(bytes: &[u8]) -> Result<usize, CborError> {
         }
         let depth = open.last().map_or(0, |open| open.depth);
         let (head, depth) = tagged(bytes, &mut at, depth)?;
+        *parts += 1;
         if let Some(opened) = opens(bytes, &mut at, head, depth)? {
+            *parts += 1;
             open.push(opened);
         } else if open.is_empty() {
             return Ok(at);

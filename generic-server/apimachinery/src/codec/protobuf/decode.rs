@@ -16,14 +16,15 @@ use crate::{
     Map, Str, Value,
     schema::TypeId,
     stacks::{self, Lent},
+    value::Size,
 };
 
 /// The maximum message nesting depth; protobuf's usual limit.
 const MAX_DEPTH: usize = 100;
 
-/// The maximum number of messages, enough for the largest object. An empty message takes two bytes in a list but far
-/// more memory.
-const MAX_MESSAGES: usize = 400_000;
+/// The maximum number of messages and their members, enough for the largest object. An empty message takes two bytes in
+/// a list, but its zero values take far more memory.
+const MAX_PARTS: usize = 2 * Size::LIMIT.values;
 
 /// Decodes the object in an envelope, including its apiVersion and kind.
 pub fn decode(bytes: &[u8]) -> Result<Value, ProtoError> {
@@ -42,7 +43,7 @@ pub fn decode_raw(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
 }
 
 pub(super) struct Decoder {
-    messages: usize,
+    parts: usize,
     /// The values and entries of all unfinished messages, lists and maps, innermost last.
     stacks: Lent,
     /// Map entries not contiguous with the map's first ones, with the map's index on the value stack.
@@ -75,7 +76,7 @@ impl Found {
 
 impl Decoder {
     fn new() -> Self {
-        Decoder { messages: 0, stacks: stacks::borrow(), scattered: Vec::new() }
+        Decoder { parts: 0, stacks: stacks::borrow(), scattered: Vec::new() }
     }
 
     pub(super) fn enveloped(&mut self, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
@@ -124,8 +125,8 @@ impl Decoder {
         room: usize,
         depth: usize,
     ) -> Result<Vec<(Str, Value)>, Fault> {
-        self.messages += 1;
-        if self.messages > MAX_MESSAGES {
+        self.parts += 1;
+        if self.parts > MAX_PARTS {
             return Err(Box::new(ProtoError::TooMany));
         }
         if depth >= MAX_DEPTH {
@@ -139,7 +140,7 @@ impl Decoder {
         self.fields(plan, &plan.fields, bytes, &mut found, depth + 1)?;
         for (place, more) in self.scattered.drain(scattered..) {
             let map = self.stacks.values[place].make_object();
-            self.messages += map.len() / 32; // also bounds repeated merges into a map
+            self.parts += map.len() / 6; // also bounds repeated merges into a map
             map.extend(more);
         }
         let mut rest = found.present | plan.kept;
@@ -158,6 +159,7 @@ impl Decoder {
             }
         }
         self.stacks.values.truncate(found.first);
+        self.parts += members.len();
         Ok(members)
     }
 
@@ -268,7 +270,7 @@ impl Decoder {
                 self.value(member, wire, reader, depth)?;
             }
         }
-        let items = self.stacks.values.split_off(first);
+        let items = stacks::pop_from(&mut self.stacks.values, first);
         match found.place(index) {
             Some(place) => {
                 if let Some(list) = self.stacks.values[place].as_array_mut() {

@@ -14,6 +14,13 @@ use super::{
 };
 use crate::{Map, Str, Value, json::max_depth, value::write_float};
 
+/// The maximum total length of the text that aliases repeat: twice what upstream can store. Differs: upstream counts only
+/// nodes, so one long string can be repeated without bound.
+const MAX_ALIAS_BYTES: usize = 4 << 20;
+
+/// The maximum number of duplicate keys reported.
+const MAX_DUPLICATES: usize = 1000;
+
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
 /// and non-string keys become strings.
 pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
@@ -73,6 +80,8 @@ enum Key {
 struct Size {
     nodes: u64,
     depth: usize,
+    /// The total length of the scalars.
+    bytes: usize,
 }
 
 struct Decoder<'a> {
@@ -84,6 +93,7 @@ struct Decoder<'a> {
     flow: Vec<Option<char>>,
     nodes: u64,
     alias_nodes: u64,
+    alias_bytes: usize,
     strict: bool,
     has_duplicates: bool,
     duplicates: Vec<String>,
@@ -101,6 +111,7 @@ impl<'a> Decoder<'a> {
             flow: Vec::new(),
             nodes: 1, // the document is a node too
             alias_nodes: 0,
+            alias_bytes: 0,
             strict,
             has_duplicates: false,
             duplicates: Vec::new(),
@@ -139,7 +150,7 @@ impl<'a> Decoder<'a> {
                 self.nodes += 1;
                 let scalar = self.scalar(&text, style, tag.as_deref());
                 let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
-                self.add_scalar(scalar, merge, anchor, line);
+                self.add_scalar(scalar, merge, anchor, Size { nodes: 1, depth: 0, bytes: text.len() }, line);
             }
             Event::SequenceStart(style, anchor, _) => {
                 self.flow.push((style == StructureStyle::Flow).then_some('['));
@@ -157,7 +168,7 @@ impl<'a> Decoder<'a> {
             Event::Alias(id) => self.alias(id, span, line),
             Event::UnresolvedAlias(name) => {
                 self.fail(|| format!("unknown anchor '{name}' referenced"));
-                self.add(Value::Null, Size { nodes: 1, depth: 0 }, line);
+                self.add(Value::Null, Size { nodes: 1, ..Size::default() }, line);
             }
             _ => {}
         }
@@ -206,7 +217,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Adds a scalar as a key if one is expected, and as a value otherwise.
-    fn add_scalar(&mut self, scalar: Scalar, merge: bool, anchor: usize, line: usize) {
+    fn add_scalar(&mut self, scalar: Scalar, merge: bool, anchor: usize, size: Size, line: usize) {
         let key_is_due = matches!(self.open.last(), Some(Open::Mapping { key: None, .. }));
         if key_is_due {
             let key = match &scalar {
@@ -221,11 +232,11 @@ impl<'a> Decoder<'a> {
                     Key::Refused
                 }
             };
-            self.count_in_open(1);
+            self.count_in_open(size);
             self.set_key(key);
             if anchor != 0 {
                 let value = scalar.into_value().unwrap_or_default();
-                self.anchors.insert(anchor, Some((value, Size { nodes: 1, depth: 0 })));
+                self.anchors.insert(anchor, Some((value, size)));
             }
             return;
         }
@@ -243,7 +254,6 @@ impl<'a> Decoder<'a> {
             }
             scalar => scalar.into_value().unwrap_or_default(),
         };
-        let size = Size { nodes: 1, depth: 0 };
         if anchor != 0 {
             self.anchors.insert(anchor, Some((value.clone(), size)));
         }
@@ -263,8 +273,12 @@ impl<'a> Decoder<'a> {
 
     fn end(&mut self) {
         let (value, anchor, mut size, line) = match self.open.pop() {
-            Some(Open::List { items, anchor, size, line }) => (Value::Array(Arc::new(items)), anchor, size, line),
-            Some(Open::Mapping { entries, anchor, size, line, .. }) => {
+            Some(Open::List { mut items, anchor, size, line }) => {
+                items.shrink_to_fit();
+                (Value::Array(Arc::new(items)), anchor, size, line)
+            }
+            Some(Open::Mapping { mut entries, anchor, size, line, .. }) => {
+                entries.shrink_to_fit();
                 let written = entries.len();
                 let map = Map::from_entries(entries);
                 self.has_duplicates |= map.len() < written;
@@ -286,7 +300,7 @@ impl<'a> Decoder<'a> {
             _ => {
                 let name = span.slice(self.source).unwrap_or_default().trim_start_matches('*').to_owned();
                 self.fail(|| format!("anchor '{name}' value contains itself"));
-                (Value::Null, Size { nodes: 1, depth: 0 })
+                (Value::Null, Size { nodes: 1, ..Size::default() })
             }
         };
         self.nodes = self.nodes.saturating_add(size.nodes).saturating_add(1);
@@ -297,22 +311,27 @@ impl<'a> Decoder<'a> {
         {
             self.fail(|| "document contains excessive aliasing".into());
         }
+        self.alias_bytes = self.alias_bytes.saturating_add(size.bytes);
+        if self.alias_bytes > MAX_ALIAS_BYTES {
+            self.fail(|| format!("document contains excessive aliasing: the limit is {MAX_ALIAS_BYTES} bytes"));
+        }
         if self.open.len() + size.depth > max_depth() {
             self.fail(|| "exceeded max depth of 10000".into());
         }
         if matches!(self.open.last(), Some(Open::Mapping { key: None, .. }))
             && let Some(key) = scalar_key(&value)
         {
-            self.count_in_open(size.nodes + 1);
+            self.count_in_open(Size { nodes: size.nodes + 1, ..size });
             self.set_key(key);
             return;
         }
-        self.add(value, Size { nodes: size.nodes + 1, depth: size.depth }, line);
+        self.add(value, Size { nodes: size.nodes + 1, ..size }, line);
     }
 
-    fn count_in_open(&mut self, nodes: u64) {
+    fn count_in_open(&mut self, added: Size) {
         if let Some(Open::List { size, .. } | Open::Mapping { size, .. }) = self.open.last_mut() {
-            size.nodes = size.nodes.saturating_add(nodes);
+            size.nodes = size.nodes.saturating_add(added.nodes);
+            size.bytes = size.bytes.saturating_add(added.bytes);
         }
     }
 
@@ -331,7 +350,7 @@ impl<'a> Decoder<'a> {
             }
             return;
         }
-        self.count_in_open(added.nodes);
+        self.count_in_open(added);
         match self.open.last_mut() {
             None => self.value = value,
             Some(Open::List { items, size, .. }) => {
@@ -355,7 +374,7 @@ impl<'a> Decoder<'a> {
 
     fn set_member(&mut self, key: Key, value: Value, line: usize) {
         let Some(Open::Mapping { entries, seen, .. }) = self.open.last_mut() else { return };
-        if self.strict && !seen.insert(key.clone()) {
+        if self.strict && self.duplicates.len() < MAX_DUPLICATES && !seen.insert(key.clone()) {
             self.duplicates.push(format!("line {line}: key {} already set in map", key.go_syntax()));
         }
         entries.push((key.name(), value));

@@ -17,6 +17,8 @@ pub(super) struct Emitter {
     whitespace: bool,
     /// Whether the line so far has only indentation (including `-`, `?` and `:`).
     pub(super) indention: bool,
+    /// The column from which values are written in flow style, if any.
+    pub(super) flow_from: Option<usize>,
 }
 
 impl Emitter {

@@ -1,11 +1,12 @@
 //! Encodes a [`Value`] as YAML in the layout of sigs.k8s.io/yaml: sorted keys, unindented lists, two spaces per level.
 
-use super::{emit::Emitter, order};
+use super::{emit::Emitter, flow, order};
 use crate::{Map, Str, Value, value::write_float};
 
 /// Encodes a document with a trailing newline.
 pub fn encode(value: &Value) -> Vec<u8> {
     let mut emitter = Emitter::new();
+    emitter.flow_from = flow::first_column(value);
     write(&mut emitter, value, Place { indent: 0, scalar_indent: 2, in_mapping: false });
     emitter.finish()
 }
@@ -23,6 +24,11 @@ struct Place {
 
 fn write(emitter: &mut Emitter, value: &Value, place: Place) {
     match value {
+        Value::String(_) | Value::Array(_) | Value::Object(_)
+            if emitter.flow_from.is_some_and(|from| place.indent >= from) =>
+        {
+            emitter.indicator(&flow::text(value), true, false);
+        }
         Value::Null => emitter.plain("null", place.scalar_indent, false),
         Value::Bool(b) => emitter.plain(if *b { "true" } else { "false" }, place.scalar_indent, false),
         Value::Int(i) => emitter.plain(itoa::Buffer::new().format(*i), place.scalar_indent, false),
@@ -64,7 +70,7 @@ fn write_mapping(emitter: &mut Emitter, members: &Map, indent: usize) {
 
 /// Formats a float as go-yaml does after reading it from JSON: as digits if they fit an unsigned integer, otherwise
 /// with Go's `%g`.
-fn float(f: f64) -> String {
+pub(super) fn float(f: f64) -> String {
     let mut json = Vec::new();
     write_float(&mut json, f);
     let json = String::from_utf8(json).expect("numbers are ASCII");

@@ -4,6 +4,7 @@ mod decode;
 mod emit;
 mod encode;
 mod error;
+mod flow;
 mod order;
 mod resolve;
 mod style;

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     Map, Str, Value,
     meta::{
-        field_error::{FieldError, invalid_each},
+        field_error::{FieldError, invalid_each, is_full},
         go_text, names,
     },
     value::Path,
@@ -69,6 +69,9 @@ pub fn validate_label_selector(selector: &Value, rules: LabelSelectorRules, path
     };
     let list = path.field("matchExpressions");
     for (i, expression) in expressions(selector).iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         validate_expression(expression, rules, &list.index(i), &mut errors);
     }
     errors
@@ -95,6 +98,9 @@ fn validate_expression(expression: &Value, rules: LabelSelectorRules, path: &Pat
     errors.extend(invalid_each(path.field("key"), key, names::qualified_name(key)));
     if !rules.any_values {
         for (i, value) in values.iter().enumerate() {
+            if is_full(errors) {
+                break;
+            }
             let value = value.as_str().unwrap_or("");
             errors.extend(invalid_each(values_path.index(i), value, names::label_value(value)));
         }
@@ -105,6 +111,9 @@ fn validate_expression(expression: &Value, rules: LabelSelectorRules, path: &Pat
 pub fn validate_labels(labels: &Map, path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (key, value) in labels {
+        if is_full(&errors) {
+            break;
+        }
         errors.extend(invalid_each(path, key, names::qualified_name(key)));
         let value = value.as_str().unwrap_or("");
         errors.extend(invalid_each(path, value, names::label_value(value)));

@@ -6,7 +6,7 @@ use super::SelectorError;
 use crate::{
     Map, Str, Value,
     meta::{
-        field_error::{FieldError, aggregate},
+        field_error::{FieldError, aggregate, is_full},
         names,
     },
     value::Path,
@@ -78,6 +78,9 @@ impl Requirement {
                     errors.push(FieldError::invalid(path, shown(), detail));
                 }
                 for (i, value) in values.iter().enumerate() {
+                    if is_full(&errors) {
+                        break;
+                    }
                     match value.parse() {
                         Ok(number) => bound = number,
                         Err(_) => {

@@ -3,7 +3,7 @@
 use crate::{
     Value,
     meta::{
-        field_error::{FieldError, invalid_each},
+        field_error::{FieldError, invalid_each, is_full},
         names,
     },
     value::{Path, Seen},
@@ -14,6 +14,9 @@ pub fn validate_conditions(conditions: &[Value], path: &Path<'_>) -> Vec<FieldEr
     let mut errors = Vec::new();
     let mut seen = Seen::default();
     for (i, condition) in conditions.iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         let path = path.index(i);
         let kind = condition.str_at(&["type"]).unwrap_or("");
         if !seen.insert(kind) {

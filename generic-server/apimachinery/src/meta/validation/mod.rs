@@ -14,7 +14,7 @@ use owners::validate_owner_references;
 
 use super::{
     accessor::Meta,
-    field_error::{FieldError, invalid_each},
+    field_error::{FieldError, collect, invalid_each, is_full},
     go_text::quote,
     names,
     selector::validate_labels,
@@ -147,6 +147,9 @@ pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldErro
     let mut size = 0;
     for (key, value) in annotations {
         size += key.len() + value.as_str().map_or(0, str::len);
+        if is_full(&errors) {
+            break;
+        }
         // Copy the key only if it may contain uppercase letters.
         let messages = match key.bytes().any(|c| c.is_ascii_uppercase()) || !key.is_ascii() {
             true => names::qualified_name(&key.to_lowercase()),
@@ -162,6 +165,9 @@ pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldErro
 
 fn validate_finalizers(meta: Meta<'_>, path: &Path<'_>, errors: &mut Vec<FieldError>) {
     for finalizer in meta.finalizers() {
+        if is_full(errors) {
+            break;
+        }
         errors.extend(invalid_each(path, finalizer, names::qualified_name(finalizer)));
     }
     if meta.has_finalizer(FINALIZER_ORPHAN) && meta.has_finalizer(FINALIZER_FOREGROUND) {
@@ -180,13 +186,16 @@ pub fn validate_kube_finalizers(meta: Meta<'_>, path: &Path<'_>) -> Vec<FieldErr
         let detail = "name is neither a standard finalizer name nor is it fully qualified";
         (!known && !finalizer.contains('/')).then(|| FieldError::invalid(list.index(i), finalizer, detail))
     };
-    meta.finalizers().enumerate().filter_map(odd).collect()
+    collect(meta.finalizers().enumerate().filter_map(odd))
 }
 
 /// Validates managedFields entries.
 pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     for (i, entry) in entries.iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         let path = path.index(i);
         let text = |key: &str| entry.get(key).and_then(Value::as_str).unwrap_or("");
         let operation = text("operation");
@@ -207,7 +216,7 @@ pub fn validate_managed_fields(entries: &[Value], path: &Path<'_>) -> Vec<FieldE
 
 /// Validates each key of a map with a rule from [`names`], reporting errors at `path[key]`.
 pub fn validate_keys(map: &Map, path: &Path<'_>, rule: fn(&str) -> Vec<String>) -> Vec<FieldError> {
-    map.keys().flat_map(|key: &Str| invalid_each(path.key(key), key, rule(key))).collect()
+    collect(map.keys().flat_map(|key: &Str| invalid_each(path.key(key), key, rule(key))))
 }
 
 #[cfg(test)]

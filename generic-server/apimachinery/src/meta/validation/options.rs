@@ -2,7 +2,10 @@
 
 use crate::{
     Value,
-    meta::{field_error::FieldError, go_text::is_print},
+    meta::{
+        field_error::{FieldError, is_full},
+        go_text::is_print,
+    },
 };
 
 const MAX_FIELD_MANAGER: usize = 128; // bytes
@@ -15,6 +18,9 @@ pub fn validate_field_manager(manager: &str, path: impl std::fmt::Display + Copy
     }
     let shown = Value::from(manager); // shared by the errors, one per invalid character
     for (position, c) in manager.char_indices().filter(|(_, c)| !is_print(*c)) {
+        if is_full(&errors) {
+            break;
+        }
         let detail = format!("invalid character U+{:04X} (at position {position})", c as u32);
         errors.push(FieldError::invalid(path, &shown, detail));
     }

@@ -6,7 +6,7 @@ use crate::{
     json::encode_text,
     meta::{
         accessor::{Meta, OwnerReference},
-        field_error::{BadValue, FieldError},
+        field_error::{BadValue, FieldError, is_full},
         gvk::GroupVersionKind,
     },
     value::Path,
@@ -19,6 +19,9 @@ pub(super) fn validate_owner_references(meta: Meta<'_>, path: &Path<'_>, errors:
         BadValue::verbatim(format!("[{}]", shown.join(",")))
     });
     for owner in meta.owner_references() {
+        if is_full(errors) {
+            break;
+        }
         validate_owner_reference(owner, path, errors);
         if !owner.is_controller() {
             continue;

@@ -65,6 +65,9 @@ struct Found {
 impl Part {
     fn push(&mut self, key: &Key<'_>, inner: Part) {
         if let Some(node) = node(inner.member, inner.below) {
+            if self.below.is_empty() {
+                self.below.reserve_exact(2); // the smallest node: one child and the membership marker
+            }
             self.below.push((key.text(), node));
         }
     }

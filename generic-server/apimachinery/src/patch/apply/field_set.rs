@@ -142,10 +142,12 @@ impl FieldSet {
     }
 
     /// Returns all field paths as serialized elements, in upstream's order: at each level the fields first, then their
-    /// descendants.
-    pub(super) fn paths(&self) -> Vec<Vec<Str>> {
+    /// descendants. Their memory is taken from `room`, in bytes; a last path, `...`, stands for those that do not fit.
+    pub(super) fn paths(&self, room: &mut usize) -> Vec<Vec<Str>> {
         let mut out = Vec::new();
-        collect_paths(&self.0, &mut Vec::new(), &mut out);
+        if collect_paths(&self.0, &mut Vec::new(), &mut out, room).is_none() {
+            out.push(vec![Str::new_static("...")]);
+        }
         out
     }
 
@@ -346,20 +348,24 @@ fn include(set: &Map, patterns: &[&[Str]]) -> Map {
     Map::from_entries(out)
 }
 
-fn collect_paths(set: &Map, prefix: &mut Vec<Str>, out: &mut Vec<Vec<Str>>) {
+fn collect_paths(set: &Map, prefix: &mut Vec<Str>, out: &mut Vec<Vec<Str>>, room: &mut usize) -> Option<()> {
+    const PER_PATH: usize = 256;
     let mut sorted: Vec<(Option<Element>, &Str, &Map)> =
         children(set).map(|(k, v)| (Element::parse(k).ok().flatten(), k, v)).collect();
     sorted.sort_by(|a, b| a.0.cmp(&b.0));
     for (_, key, node) in &sorted {
         if is_member(node) {
-            out.push(prefix.iter().chain([*key]).cloned().collect());
+            let path = prefix.iter().chain([*key]);
+            *room = room.checked_sub(PER_PATH + path.clone().map(|key| size_of::<Str>() + key.len()).sum::<usize>())?;
+            out.push(path.cloned().collect());
         }
     }
     for (_, key, node) in sorted {
         prefix.push(key.clone());
-        collect_paths(node, prefix, out);
+        collect_paths(node, prefix, out, room)?;
         prefix.pop();
     }
+    Some(())
 }
 
 /// Returns whether all elements are in [`Element::serialized`] form and no node is redundant.
@@ -456,8 +462,9 @@ mod tests {
     fn paths_list_fields_before_what_is_below() {
         let s = set(r#"{"f:a":{".":{},"f:x":{}},"f:b":{},"f:l":{"k:{\"n\":10}":{},"k:{\"n\":9}":{"f:n":{}}}}"#);
         let shown: Vec<String> =
-            s.paths().iter().map(|p| p.iter().map(|k| super::super::element::display(k)).collect()).collect();
+            s.paths(&mut 4096).iter().map(|p| p.iter().map(|k| super::super::element::display(k)).collect()).collect();
         assert_eq!(shown, [".a", ".b", ".a.x", ".l[n=10]", ".l[n=9].n"]);
+        assert_eq!(s.paths(&mut 300), [["f:a"], ["..."]]);
     }
 
     #[test]

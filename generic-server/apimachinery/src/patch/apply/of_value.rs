@@ -31,7 +31,7 @@ fn fields(value: &Value, ty: Type<'_>) -> (bool, Vec<(Str, Value)>) {
 }
 
 fn of_members(members: &Map, map: &MapAtom<'_>) -> Vec<(Str, Value)> {
-    let mut out = Vec::with_capacity(members.len());
+    let mut out = Vec::with_capacity(members.len() + 1); // with the membership marker
     let mut types = map.in_order();
     for (name, value) in members {
         let Some((ty, named)) = types.member(name) else { continue };
@@ -50,7 +50,7 @@ fn of_items(items: &[Value], list: &ListAtom<'_>) -> Vec<(Str, Value)> {
     for key in keys.iter().flatten() {
         *times.entry(key).or_default() += 1;
     }
-    let mut out: Vec<(Str, Value)> = Vec::with_capacity(items.len());
+    let mut out: Vec<(Str, Value)> = Vec::with_capacity(items.len() + 1);
     for (item, key) in items.iter().zip(&keys) {
         let Some(key) = key else { continue };
         if times[key] > 1 {

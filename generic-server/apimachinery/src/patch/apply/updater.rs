@@ -16,6 +16,9 @@ use super::{
 };
 use crate::{Str, Value, schema::Schema};
 
+/// The memory for the conflicts of one apply, each of which repeats its whole path. Differs: upstream lists them all.
+const MAX_CONFLICT_BYTES: usize = 8 << 20;
+
 /// A field that another manager owns with a different value.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Conflict {
@@ -132,6 +135,7 @@ impl<'a> Updater<'a> {
         }
         let own = Changes::of(found.map(|s| self.reset.filter(s)));
         let mut changes: HashMap<Str, Option<Changes>> = HashMap::from([(self.version.into(), Some(own))]);
+        let mut room = MAX_CONFLICT_BYTES;
         let mut conflicts = Vec::new();
         let mut gone = HashSet::new();
         for (i, entry) in managers.0.iter_mut().enumerate() {
@@ -152,7 +156,7 @@ impl<'a> Updater<'a> {
             if !taken.is_empty() {
                 if !force {
                     let (identifier, manager) = (entry.identifier(), entry.shown());
-                    conflicts.extend(taken.paths().into_iter().map(|path| Conflict {
+                    conflicts.extend(taken.paths(&mut room).into_iter().map(|path| Conflict {
                         identifier: identifier.clone(),
                         manager: manager.clone(),
                         path,

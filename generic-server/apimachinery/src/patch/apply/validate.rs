@@ -8,13 +8,16 @@ use super::{
     items::item_key,
     types::{Atom, ListAtom, MapAtom, Scalar, Type},
 };
-use crate::{Map, Str, Value, schema::ListType};
+use crate::{Map, Str, Value, schema::ListType, value::clipped};
 
 /// Messages with their paths, which are built from the leaf up.
 pub(super) struct Problems(Vec<(String, String)>);
 
 /// The number of errors after which validation stops; one is enough to reject.
 const ENOUGH: usize = 100;
+
+/// The length after which a path gets no further prefix.
+const MAX_PATH: usize = 16 << 10;
 
 /// Validates a value against its type, with upstream's messages. Duplicate list items are allowed in stored objects but
 /// not in applied configurations.
@@ -26,14 +29,17 @@ pub(super) fn validate(value: &Value, ty: Type<'_>, allow_duplicates: bool) -> R
 
 impl Problems {
     fn add(&mut self, message: String) {
-        self.0.push((String::new(), message));
+        if self.0.len() < ENOUGH {
+            self.0.push((String::new(), message));
+        }
     }
 
     /// Prepends `key` to the paths of the errors from `start` on.
     fn prefix(&mut self, start: usize, key: &str) {
         if start < self.0.len() {
             let shown = display(key);
-            for (path, _) in &mut self.0[start..] {
+            let shown = clipped(shown);
+            for (path, _) in self.0[start..].iter_mut().filter(|(path, _)| path.len() < MAX_PATH) {
                 path.insert_str(0, &shown);
             }
         }

@@ -15,6 +15,7 @@ use crate::{
     Map, Str, Value,
     json::scan,
     meta::{Quantity, TimeForm},
+    value::{Size, TooLarge},
 };
 
 /// The maximum number of unknown members that upstream records.
@@ -29,6 +30,19 @@ const MAX_DEPTH: usize = 512;
 #[error("{0}")]
 pub struct DecodeError(pub String);
 
+impl DecodeError {
+    /// Returns whether the document was refused for its size ([`TooLarge`]).
+    pub fn is_too_large(&self) -> bool {
+        *self == TooLarge.into()
+    }
+}
+
+impl From<TooLarge> for DecodeError {
+    fn from(error: TooLarge) -> Self {
+        DecodeError(error.to_string())
+    }
+}
+
 /// Decodes a document against a schema. Also returns the paths of unknown fields (`spec.containers[0].port`) in tree
 /// order, at most 100 like upstream.
 ///
@@ -40,7 +54,7 @@ pub fn decode(schema: &Schema, value: Value) -> Result<(Value, Vec<String>), Dec
 /// Like [`decode`], given the source JSON. Numeric quantities keep their original notation (`1e3`), and errors show
 /// numbers as written.
 pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result<(Value, Vec<String>), DecodeError> {
-    let mut decoder = Decoder { unknown: Vec::new(), wrong: None, depth: 0, text };
+    let mut decoder = Decoder { unknown: Vec::new(), wrong: None, depth: 0, size: Size::default(), text };
     let value = decoder.value(schema, value, &Place::ROOT)?;
     match decoder.wrong {
         Some(error) => Err(error),
@@ -53,6 +67,8 @@ struct Decoder<'t> {
     /// The first type mismatch. Go keeps decoding, and a parse error takes precedence over it.
     wrong: Option<DecodeError>,
     depth: usize,
+    /// The size of the lists and structs so far, which zero values multiply.
+    size: Size,
     /// The source of the whole document, if available.
     text: Option<&'t [u8]>,
 }
@@ -64,7 +80,7 @@ impl Decoder<'_> {
         match (&schema.shape, value) {
             (Shape::Any, value) => Ok(value),
             (Shape::Object(object), Value::Object(members)) => self.object(object, members, place),
-            (Shape::Object(object), Value::Null) => self.object(object, Map::new(), place),
+            (Shape::Object(object), Value::Null) => self.object(object, Map::empty(), place),
             (Shape::Map(values), Value::Object(members)) => self.map(values, members, place),
             (Shape::List(items), Value::Array(array)) => self.list(items, array, place),
             (Shape::Map(_) | Shape::List(_), Value::Null) => Ok(Value::Null),
@@ -155,13 +171,16 @@ impl Decoder<'_> {
         for field in fields {
             added.extend(self.absent(field, object, place)?);
         }
+        entries.reserve_exact(added.len());
         entries.append(&mut added);
+        self.size.add_members(&entries)?;
         self.depth -= 1;
         Ok(Value::Object(Map::from_entries(entries)))
     }
 
     fn unknown_member(&mut self, name: &str, object: &Object, place: &Place<'_>) {
-        if self.unknown.len() < MAX_UNKNOWN {
+        // Each further path could repeat the same huge key.
+        if self.unknown.len() < MAX_UNKNOWN && self.unknown.last().is_none_or(|path| path.len() <= 4 << 10) {
             self.unknown.push(place.child(Step::Field(name, object)).path());
         }
     }
@@ -222,6 +241,7 @@ impl Decoder<'_> {
     }
 
     fn list(&mut self, items: &Schema, mut array: Arc<Vec<Value>>, place: &Place<'_>) -> Result<Value, DecodeError> {
+        self.size.add_items(array.len())?;
         if let Shape::String(StringFormat::Plain) = items.shape
             && array.iter().all(|v| matches!(v, Value::String(_)))
         {

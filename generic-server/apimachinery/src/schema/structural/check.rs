@@ -5,7 +5,7 @@ use super::{Tolerance, defaults, internal, invariants, keys::Keys, parse, rules}
 use crate::{
     Value,
     meta::{BadValue, FieldError},
-    value::Path,
+    value::{Path, clipped},
 };
 
 /// Options for validating a schema.
@@ -83,7 +83,7 @@ impl Faulty {
         if self.nodes.is_empty() {
             return false;
         }
-        let node = node.to_string();
+        let node = clipped(node);
         let begins = |start: &str| {
             let first = self.nodes.partition_point(|place| place.as_str() < start);
             self.nodes.get(first).is_some_and(|place| place.starts_with(start))
@@ -93,7 +93,7 @@ impl Faulty {
 
     /// Returns whether this node's members cannot be correlated with an old object.
     pub fn is_unknown_map(&self, node: &Path<'_>) -> bool {
-        !self.maps.is_empty() && self.maps.contains(&node.to_string())
+        !self.maps.is_empty() && self.maps.contains(&clipped(node))
     }
 }
 

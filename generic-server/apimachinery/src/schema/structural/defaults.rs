@@ -2,7 +2,10 @@
 
 use crate::{
     Value, array,
-    meta::{BadValue, FieldError, field_error::aggregate},
+    meta::{
+        BadValue, FieldError,
+        field_error::{aggregate, is_full},
+    },
     object,
     schema::{
         Schema, Shape,
@@ -74,6 +77,9 @@ impl Walk<'_> {
         at: &Path<'_>,
         errors: &mut Vec<FieldError>,
     ) {
+        if is_full(errors) {
+            return;
+        }
         let embedded = root || schema.embedded_resource;
         let fresh = Surroundings { steps: Vec::new(), in_metadata: false };
         let surroundings = if embedded { &fresh } else { surroundings };

@@ -2,7 +2,12 @@
 //! constraints inside them.
 
 use super::keys::Keys;
-use crate::{Value, meta::FieldError, schema::pattern::Regex, value::Path};
+use crate::{
+    Value,
+    meta::{FieldError, field_error::is_full},
+    schema::pattern::Regex,
+    value::Path,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Level {
@@ -42,6 +47,9 @@ pub(super) fn properties(props: &Value) -> impl Iterator<Item = (&str, &Value)> 
 }
 
 fn node(props: &Value, level: Level, at: &Path<'_>, errors: &mut Vec<FieldError>) {
+    if is_full(errors) {
+        return;
+    }
     let items = schema(props, "items");
     if type_of(props) == "array" && items.is_none() {
         errors.push(FieldError::required(at.field("items"), "must be specified"));
@@ -204,6 +212,9 @@ const FORBIDDEN: [(&str, &str); 12] = [
 ];
 
 fn nested(props: &Value, skip_any: bool, at: &Path<'_>, errors: &mut Vec<FieldError>) {
+    if is_full(errors) {
+        return;
+    }
     branches(props, skip_any, false, at, errors);
     pattern(props, at, errors);
     if let Some(items) = schema(props, "items") {
@@ -257,6 +268,9 @@ fn nested_complete(
     branch: &Path<'_>,
     errors: &mut Vec<FieldError>,
 ) {
+    if is_full(errors) {
+        return;
+    }
     let Some(structure) = specified else {
         errors.push(FieldError::required(at, format!("because it is defined in {branch}")));
         return;

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     Value,
-    meta::{BadValue, FieldError},
-    value::{Content, Path, Seen},
+    meta::{BadValue, FieldError, field_error::is_full},
+    value::{Content, Path, Seen, clipped},
 };
 
 /// The context of a node.
@@ -54,6 +54,9 @@ const UNSUPPORTED: [&str; 6] = ["id", "additionalItems", "patternProperties", "d
 
 impl Walk {
     fn node(&mut self, props: &Value, scope: Scope, at: &Path<'_>) {
+        if is_full(&self.errors) {
+            return;
+        }
         let keys = Keys::of(props);
         let mut found = Vec::new();
         standard(props, keys, scope, at, &mut found);
@@ -68,13 +71,13 @@ impl Walk {
         if keys.any(Keys::EXTENSION) {
             extensions(props, scope, at, &mut found);
             if props.str_at(&[MAP_TYPE]).is_some_and(|map_type| !MAP_TYPES.contains(&map_type)) {
-                self.unknown_maps.push(at.to_string());
+                self.unknown_maps.push(clipped(at));
             }
         }
         is_faulty |= !found.is_empty();
         self.errors.append(&mut found);
         if is_faulty {
-            self.faulty.push(at.to_string());
+            self.faulty.push(clipped(at));
         }
     }
 
@@ -158,6 +161,9 @@ fn extensions(props: &Value, scope: Scope, at: &Path<'_>, errors: &mut Vec<Field
     let schema = || parsed.get_or_init(|| unsupported(props).is_none().then(|| parse(props)));
     let path_holds = |path: &str| schema().as_ref().is_none_or(|s| field_path::resolve_path(s, path, true).is_ok());
     for (i, rule) in list(props, "x-kubernetes-validations").iter().enumerate() {
+        if is_full(errors) {
+            break;
+        }
         cel_rule(rule, &path_holds, &at.field("x-kubernetes-validations").index(i), errors);
     }
 }
@@ -331,6 +337,9 @@ pub(super) fn keys_are_set(props: &Value, at: &Path<'_>, errors: &mut Vec<FieldE
     }
     let required: Seen<Content<'_>> = list(items, "required").iter().map(Content).collect();
     for key in list(props, "x-kubernetes-list-map-keys") {
+        if is_full(errors) {
+            break;
+        }
         let name = key.as_str().unwrap_or_default();
         let Some(property) = items.at(&["properties", name]) else { continue };
         let properties = path.field("properties");

@@ -4,7 +4,10 @@ use std::collections::HashSet;
 
 use crate::{
     Map, Str, Value,
-    meta::FieldError,
+    meta::{
+        FieldError,
+        field_error::{collect, is_full},
+    },
     schema::{ListType, Schema, Shape},
     value::Path,
 };
@@ -17,7 +20,7 @@ pub fn validate_lists(schema: &Schema, value: &Value, at: &Path<'_>) -> Vec<Fiel
 }
 
 fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldError>) {
-    if schema.plain {
+    if schema.plain || is_full(errors) {
         return;
     }
     match (&schema.shape, value) {
@@ -49,19 +52,17 @@ fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldErr
 pub fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<FieldError> {
     match list_type {
         ListType::Atomic => Vec::new(),
-        ListType::Set => duplicates(array).into_iter().map(|i| FieldError::duplicate(at.index(i), &array[i])).collect(),
+        ListType::Set => collect(duplicates(array).into_iter().map(|i| FieldError::duplicate(at.index(i), &array[i]))),
         ListType::Map(keys) => {
             let foreign = array.iter().enumerate().filter(|(_, item)| !matches!(item, Value::Object(_) | Value::Null));
-            let errors: Vec<_> = foreign
-                .map(|(i, item)| {
-                    FieldError::invalid(at.index(i), item, "must be an object for an array of list-type map")
-                })
-                .collect();
+            let errors = collect(foreign.map(|(i, item)| {
+                FieldError::invalid(at.index(i), item, "must be an object for an array of list-type map")
+            }));
             if !errors.is_empty() {
                 return errors;
             }
             let found: Vec<Value> = array.iter().map(|item| key_map(item, keys)).collect();
-            duplicates(&found).into_iter().map(|i| FieldError::duplicate(at.index(i), &found[i])).collect()
+            collect(duplicates(&found).into_iter().map(|i| FieldError::duplicate(at.index(i), &found[i])))
         }
     }
 }
