@@ -16,6 +16,7 @@ pub mod endpoint;
 pub mod flow_control;
 pub mod handlers;
 pub mod health;
+mod memory;
 pub mod metrics;
 pub mod negotiate;
 pub mod offload;

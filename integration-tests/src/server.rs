@@ -24,6 +24,7 @@ pub struct Server {
     port: u16,
     data: PathBuf,
     arguments: Vec<String>,
+    environment: Vec<(String, String)>,
     binary: Option<PathBuf>,
     kubectl: Option<PathBuf>,
     has_default_controllers: bool,
@@ -49,6 +50,7 @@ impl Server {
             port: free_port(),
             data,
             arguments: Vec::new(),
+            environment: Vec::new(),
             binary: None,
             kubectl: None,
             has_default_controllers: false,
@@ -58,6 +60,11 @@ impl Server {
     /// Sets additional command-line arguments, effective from the next start.
     pub fn set_arguments(&mut self, arguments: &[&str]) {
         self.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+    }
+
+    /// Sets an environment variable, effective from the next start.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.to_owned()));
     }
 
     /// Leaves `--controllers` at its default. Otherwise only the controllers named in the arguments run.
@@ -135,6 +142,7 @@ impl Server {
             .arg(format!("--data-dir={}", self.data().display()))
             .arg(format!("--token-auth-file={}", self.dir.path().join("tokens.csv").display()))
             .args(&self.arguments)
+            .envs(self.environment.clone())
             .stdout(log.try_clone().expect("a handle"))
             .stderr(log)
             .spawn()

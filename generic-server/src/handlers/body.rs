@@ -1,11 +1,13 @@
 //! Reads and decodes request bodies.
 
+use std::sync::Arc;
+
 use apimachinery::{
     Value,
     codec::{Media, cbor, json},
     meta::{GvkRef, status::Status},
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use registry::{
@@ -16,7 +18,9 @@ use registry::{
 
 use super::patch::PatchType;
 use crate::{
+    memory::{self, Buffered, unless_evicted},
     negotiate::{readable_media, request_media},
+    offload,
     request::{Request, RequestBody},
 };
 
@@ -33,10 +37,32 @@ pub(super) fn may_exceed(request: &Request, most: usize) -> bool {
     size.is_some_and(|(ended, upper)| !ended && upper.is_none_or(|upper| upper > most as u64))
 }
 
-/// Reads the body now and saves the result for later.
-pub(super) async fn read_ahead(request: &mut Request) {
-    let body = receive(request).await;
+/// Reads the body now and saves the result for later. Returns its place in the budget for bodies.
+pub(super) async fn read_ahead(request: &mut Request) -> Option<Buffered> {
+    let (body, buffered) = match receive(request).await {
+        Ok((bytes, buffered)) => (Ok(bytes), buffered),
+        Err(status) => (Err(status), None),
+    };
     request.extensions.insert(ReadAhead(body));
+    buffered
+}
+
+/// Returns whether the read-ahead body was refused or could not be read.
+pub(super) fn failed_ahead(request: &Request) -> bool {
+    matches!(request.extensions.get(), Some(ReadAhead(Err(_))))
+}
+
+/// Estimates the memory that handling the read-ahead body takes, in bytes.
+pub(super) fn memory_ahead(request: &Request) -> usize {
+    match request.extensions.get() {
+        Some(ReadAhead(Ok(bytes))) => memory::of_document(bytes, is_cbor(request) || bytes.starts_with(b"k8s\0")),
+        _ => 0,
+    }
+}
+
+fn is_cbor(request: &Request) -> bool {
+    let media = request.header(http::header::CONTENT_TYPE).unwrap_or_default();
+    media.as_bytes().windows(4).any(|part| part.eq_ignore_ascii_case(b"cbor"))
 }
 
 /// Estimates the number of values in the read-ahead body. Counts separators in text; protobuf can hold a value in a few
@@ -44,8 +70,11 @@ pub(super) async fn read_ahead(request: &mut Request) {
 pub(super) fn values_ahead(request: &Request) -> usize {
     match request.extensions.get() {
         Some(ReadAhead(Ok(bytes))) => {
-            let is_cbor = request.header(http::header::CONTENT_TYPE).is_some_and(|media| media.contains("cbor"));
-            if is_cbor { bytes.len() / 2 } else { values(bytes) }
+            if is_cbor(request) {
+                bytes.len() / 2
+            } else {
+                values(bytes)
+            }
         }
         _ => 0,
     }
@@ -61,42 +90,61 @@ fn values(document: &[u8]) -> usize {
 
 /// Reads the whole request body, up to the size limit.
 pub async fn read_body(request: &mut Request) -> Result<Bytes, Status> {
-    match request.extensions.remove() {
-        Some(ReadAhead(body)) => body,
-        None => receive(request).await,
+    let body = match request.extensions.remove() {
+        Some(ReadAhead(body)) => body?,
+        None => receive(request).await?.0,
+    };
+    traces::event("limitedReadBody succeeded", |a| a.int("len", body.len()));
+    if body.len() > offload::INLINE && is_cbor(request) {
+        cbor::check_size(&body).map_err(Status::request_entity_too_large)?;
     }
-    .inspect(|body| traces::event("limitedReadBody succeeded", |a| a.int("len", body.len())))
+    Ok(body)
 }
 
-async fn receive(request: &mut Request) -> Result<Bytes, Status> {
-    let Some(mut body) = request.body.take() else { return Ok(Bytes::new()) };
-    let too_large = || Status::request_entity_too_large(format!("limit is {LIMIT}"));
-    let announced = request.header(http::header::CONTENT_LENGTH).and_then(|l| l.parse::<usize>().ok()).unwrap_or(0);
-    if announced > LIMIT {
-        drain(&mut body).await;
-        return Err(too_large());
+/// Reads the body, with its place in the budget for bodies unless it is small.
+async fn receive(request: &mut Request) -> Result<(Bytes, Option<Buffered>), Status> {
+    let Some(mut body) = request.body.take() else { return Ok((Bytes::new(), None)) };
+    let announced = request.header(http::header::CONTENT_LENGTH).and_then(|l| l.parse::<usize>().ok());
+    if announced.is_none_or(|announced| announced <= LIMIT)
+        && let Some(whole) = collect(&mut body, announced.unwrap_or(LIMIT), &request.user.name).await?
+    {
+        return Ok(whole);
     }
-    let mut first = Bytes::new();
-    let mut rest = BytesMut::new();
-    while let Some(frame) = body.frame().await {
+    drain(&mut body).await;
+    Err(Status::request_entity_too_large(format!("limit is {LIMIT}")))
+}
+
+/// Reads a body of at most `expected` bytes. Returns `None` if it is over the limit. Memory is taken as the data
+/// arrives, so a sender that stalls holds no more than twice what it sent.
+async fn collect(
+    body: &mut RequestBody,
+    expected: usize,
+    user: &str,
+) -> Result<Option<(Bytes, Option<Buffered>)>, Status> {
+    let (mut first, mut all, mut buffered) = (Bytes::new(), Vec::new(), None);
+    while let Some(frame) = unless_evicted(&mut buffered, body.frame()).await? {
         let frame = frame.map_err(|e| Status::bad_request(format!("error reading the body: {e}")))?;
         let Ok(data) = frame.into_data() else { continue };
-        if first.len() + rest.len() + data.len() > LIMIT {
-            drain(&mut body).await;
-            return Err(too_large());
+        let length = first.len() + all.len() + data.len();
+        if length > LIMIT {
+            return Ok(None);
         }
-        if first.is_empty() {
-            first = data; // single-chunk bodies are not copied
-        } else {
-            if rest.is_empty() {
-                rest.reserve(announced.clamp(first.len() + data.len(), LIMIT));
-                rest.extend_from_slice(&first);
-                first = Bytes::from_static(b" ");
+        if length == data.len() && length <= offload::INLINE {
+            first = data; // small single-chunk bodies are not copied
+            continue;
+        }
+        if length > all.capacity() {
+            let capacity = (2 * length).max(offload::INLINE).min(expected).max(length);
+            if capacity > offload::INLINE {
+                buffered.get_or_insert_with(|| Buffered::new(user)).grow_to(capacity)?;
             }
-            rest.extend_from_slice(&data);
+            all.reserve_exact(capacity - all.len());
         }
+        all.extend_from_slice(&std::mem::take(&mut first));
+        all.extend_from_slice(&data);
     }
-    Ok(if rest.is_empty() { first } else { rest.freeze() })
+    buffered.iter().for_each(Buffered::complete);
+    Ok(Some((if all.is_empty() { first } else { all.into() }, buffered)))
 }
 
 /// Discards a bounded amount of the body, because a client that is still sending would miss the response.
@@ -142,6 +190,9 @@ pub async fn read_object(
     let refused = |status| if row.built_in || kind.kind == row.kind { status } else { Status::bad_request(NO_SCALE) };
     let (value, problems) = decode_object(&bytes, media, row, kind, validation).map_err(refused)?;
     report(&Expected { gvk: kind, row }, validation, problems, warnings).map_err(refused)?;
+    if let Some(lease) = memory::cover(request, &value, None)? {
+        request.extensions.insert(Arc::new(lease));
+    }
     request.audit.object(&value);
     Ok(value)
 }

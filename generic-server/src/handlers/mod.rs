@@ -38,12 +38,13 @@ use apimachinery::{
     request::{Route, Verb},
 };
 pub use body::{read_body, read_object};
+use bytes::Bytes;
 use http::Method;
 pub use registry::decode::{check_namespace, conform};
 use registry::{Registry, Written, features::Features, resource::SubresourceKind};
 pub(crate) use serialization::Serialization;
 
-use crate::{offload, request::Request, response, response::Response, table::TableEntry};
+use crate::{memory, offload, request::Request, response, response::Response, table::TableEntry};
 
 /// A request for a stored resource, with the context that every handler needs.
 pub struct Target {
@@ -103,19 +104,25 @@ pub async fn serve(request: Request, entry: Arc<TableEntry>) -> Result<Response,
 
 /// Serves a write, off the reactor if it is large.
 async fn serve_by_size(mut request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {
-    let is_large = is_large(&request, &entry);
+    let stored = large_stored(&request, &entry);
+    let is_large = stored.is_some() || is_large(&request, &entry);
+    let mut buffered = None;
     if is_large || brings_more(&request, &entry, offload::VALUES) {
-        body::read_ahead(&mut request).await;
+        buffered = body::read_ahead(&mut request).await;
     }
-    if !is_large && body::values_ahead(&request) <= offload::VALUES {
+    let needed = body::memory_ahead(&request) + stored.map_or(0, |stored| memory::of_document(&stored, false));
+    let is_small = !is_large && needed <= memory::FREE && body::values_ahead(&request) <= offload::VALUES;
+    if is_small || body::failed_ahead(&request) {
         return answer(request, entry).await;
     }
+    let lease = Box::pin(memory::reserve(&mut request, needed, buffered)).await?;
     let (user, wanted) = (request.user.clone(), response::wanted(&request));
     let work = async {
         // An error can be as large as the object it describes.
         answer(request, entry).await.unwrap_or_else(|status| response::error(&status, wanted))
     };
-    offload::run(&user.name, pin!(work)).await
+    let work = pin!(work);
+    offload::run(&user.name, pin!(memory::watched(lease.as_ref(), work))).await
 }
 
 /// Returns whether a request is a write whose body is read here.
@@ -133,25 +140,25 @@ fn brings_more(request: &Request, entry: &TableEntry, bytes: usize) -> bool {
     is_write(request, entry) && body::may_exceed(request, bytes)
 }
 
-/// Returns whether a write is too expensive to handle inline: a large body, a large stored object, many objects, or
+/// Returns whether a write is too expensive to handle inline: a large body, many objects, or
 /// potentially slow validation. Proxied bodies are not read here, whatever their size, and reads check their own
 /// objects.
 fn is_large(request: &Request, entry: &TableEntry) -> bool {
     let (info, row) = (&request.info, &entry.row);
     match info.verb {
-        _ if !is_write(request, entry) => return false,
-        Verb::DeleteCollection => return true,
-        Verb::Create | Verb::Update | Verb::Patch if row.strategy.takes_long(&row.version) => return true,
-        _ if body::may_exceed(request, offload::INLINE) => return true,
-        _ => {}
+        Verb::DeleteCollection => true,
+        Verb::Create | Verb::Update | Verb::Patch if row.strategy.takes_long(&row.version) => true,
+        _ => body::may_exceed(request, offload::INLINE),
     }
-    let stored = || {
-        let registry = entry.registry.as_ref()?;
-        let snapshot = registry.cache().latest();
-        let object = snapshot.get(&registry.key(&info.namespace, &info.name))?.object()?;
-        Some(object.bytes().len())
-    };
-    !info.name.is_empty() && stored().is_some_and(|size| size > offload::INLINE)
+}
+
+/// Returns the stored object that a write names, if it is too large to handle inline.
+fn large_stored(request: &Request, entry: &TableEntry) -> Option<Bytes> {
+    let info = &request.info;
+    let registry = entry.registry.as_ref().filter(|_| !info.name.is_empty())?;
+    let snapshot = registry.cache().synced().ok()?;
+    let object = snapshot.get(&registry.key(&info.namespace, &info.name))?.object()?;
+    (object.bytes().len() > offload::INLINE).then(|| object.bytes().clone())
 }
 
 async fn answer(request: Request, entry: Arc<TableEntry>) -> Result<Response, Status> {

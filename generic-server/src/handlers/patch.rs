@@ -12,18 +12,19 @@ use apimachinery::{
     },
     patch::{PatchError, go_format, json_patch, merge, strategic},
     schema::Schema,
+    value::Size,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
 use registry::{
     Change, Write,
-    decode::{check_name, check_namespace},
+    decode::{check_name, check_namespace, refusal},
     options::{FieldValidation, WriteKind},
     resource::Resource,
 };
 
 use super::{Target, body, permission::Permitted, transform::View};
-use crate::{request::Request, response::Response};
+use crate::{memory::Covered, request::Request, response::Response};
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,12 +95,13 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
             let place = (info.namespace.as_str(), info.name.as_str(), info.subresource.as_str());
             registry::field_manager::Apply::read(row, &target.registry, place, (&bytes, media), &options)?
         };
+        let change = Covered::new(&change, &target.request);
         target.registry.update(&mut write, &info.name, &Permitted::new(&change, &target.request)).await?
     } else {
         let document = Document::read(kind, &bytes, options.field_validation)?;
         let versions = target.registry.versions();
         let change = Patch { document, row, versions, namespace: &info.namespace, name: &info.name };
-        target.registry.update(&mut write, &info.name, &change).await?
+        target.registry.update(&mut write, &info.name, &Covered::new(&change, &target.request)).await?
     };
     target.settle_written(options.dry_run, &written).await;
     traces::event("Object stored in database", |_| {});
@@ -122,6 +124,7 @@ impl Document {
         let prefix = if kind == PatchType::Strategic { "" } else { "error decoding patch: " };
         let (patch, mut oddities) =
             json::decode_strict(bytes).map_err(|e| Status::bad_request(format!("{prefix}{e}")))?;
+        Size::of(&patch).map_err(Status::request_entity_too_large)?; // applying it copies it
         match kind {
             PatchType::Json if validation != FieldValidation::Ignore => {
                 let unknown = json_patch::strict_errors(&patch).map_err(|e| refuse(&e))?;
@@ -158,7 +161,7 @@ impl Document {
     ) -> Result<Value, Status> {
         let mut problems = self.oddities.clone();
         let object = registry::decode::conform(row, kind, patched.clone(), &mut problems)
-            .map_err(|why| self.invalid(&patched, why.to_string()))?;
+            .map_err(|why| refusal(why, |why| self.invalid(&patched, why.to_string())))?;
         self.judge(&patched, problems, warnings)?;
         Ok(object)
     }

@@ -17,6 +17,10 @@ use crate::activity::Activity;
 /// The number of request head bytes retained to diagnose errors.
 const KEPT: usize = 16 * 1024;
 
+/// The most bytes read at once. hyper doubles its buffer whenever a read fills it, so every connection that has brought
+/// a large body would otherwise hold a megabyte or two.
+const MAX_READ: usize = 60 * 1024;
+
 /// A connection wrapper that inspects request heads.
 pub(super) struct Heads<S> {
     stream: S,
@@ -45,7 +49,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Heads<S> {
             self.rest.drain(..fits);
             return Poll::Ready(Ok(()));
         }
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        if buf.remaining() <= MAX_READ {
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        } else {
+            let mut part = ReadBuf::new(buf.initialize_unfilled_to(MAX_READ));
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
+            let length = part.filled().len();
+            buf.advance(length);
+        }
         let read = &buf.filled()[before..];
         if !read.is_empty() {
             let this = &mut *self;

@@ -1,0 +1,141 @@
+//! The process-wide bound on the memory of writes. A large write passes through two budgets:
+//!
+//! 1. [`bodies`] counts its body as it arrives. Nothing waits for this budget, because an unread HTTP/2 stream would
+//!    block the other requests of its connection.
+//! 2. [`leases`] holds an estimate of what decoding and storing it takes, from when the body is complete until the
+//!    response is ready. Requests wait for this one, and a sender's speed has no effect on it.
+//!
+//! Small writes, the vast majority, use neither.
+
+mod bodies;
+mod leases;
+
+use std::{
+    future::poll_fn,
+    pin::Pin,
+    sync::{Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use apimachinery::{Value, meta::status::Status, value::Size};
+use async_trait::async_trait;
+use registry::Change;
+
+pub(crate) use self::bodies::{Buffered, unless_evicted};
+use self::leases::{Lease, Leases};
+use crate::request::Request;
+
+/// The estimate up to which a write needs no lease.
+pub(crate) const FREE: usize = 1 << 20;
+
+/// The budget for leases, in bytes.
+const BUDGET: usize = 256 << 20;
+
+/// The largest lease. Two of them leave room for others.
+const MAX_LEASE: usize = 96 << 20;
+
+/// The longest wait of a request that has no deadline.
+const MAX_WAIT: Duration = Duration::from_secs(45);
+
+static LEASES: Leases = Leases::new(BUDGET);
+
+/// The size of a request's lease.
+#[derive(Clone, Copy)]
+struct Leased(usize);
+
+/// Estimates the memory of a write. Text is copied into the tree, the store, the cache and the response; a value is a
+/// node in the tree and in field sets.
+fn estimate(size: Size) -> usize {
+    12 * size.bytes + 160 * size.values
+}
+
+/// Estimates the memory of a write from an undecoded document, which is JSON or YAML unless it `is_binary`.
+pub(crate) fn of_document(document: &[u8], is_binary: bool) -> usize {
+    let values = match is_binary {
+        true => document.len() / 8,
+        false => document.iter().filter(|byte| matches!(byte, b',' | b'\n' | b'[' | b'{' | b'-')).count(),
+    };
+    estimate(Size { values, bytes: document.len() })
+}
+
+/// Waits until there is memory for a write. Its body leaves the budget for bodies then.
+///
+/// # Errors
+/// 429 if the body is evicted, or if there is no memory after three quarters of the request's remaining time.
+pub(crate) async fn reserve(
+    request: &mut Request,
+    needed: usize,
+    mut body: Option<Buffered>,
+) -> Result<Option<Lease>, Status> {
+    if needed <= FREE {
+        return Ok(None);
+    }
+    let needed = needed.min(MAX_LEASE);
+    let wait = request.deadline.map_or(MAX_WAIT, |at| at.saturating_duration_since(Instant::now()) * 3 / 4);
+    let taken = tokio::time::timeout(wait, LEASES.take(&request.user.name, &request.info.resource, needed));
+    let lease = unless_evicted(&mut body, taken).await?.ok().flatten().ok_or_else(exhausted)?;
+    request.extensions.insert(Leased(needed));
+    Ok(Some(lease))
+}
+
+/// Runs a request's work, and tells its lease when it waits for something else.
+pub(crate) fn watched<F: Future>(lease: Option<&Lease>, mut work: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    poll_fn(move |context| {
+        lease.iter().for_each(|lease| lease.set_idle(None));
+        let polled = work.as_mut().poll(context);
+        lease.iter().for_each(|lease| lease.set_idle(Some(Instant::now())));
+        polled
+    })
+}
+
+/// Measures a decoded object, and takes a further lease if defaults, aliases or copies made it far larger than its body
+/// suggested. `current` is the object that was patched.
+///
+/// # Errors
+/// 413 if the object is over [`Size::LIMIT`], unless it already was. 429 if there is no memory now: to wait would hold
+/// the object outside the budget.
+pub(crate) fn cover(request: &Request, object: &Value, current: Option<&Value>) -> Result<Option<Lease>, Status> {
+    let needed = match Size::of(object) {
+        Ok(size) => estimate(size).min(MAX_LEASE),
+        Err(_) if current.is_some_and(|current| Size::of(current).is_err()) => MAX_LEASE,
+        Err(error) => return Err(Status::request_entity_too_large(error)),
+    };
+    let leased = request.extensions.get().map_or(0, |Leased(bytes)| *bytes);
+    if needed <= 2 * leased + 4 * FREE {
+        return Ok(None);
+    }
+    LEASES.try_take(&request.user.name, &request.info.resource, needed - leased).map(Some).ok_or_else(exhausted)
+}
+
+fn exhausted() -> Status {
+    Status::too_many_requests(format!("too many large requests: the limit on their memory is {BUDGET} bytes"), 1)
+}
+
+/// A patch whose result is [`cover`]ed.
+pub(crate) struct Covered<'a> {
+    change: &'a dyn Change,
+    request: &'a Request,
+    lease: Mutex<Option<Lease>>,
+}
+
+impl<'a> Covered<'a> {
+    /// Wraps a request's patch.
+    pub(crate) fn new(change: &'a dyn Change, request: &'a Request) -> Self {
+        Covered { change, request, lease: Mutex::default() }
+    }
+}
+
+#[async_trait]
+impl Change for Covered<'_> {
+    async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
+        let object = self.change.apply(current, warnings).await?;
+        let mut lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        *lease = None; // that of an earlier attempt
+        *lease = object.as_ref().map_or(Ok(None), |object| cover(self.request, object, current))?;
+        Ok(object)
+    }
+
+    fn tracks_fields(&self) -> bool {
+        self.change.tracks_fields()
+    }
+}
