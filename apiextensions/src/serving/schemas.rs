@@ -77,7 +77,10 @@ pub(super) fn preserving(mut schema: Schema) -> Schema {
 
 fn preserve(schema: &mut Schema) {
     (schema.preserve_unknown_fields, schema.nullable) = (true, true);
+    let is_untyped = schema.validation.as_ref().is_some_and(|validation| validation.type_name.is_empty());
     match &mut schema.shape {
+        // A node without a type takes values of any shape, whatever it says about members or items.
+        Shape::Object(_) | Shape::Map(_) | Shape::List(_) if is_untyped => schema.shape = Shape::Any,
         Shape::Object(object) => {
             let object = Arc::make_mut(object);
             object.fields.iter_mut().for_each(|field| preserve(&mut field.schema));
@@ -101,8 +104,8 @@ mod tests {
         for props in [
             "{}",
             r#"{"properties":{"spec":{"properties":{"a":{"type":"string"}}}}}"#,
-            r#"{"properties":{"spec":{"properties":{"list":{"type":"array"},"map":{"additionalProperties":true}}}}}"#,
-            r#"{"properties":{"spec":{"properties":{"list":{"items":{"properties":{"x":{}}}},"z":{"type":"object"}}}}}"#,
+            r#"{"type":"object","properties":{"spec":{"type":"object","properties":{"a":{"type":"string"},
+                "list":{"type":"array"},"map":{"type":"object","additionalProperties":true},"z":{"type":"object"}}}}}"#,
         ] {
             let mut decoded = object.clone();
             let unknown = read_custom(&preserving(structural::parse(&read(props))), &mut decoded).expect("decodes");

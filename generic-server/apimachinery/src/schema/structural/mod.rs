@@ -37,6 +37,8 @@ fn node(props: &Value, nested: bool) -> Schema {
     let shape = if int_or_string { Shape::IntOrString } else { shape(props, type_name, nested) };
     let of_type = |key: &str| if keys.any(Keys::EXTENSION) { props.str_at(&[key]) } else { None };
     let listed = of_type("x-kubernetes-list-type");
+    // A shape implied by `properties` or `items` does not restrict the type, which only the validation part records.
+    let is_implied = type_name.is_empty() && !matches!(shape, Shape::Any | Shape::IntOrString);
     let schema = Schema {
         nullable: flag(Keys::NULLABLE, "nullable"),
         default: props.get("default").filter(|d| !d.is_null()).cloned(),
@@ -49,7 +51,7 @@ fn node(props: &Value, nested: bool) -> Schema {
         atomic: listed == Some("atomic") || of_type("x-kubernetes-map-type") == Some("atomic"),
         preserve_unknown_fields: extension("x-kubernetes-preserve-unknown-fields"),
         embedded_resource: extension("x-kubernetes-embedded-resource"),
-        validation: (nested || keys.any(Keys::RESTRICTING)).then(|| validation(props, type_name)),
+        validation: (nested || is_implied || keys.any(Keys::RESTRICTING)).then(|| validation(props, type_name)),
         ..Schema::of(shape)
     };
     Schema { plain: is_plain(&schema), ..schema }
