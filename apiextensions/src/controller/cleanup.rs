@@ -98,7 +98,13 @@ impl Cleanup {
     pub(super) async fn run(&self) {
         let mut backoff = Backoff::new();
         loop {
-            match self.pass().await {
+            let hold = self.definitions.hold_restores().await;
+            let passed = tokio::select! {
+                passed = self.pass() => passed,
+                () = hold.interrupted() => Ok(Next::Repeat), // the restore may bring the CRD back
+            };
+            drop(hold);
+            match passed {
                 Ok(Next::Stop) => return self.first_pass.cancel(),
                 Ok(Next::Repeat) => {}
                 Ok(Next::Wait) => {
@@ -126,10 +132,14 @@ impl Cleanup {
             // These were created through a server that had not yet seen the CRD terminate.
             Stored::Absent => delete_all(registry, entries()).await.map(|_| Next::Stop),
             Stored::Terminating(definition) if !is_true(&definition, ESTABLISHED) => self.finish().await,
-            Stored::Terminating(_) => {
+            Stored::Terminating(definition) => {
                 let text = "CustomResource deletion is in progress";
                 self.note(Condition::new(TERMINATING, true, "InstanceDeletionInProgress", text)).await?;
-                if listed.is_empty() { self.finish().await } else { delete_all(registry, entries()).await }
+                if !listed.is_empty() {
+                    return delete_all(registry, entries()).await;
+                }
+                self.definitions.record_deleted_kind(&definition).await?;
+                self.finish().await
             }
         }
     }
