@@ -34,9 +34,8 @@ const TRAITS: KindTraits = KindTraits {
 };
 
 fn upgrade(definition: &mut Value) {
-    if definition.str_at(&["apiVersion"]) == Some("apiextensions.k8s.io/v1beta1") {
+    if definition.str_at(&["apiVersion"]) == Some(upgrade::V1BETA1) {
         upgrade::from_v1beta1(definition);
-        Strategy::default(&DefinitionStrategy, definition);
     }
 }
 
@@ -75,6 +74,10 @@ impl Strategy for DefinitionStrategy {
         if definition.at(&["status", "storedVersions"]).and_then(Value::as_array).is_none_or(<[_]>::is_empty) {
             note_storage_version(definition);
         }
+    }
+
+    fn compacted(&self, definition: &Value) -> Option<Value> {
+        upgrade::to_v1beta1(definition)
     }
 
     fn prepare_create(&self, _cx: &WriteContext<'_>, definition: &mut Value) {

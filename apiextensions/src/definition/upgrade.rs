@@ -1,7 +1,12 @@
-//! Converts CRDs from v1beta1, which upstream still stores. In v1beta1, fields shared by all versions are at the top
+//! Converts CRDs from and to v1beta1, which upstream still stores. In v1beta1, fields shared by all versions are at the top
 //! level of the spec.
 
 use apimachinery::{Value, object};
+
+use super::view::Definition;
+
+/// The old apiVersion.
+pub(super) const V1BETA1: &str = "apiextensions.k8s.io/v1beta1";
 
 /// The v1beta1 spec fields, with their per-version names in v1.
 const SHARED: [(&str, &str); 4] = [
@@ -45,11 +50,42 @@ pub(super) fn from_v1beta1(definition: &mut Value) {
     definition.make_object().insert("spec", spec);
 }
 
+/// Converts a CRD to v1beta1 if all its versions have the same schema, which that form holds only once.
+pub(super) fn to_v1beta1(definition: &Value) -> Option<Value> {
+    let mut versions = definition.at(&["spec", "versions"])?.as_array()?.to_vec();
+    let schema = versions.first()?.get("schema")?.clone();
+    if versions.len() < 2 || versions.iter().any(|version| version.get("schema") != Some(&schema)) {
+        return None;
+    }
+    for version in &mut versions {
+        version.make_object().remove("schema");
+        let columns = version.get_mut("additionalPrinterColumns").and_then(Value::as_array_mut);
+        for column in columns.into_iter().flatten() {
+            rename(column, "jsonPath", "JSONPath");
+        }
+    }
+    let mut old = definition.clone();
+    old.set(&["apiVersion"], V1BETA1);
+    old.set(&["spec", "version"], versions[0].get("name").cloned());
+    old.set(&["spec", "versions"], versions);
+    old.set(&["spec", "validation"], schema);
+    old.set(&["spec", "preserveUnknownFields"], Definition(definition).preserves_unknown_fields());
+    if let Some(mut webhook) = old.remove_at(&["spec", "conversion", "webhook"]) {
+        rename(&mut webhook, "clientConfig", "webhookClientConfig");
+        old.at_mut(&["spec", "conversion"]).make_object().extend(webhook.make_object().iter().cloned());
+    }
+    Some(old)
+}
+
+fn rename(object: &mut Value, from: &str, to: &'static str) {
+    if let Some(value) = object.make_object().remove(from) {
+        object.make_object().insert(to, value);
+    }
+}
+
 /// Renames a column's path field.
 fn column(mut column: Value) -> Value {
-    if let Some(path) = column.make_object().remove("JSONPath") {
-        column.make_object().insert("jsonPath", path);
-    }
+    rename(&mut column, "JSONPath", "jsonPath");
     column
 }
 
@@ -77,6 +113,23 @@ mod tests {
     use apimachinery::codec::json;
 
     use super::*;
+
+    #[test]
+    fn shared_schema_round_trips() {
+        let version = |name: &str| {
+            let columns = vec![object! { "name" => name, "jsonPath" => ".a" }];
+            object! { "name" => name, "schema" => object! { "x" => 1 }, "additionalPrinterColumns" => columns }
+        };
+        let webhook = object! { "clientConfig" => object! { "url" => "u" }, "conversionReviewVersions" => vec!["v1"] };
+        let spec = object! {
+            "scope" => "Cluster", "versions" => vec![version("v1"), version("v2")],
+            "conversion" => object! { "strategy" => "Webhook", "webhook" => webhook },
+        };
+        let mut old = to_v1beta1(&object! { "spec" => spec.clone() }).expect("one schema");
+        assert_eq!(old.str_at(&["spec", "conversion", "webhookClientConfig", "url"]), Some("u"));
+        from_v1beta1(&mut old);
+        assert_eq!(old.get("spec"), Some(&spec));
+    }
 
     #[test]
     fn what_versions_share_is_given_to_each() {
