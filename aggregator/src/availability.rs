@@ -58,6 +58,9 @@ pub(crate) fn control(registry: Arc<Registry>, backends: Arc<Backends>) -> Task 
 
 async fn check(registry: &Arc<Registry>, backends: &Backends, backend: &Backend) {
     let Ok(_alone) = backend.checking.try_lock() else { return };
+    if backend.resolver.ready().await.is_err() {
+        return; // the service is unknown, not missing
+    }
     let found = probe(backend).await;
     if let (Err(why), Ok(())) = (&found, &**backend.state.load()) {
         metrics::lost(&backend.name(), why.reason);

@@ -101,6 +101,7 @@ pub(super) fn announce(addresses: Addresses, name: String, own: SocketAddr) -> T
             Ok(())
         }
     })
+    .best_effort()
 }
 
 #[cfg(test)]
