@@ -1,1 +1,99 @@
-//! Custom resources and APIServices across restarts and on lagging replicas.
+//! CRDs and APIServices across starts, restores and lagging replicas, and as older releases stored them.
+
+mod deletion;
+mod loading;
+mod stored;
+
+use std::{
+    io::{Read, Write},
+    net::{Shutdown, TcpListener, TcpStream},
+    sync::{Arc, RwLock},
+    time::Duration,
+};
+
+use integration_tests::{Etcd, Server};
+use serde_json::{Value, json};
+
+const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
+const CRD_KEYS: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions";
+const API_SERVICE_KEYS: &str = "/registry/apiregistration.k8s.io/apiservices";
+
+/// Builds the CRD of cluster-scoped widgets in a group.
+fn crd(group: &str) -> Value {
+    let spec = json!({"type": "object", "properties": {"size": {"type": "integer"}}});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}});
+    json!({"metadata": {"name": format!("widgets.{group}")}, "spec": {
+        "group": group, "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}]}})
+}
+
+fn widgets(group: &str) -> String {
+    format!("/apis/{group}/v1/widgets")
+}
+
+fn widget(group: &str, name: &str) -> Value {
+    json!({"apiVersion": format!("{group}/v1"), "kind": "Widget", "metadata": {"name": name}, "spec": {"size": 1}})
+}
+
+fn code(server: &Server, method: &str, path: &str) -> u16 {
+    server.request(method, path, None).status
+}
+
+/// Sends a merge patch that must succeed, and returns the result.
+fn patch(server: &Server, path: &str, patch: Value) -> Value {
+    let reply = server.request("PATCH", path, Some(&patch));
+    assert_eq!(reply.status, 200, "{path}: {}", reply.text());
+    reply.json()
+}
+
+fn server_on(url: &str) -> Server {
+    let mut server = Server::prepare();
+    server.set_arguments(&[&format!("--etcd-servers={url}"), "--endpoint-reconciler-type=none"]);
+    server.run();
+    server
+}
+
+/// A TCP relay to etcd that delays its responses.
+struct Lag {
+    url: String,
+    /// The delay of each chunk. Responses also wait while it is write-locked.
+    delay: Arc<RwLock<Duration>>,
+}
+
+impl Lag {
+    fn to(etcd: &Etcd) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("bound"));
+        let (target, delay) = (etcd.url().replace("http://", ""), Arc::<RwLock<Duration>>::default());
+        let shared = delay.clone();
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(etcd) = TcpStream::connect(&target) else { continue };
+                let copy = |stream: &TcpStream| stream.try_clone().expect("a handle");
+                for (from, to, delay) in [(copy(&client), copy(&etcd), Arc::default()), (etcd, client, shared.clone())]
+                {
+                    std::thread::spawn(move || pump(from, to, &delay));
+                }
+            }
+        });
+        Lag { url, delay }
+    }
+
+    fn set(&self, milliseconds: u64) {
+        *self.delay.write().expect("not poisoned") = Duration::from_millis(milliseconds);
+    }
+}
+
+fn pump(mut from: TcpStream, mut to: TcpStream, delay: &RwLock<Duration>) {
+    let mut buffer = vec![0; 1 << 16];
+    let _ = to.set_nodelay(true);
+    while let Ok(length @ 1..) = from.read(&mut buffer) {
+        let delay = delay.read().map(|delay| *delay).unwrap_or_default();
+        std::thread::sleep(delay);
+        if to.write_all(&buffer[..length]).is_err() {
+            break;
+        }
+    }
+    let _ = to.shutdown(Shutdown::Both);
+}
