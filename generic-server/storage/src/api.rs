@@ -113,6 +113,9 @@ impl Drop for Watch {
 pub trait Store: Send + Sync + 'static {
     /// Writes a key if `expect` holds, and returns the new revision. With `ttl`, the key expires that long after this
     /// write (a later write resets it). Fails with [`Error::Conflict`], which carries the current value.
+    ///
+    /// A write that fails with [`Error::Timeout`] may have been applied, or may be applied later. etcd can also apply
+    /// the write that exhausts its quota, and report [`Error::NoSpace`] for it.
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error>;
 
     /// Writes a key like [`Store::put`], then once more for each value in `then`. Each value gets its own revision, and
@@ -174,6 +177,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Requests a prompt [`Sink::progress`] on the watches of this prefix (etcd's RequestProgress).
     async fn request_progress(&self, prefix: &str) -> Result<(), Error>;
+
+    /// Returns the current epoch. Revisions from different epochs cannot be compared.
+    fn epoch(&self) -> crate::Epoch {
+        crate::Epoch::default()
+    }
 
     /// Returns whether rewriting a key with the same value would change its stored form (an old encryption key). If so,
     /// even a no-op update must be written.

@@ -425,8 +425,10 @@ async fn keys_expire(store: &dyn Store) {
 async fn limits_are_kept(store: &dyn Store) {
     let put = async |key: &str, size: usize| store.put(key, vec![b'x'; size].into(), Expect::Absent, None).await;
     assert!(put("/a/big", limits::MAX_VALUE).await.is_ok());
-    match put("/a/bigger", limits::MAX_VALUE + 1).await {
-        Err(Error::TooLarge { size, limit }) => assert_eq!((size, limit), (limits::MAX_VALUE + 1, limits::MAX_VALUE)),
+    match put("/a/bigger", limits::MAX_LOCAL_VALUE + 1).await {
+        Err(Error::TooLarge { size, limit }) => {
+            assert!(size == limits::MAX_LOCAL_VALUE + 1 && limit < size, "{size} {limit}");
+        }
         other => panic!("too large: {other:?}"),
     }
     assert!(put(&format!("/{}", "k".repeat(limits::MAX_KEY - 1)), 1).await.is_ok());

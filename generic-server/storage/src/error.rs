@@ -29,11 +29,11 @@ pub enum Error {
     #[error("invalid key: {0}")]
     InvalidKey(String),
     /// The value exceeds the store's size limit.
-    #[error("the value of {size} bytes is larger than the {limit} that the store takes")]
+    #[error("the value of {size} bytes is larger than {} the store takes", at_most(*.limit))]
     TooLarge {
         /// The value's size in bytes.
         size: usize,
-        /// The maximum size in bytes.
+        /// The maximum size in bytes, or 0 if the store does not tell it, as etcd does not.
         limit: usize,
     },
     /// The disk is full. Writes fail, but reads continue.
@@ -42,7 +42,7 @@ pub enum Error {
     /// The store is unresponsive or returned a possibly transient error.
     #[error("the store is unavailable: {0}")]
     Unavailable(String),
-    /// The store timed out.
+    /// The store did not answer. The outcome of a write is then unknown.
     #[error("the store timed out: {0}")]
     Timeout(String),
     /// The store's files are corrupt.
@@ -73,4 +73,8 @@ pub enum Error {
     /// The store is closed.
     #[error("the store is closed")]
     Closed,
+}
+
+fn at_most(limit: usize) -> String {
+    if limit == 0 { "what".to_owned() } else { format!("the {limit} that") }
 }

@@ -113,6 +113,10 @@ impl<L: Layer> Store for L {
         self.inner().request_progress(prefix).await
     }
 
+    fn epoch(&self) -> crate::Epoch {
+        self.inner().epoch()
+    }
+
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         Layer::is_stale(self, key).await
     }

@@ -19,6 +19,7 @@ pub mod cache;
 pub mod conformance;
 pub mod embedded;
 pub mod encrypt;
+mod epoch;
 mod error;
 pub mod etcd;
 mod layer;
@@ -29,6 +30,7 @@ pub mod tally;
 mod watchers;
 
 pub use api::*;
+pub use epoch::Epoch;
 pub use error::Error;
 pub use layer::Layer;
 pub use memory::Memory;

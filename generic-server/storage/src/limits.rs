@@ -5,8 +5,11 @@ use crate::Error;
 /// The maximum key length, in bytes.
 pub const MAX_KEY: usize = 4096;
 
-/// The maximum value size, in bytes: etcd's default request limit (1.5 MiB) minus room for the rest of the request.
+/// The value size that every backend takes, in bytes: etcd's default request limit (1.5 MiB) minus room for the rest of the request.
 pub const MAX_VALUE: usize = 1536 * 1024 - 8 * 1024;
+
+/// The maximum value size of the local stores, in bytes: etcd's default request limit. etcd enforces its own.
+pub const MAX_LOCAL_VALUE: usize = 1536 * 1024;
 
 /// Rejects a key that is empty, too long, or contains a NUL byte (the embedded store's separator).
 pub fn check_key(key: &str) -> Result<(), Error> {
@@ -22,10 +25,10 @@ pub fn check_key(key: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Rejects a value larger than [`MAX_VALUE`].
+/// Rejects a value larger than [`MAX_LOCAL_VALUE`].
 pub fn check_value(value: &[u8]) -> Result<(), Error> {
-    if value.len() > MAX_VALUE {
-        return Err(Error::TooLarge { size: value.len(), limit: MAX_VALUE });
+    if value.len() > MAX_LOCAL_VALUE {
+        return Err(Error::TooLarge { size: value.len(), limit: MAX_LOCAL_VALUE });
     }
     Ok(())
 }
@@ -46,7 +49,7 @@ mod tests {
 
     #[test]
     fn values_have_a_bound() {
-        assert!(check_value(&vec![0; MAX_VALUE]).is_ok());
-        assert!(matches!(check_value(&vec![0; MAX_VALUE + 1]), Err(Error::TooLarge { .. })));
+        assert!(check_value(&vec![0; MAX_LOCAL_VALUE]).is_ok());
+        assert!(matches!(check_value(&vec![0; MAX_LOCAL_VALUE + 1]), Err(Error::TooLarge { .. })));
     }
 }

@@ -11,9 +11,9 @@ use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 11] = [
-    &["histograms", "profiles"],
-    &["apimachinery", "flowcontrol", "traces"],
-    &["audit", "cel", "storage", "streaming", "x509"],
+    &["apimachinery", "histograms", "profiles"],
+    &["flowcontrol", "traces", "x509"],
+    &["audit", "cel", "storage", "streaming"],
     &["outbound", "etcd-server"],
     &["auth"],
     &["authn", "authz", "registry"],

@@ -1,30 +1,26 @@
 //! Compacts etcd's history, coordinating with other API servers as upstream does: all track the version of one key, and
 //! only the server that increments it compacts.
 
-use std::{sync::Weak, time::Duration};
+use std::time::Duration;
 
 use etcd_client::{Compare, CompareOp, Txn, TxnOp, TxnOpResponse};
 
-use super::{
-    Shared,
-    convert::{Failure, revision_of},
-};
+use super::{Shared, convert::revision_of};
 use crate::{Error, Revision};
 
 /// The key holding the last compaction's revision. Its version is the logical time.
 const KEY: &str = "compact_rev_key";
 
-/// Compacts every `interval` to the previous interval's revision, until the store is closed.
-pub(super) async fn run(shared: Weak<Shared>, interval: Duration) {
+/// Compacts every `interval` to the previous interval's revision, until it is dropped.
+pub(super) async fn run(shared: &Shared, interval: Duration) {
     let (mut time, mut revision) = (0, 0);
     loop {
-        let Some(closed) = shared.upgrade().map(|shared| shared.closed.clone()) else { return };
-        tokio::select! {
-            () = closed.cancelled() => return,
-            () = tokio::time::sleep(interval) => {}
+        let history = shared.members.history();
+        tokio::time::sleep(interval).await;
+        if history.epoch.is_over() {
+            (time, revision) = (0, 0);
         }
-        let Some(shared) = shared.upgrade() else { return };
-        match tick(&shared, time, revision).await {
+        match tick(shared, time, revision).await {
             Ok(next) => (time, revision) = next,
             Err(Error::Closed) => return,
             Err(error) => tracing::warn!(%error, "etcd could not be compacted"),
@@ -38,11 +34,12 @@ pub(super) async fn tick(shared: &Shared, time: i64, revision: Revision) -> Resu
         .when([Compare::version(KEY, CompareOp::Equal, time)])
         .and_then([TxnOp::put(KEY, revision.to_string(), None)])
         .or_else([TxnOp::get(KEY, None)]);
-    let answer = shared.call(false, || {
-        let (mut kv, txn) = (shared.kv.clone(), txn.clone());
-        async move { kv.txn(txn).await }
+    // A copy that is sent again finds the time advanced, as if by another server.
+    let answer = shared.call(|link| {
+        let txn = txn.clone();
+        async move { link.kv.clone().txn(txn).await }
     });
-    let answer = answer.await?;
+    let (answer, _) = answer.await?;
     let now = revision_of(answer.header());
     if !answer.succeeded() {
         let version = answer.op_responses().into_iter().find_map(|response| match response {
@@ -52,16 +49,8 @@ pub(super) async fn tick(shared: &Shared, time: i64, revision: Revision) -> Resu
         return Ok((version.unwrap_or(0), now));
     }
     if revision > 0 {
-        let done = shared.call(true, || {
-            let mut kv = shared.kv.clone();
-            async move { kv.compact(revision as i64, None).await }
-        });
-        match done.await {
-            Ok(_) | Err(Failure { error: None, compacted: true, .. }) => {
-                tracing::debug!(revision, "etcd is compacted");
-            }
-            Err(failed) => return Err(failed.into()),
-        }
+        shared.compact(revision).await?;
+        tracing::debug!(revision, "etcd is compacted");
     }
     Ok((time + 1, now))
 }

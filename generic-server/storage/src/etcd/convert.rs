@@ -6,74 +6,87 @@ use bytes::Bytes;
 use etcd_client::ResponseHeader;
 use tonic::Code;
 
-use crate::{Error, Event, KeyValue, Revision, limits};
+use crate::{Error, Event, KeyValue, Revision};
+
+/// The answers with which a member turns a request away before it proposes it.
+const TURNED_AWAY: [&str; 5] =
+    ["no leader", "too many requests", "proposal dropped", "not supported for learner", "not capable"];
 
 /// Why a request failed.
 #[derive(Debug)]
-pub(super) struct Failure {
-    /// The error, or `None` for a revision error that needs a revision to be constructed.
-    pub(super) error: Option<Error>,
-    /// If there is no error, whether the revision was compacted rather than in the future.
-    pub(super) compacted: bool,
-    /// Whether the request never reached a server.
-    pub(super) unsent: bool,
+pub(super) enum Failure {
+    /// It had no effect, and may succeed later or on another member.
+    NotApplied(String),
+    /// It may have had its effect, or may still have it.
+    Unknown(String),
+    /// Its revision is compacted.
+    Compacted,
+    /// Its revision is in the future.
+    FutureRevision,
+    /// Its lease has expired or was revoked.
+    LeaseNotFound,
+    /// It or its response exceeds a size limit.
+    TooLarge,
+    /// Any other failure that repeating it would not change.
+    Final(Error),
 }
+
+/// The transport's error for a request that the member has not processed.
+#[derive(Debug, thiserror::Error)]
+#[error("the connection is closed")]
+pub(super) struct NotSent;
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Failure { error: Some(error), compacted: false, unsent: false }
+        Failure::Final(error)
     }
 }
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
-        failure.error.unwrap_or_else(|| Error::Unavailable("etcd refused a revision that was not asked for".into()))
+        match failure {
+            Failure::Final(error) => error,
+            Failure::NotApplied(why) => Error::Unavailable(why),
+            Failure::Unknown(why) => Error::Timeout(why),
+            Failure::Compacted | Failure::FutureRevision => Error::Unavailable("etcd refused a revision".into()),
+            Failure::LeaseNotFound => Error::Unavailable("etcdserver: requested lease not found".into()),
+            Failure::TooLarge => Error::Unavailable("a message exceeds etcd's size limit".into()),
+        }
     }
 }
 
-/// Returns the root cause of a failure, if it has one.
-fn innermost_cause(status: &tonic::Status) -> Option<String> {
-    let mut cause = status.source()?;
-    while let Some(deeper) = cause.source() {
-        cause = deeper;
-    }
-    Some(cause.to_string())
+/// Returns the most informative message of an error: "connection refused" rather than "transport error".
+pub(super) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 /// Converts a client error.
-pub(super) fn failure(error: &etcd_client::Error) -> Failure {
-    let etcd_client::Error::GRpcStatus(status) = error else {
-        return Error::Unavailable(error.to_string()).into();
-    };
-    let message = status.message();
-    // The root cause is the most informative: "connection refused" rather than "tcp connect error".
-    let innermost = innermost_cause(status);
-    let text = || match &innermost {
-        Some(cause) if !message.contains(cause.as_str()) => format!("etcd: {message}: {cause}"),
-        _ => format!("etcd: {message}"),
-    };
-    let error = match status.code() {
-        Code::OutOfRange if message.contains("compacted") => {
-            return Failure { error: None, compacted: true, unsent: false };
-        }
-        Code::OutOfRange if message.contains("future") => {
-            return Failure { error: None, compacted: false, unsent: false };
-        }
-        Code::ResourceExhausted if message.contains("space exceeded") => Error::NoSpace(text()),
-        Code::InvalidArgument if message.contains("too large") => {
-            Error::TooLarge { size: limits::MAX_VALUE + 1, limit: limits::MAX_VALUE }
-        }
-        Code::DeadlineExceeded | Code::Cancelled => Error::Timeout(text()),
-        Code::DataLoss => Error::Corrupt(text()),
-        _ => Error::Unavailable(text()),
-    };
-    let mut cause = status.source();
-    let mut unsent = false;
-    while let Some(error) = cause {
-        unsent |= error.is::<tonic::ConnectError>();
-        cause = error.source();
+pub(super) fn failure(error: etcd_client::Error) -> Failure {
+    let etcd_client::Error::GRpcStatus(status) = error else { return Failure::Unknown(error.to_string()) };
+    // Only the transport's errors have a cause. Their codes are the library's guesses.
+    if let Some(cause) = status.source() {
+        let why = root_cause(cause);
+        return if cause.is::<NotSent>() { Failure::NotApplied(why) } else { Failure::Unknown(why) };
     }
-    Failure { error: Some(error), compacted: false, unsent }
+    let message = status.message().to_owned();
+    let says = |text: &str| message.contains(text);
+    match status.code() {
+        _ if TURNED_AWAY.into_iter().any(says) => Failure::NotApplied(message),
+        Code::OutOfRange if says("compacted") => Failure::Compacted,
+        Code::OutOfRange if says("future") => Failure::FutureRevision,
+        Code::NotFound if says("lease") => Failure::LeaseNotFound,
+        Code::ResourceExhausted if says("space exceeded") => Error::NoSpace(message).into(),
+        Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange
+            if says("too large") || says("larger than max") =>
+        {
+            Failure::TooLarge
+        }
+        Code::DataLoss => Error::Corrupt(message).into(),
+        Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => {
+            Error::Unavailable(message).into()
+        }
+        _ => Failure::Unknown(message),
+    }
 }
 
 /// Returns a response's revision.
@@ -140,20 +153,32 @@ mod tests {
     }
 
     #[test]
-    fn statuses_are_told_as_errors() {
+    fn statuses_are_classified() {
         let check = |code: Code, message: &str, expect: &str| {
-            let failed = failure(&etcd_client::Error::GRpcStatus(tonic::Status::new(code, message)));
-            let told =
-                failed.error.map_or_else(|| format!("compacted: {}", failed.compacted), |error| format!("{error:?}"));
-            assert!(told.starts_with(expect), "{told}");
-            assert!(!failed.unsent);
+            let failed = format!("{:?}", failure(etcd_client::Error::GRpcStatus(tonic::Status::new(code, message))));
+            assert!(failed.starts_with(expect), "{message}: {failed}");
         };
-        check(Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted", "compacted: true");
-        check(Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision", "compacted: false");
-        check(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", "NoSpace");
-        check(Code::ResourceExhausted, "etcdserver: too many requests", "Unavailable");
+        check(Code::OutOfRange, "etcdserver: mvcc: required revision has been compacted", "Compacted");
+        check(Code::OutOfRange, "etcdserver: mvcc: required revision is a future revision", "FutureRevision");
+        check(Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded", "Final(NoSpace");
+        check(Code::DataLoss, "etcdserver: corrupt cluster", "Final(Corrupt");
+        check(Code::PermissionDenied, "etcdserver: permission denied", "Final(Unavailable");
+        check(Code::NotFound, "etcdserver: requested lease not found", "LeaseNotFound");
         check(Code::InvalidArgument, "etcdserver: request is too large", "TooLarge");
-        check(Code::Unavailable, "etcdserver: request timed out", "Unavailable");
-        check(Code::Unavailable, "etcdserver: no leader", "Unavailable");
+        check(Code::ResourceExhausted, "grpc: received message larger than max (3000000 vs. 2097152)", "TooLarge");
+        check(Code::ResourceExhausted, "etcdserver: too many requests", "NotApplied");
+        check(Code::Unavailable, "etcdserver: no leader", "NotApplied");
+        check(Code::Unknown, "raft proposal dropped", "NotApplied");
+        check(Code::Unavailable, "etcdserver: request timed out", "Unknown");
+        check(Code::Unavailable, "etcdserver: leader changed", "Unknown");
+        check(Code::Unavailable, "etcdserver: server stopped", "Unknown");
+        check(Code::Cancelled, "context canceled", "Unknown");
+    }
+
+    #[test]
+    fn transport_errors_are_classified() {
+        let of = |error: tower::BoxError| failure(etcd_client::Error::GRpcStatus(tonic::Status::from_error(error)));
+        assert!(matches!(of(NotSent.into()), Failure::NotApplied(_)));
+        assert!(matches!(of(std::io::Error::other("no leader").into()), Failure::Unknown(_)));
     }
 }

@@ -42,16 +42,20 @@ impl Leases {
             return Ok(lease.id);
         }
         let reuse = Duration::from_secs(shared.options.lease_reuse.min(ttl / REUSE_PART).as_secs());
-        let granted = shared.call(true, || {
-            let (mut client, ttl) = (shared.client.lease_client(), seconds + reuse.as_secs());
-            async move { client.grant(ttl as i64, None).await }
-        });
-        let id = granted.await?.id();
+        let lifetime = (seconds + reuse.as_secs()) as i64;
+        let granted =
+            shared.call(|link| async move { link.connection.client.lease_client().grant(lifetime, None).await });
+        let id = granted.await?.0.id();
         if reuse.is_zero() {
             LEASE_KEYS.note(1.0);
         } else {
             leases.insert(seconds, Lease { id, until: now + reuse, keys: 1 });
         }
         Ok(id)
+    }
+
+    /// Stops using a lease that etcd no longer has.
+    pub(super) async fn forget(&self, id: i64) {
+        self.0.lock().await.retain(|_, lease| lease.id != id);
     }
 }

@@ -1,56 +1,65 @@
-//! The etcd backend: one client for all resources and one connection per server.
+//! The etcd backend: one client for all resources and one connection per member.
 //!
-//! Keys are stored exactly as given, so that this server and the Go one can share an etcd.
+//! Keys are stored exactly as given, so that this server and the Go one can share an etcd. Requests have the forms that
+//! the Go server uses, which SQL gateways such as kine understand, and all but the compactor's stay under the prefix.
+//!
+//! Each member has a `monitor` that connects to it, checks its `history` and probes it. Requests take turns among the
+//! `members` whose probes succeed.
 
-mod channel;
+mod address;
 mod compactor;
 mod convert;
+mod dial;
+mod history;
 mod lease;
-mod reach;
+mod members;
+mod monitor;
+mod progress;
 mod tls;
+mod traced;
 mod watch;
+mod write;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use etcd_client::{
-    Client, Compare, CompareOp, ConnectOptions, GetOptions, KvClient, PutOptions, Txn, TxnOp, TxnOpResponse,
-};
-use tokio::time::Instant;
+use etcd_client::{GetOptions, GetResponse};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
+pub use self::address::{Address, AddressError};
 use self::{
-    channel::Channels,
-    convert::{Failure, failure, key_value, prefix_end, revision_of},
+    address::Security,
+    convert::{Failure, key_value, prefix_end},
+    dial::Dialer,
     lease::Leases,
-    reach::Reach,
-    tls::TlsFiles,
-    watch::{Progress, Prompts},
+    members::{Link, Members},
+    monitor::Monitor,
+    progress::Prompts,
+    tls::Tls,
+    write::Write,
 };
-use crate::{Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
+use crate::{Epoch, Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
 
-/// The number of keys per request. Longer ranges are paginated at a single revision.
-const PAGE: usize = 2000;
-/// The delay before retrying a request on another server.
-const BACKOFF: Duration = Duration::from_millis(50);
-/// The maximum response size, in bytes: a page of the largest values.
-const MAX_BYTES: usize = 1 << 31;
+/// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
+const PAGE: (usize, usize) = (500, 2500);
+/// The size that later pages aim for, in bytes. gRPC cannot carry more than 2 GiB.
+const PAGE_BYTES: usize = 64 << 20;
 
 /// Connection settings for etcd.
 #[derive(Clone)]
 pub struct EtcdOptions {
-    /// The servers' URLs (`--etcd-servers`).
+    /// The members' addresses (`--etcd-servers`), in the forms of [`Address`].
     pub servers: Vec<String>,
-    /// The PEM file of the CA that signed the servers' certificates. `None` means no TLS, or no trusted CA if the URL
-    /// is `https`.
+    /// The PEM file of the CA that signed the members' certificates. `None` trusts the system's roots.
     pub ca: Option<PathBuf>,
     /// The client's certificate and key, as PEM files.
     pub identity: Option<(PathBuf, PathBuf)>,
     /// The key prefix (`--etcd-prefix`). Health checks read a key under it.
     pub prefix: String,
-    /// The request timeout, across all attempts.
+    /// The request timeout, across all attempts. Callers with an earlier deadline drop the request. A write that fails
+    /// with [`Error::Timeout`] has an unknown outcome.
     pub timeout: Duration,
     /// The health check timeout (`--etcd-healthcheck-timeout`).
     pub health_timeout: Duration,
@@ -73,7 +82,7 @@ impl Default for EtcdOptions {
             ca: None,
             identity: None,
             prefix: "/registry".into(),
-            timeout: Duration::from_secs(10),
+            timeout: Duration::from_secs(60),
             health_timeout: Duration::from_secs(2),
             compaction_interval: Duration::from_secs(300),
             lease_reuse: Duration::from_secs(60),
@@ -89,38 +98,40 @@ pub struct Etcd {
 }
 
 struct Shared {
-    client: Client,
-    kv: KvClient,
+    members: Arc<Members>,
     options: EtcdOptions,
+    /// The key that is read to learn the revision. It need not exist.
+    health_key: String,
     leases: Leases,
-    reach: Reach,
     /// The notifiers for requesting progress from watches.
     progress: Prompts,
-    /// How the servers respond to progress requests.
-    told: Progress,
     closed: CancellationToken,
     tasks: TaskTracker,
 }
 
 impl Etcd {
-    /// Connects to etcd. Servers that are down are retried on each request. Fails with [`Error::Unavailable`] for
-    /// invalid options.
+    /// Starts connecting to etcd. Requests wait for a member that serves. Fails with [`Error::Unavailable`] for invalid
+    /// options.
     pub async fn connect(options: EtcdOptions) -> Result<Arc<Etcd>, Error> {
-        let client = connect(&options).await?;
-        let told = watch::progress_of(&client, options.health_timeout).await;
+        let dialers = dialers(&options)?;
         let shared = Arc::new(Shared {
-            kv: client.kv_client().max_decoding_message_size(MAX_BYTES),
-            client,
+            members: Arc::new(Members::new(dialers.iter().map(|dialer| dialer.address.clone()).collect())),
+            health_key: format!("/{}/health", options.prefix.trim_matches('/')),
             leases: Leases::default(),
-            reach: Reach::default(),
             progress: Prompts::default(),
-            told,
             closed: CancellationToken::new(),
             tasks: TaskTracker::new(),
             options,
         });
-        if !shared.options.compaction_interval.is_zero() {
-            shared.tasks.spawn(compactor::run(Arc::downgrade(&shared), shared.options.compaction_interval));
+        for (member, dialer) in dialers.into_iter().enumerate() {
+            let monitor = Monitor { members: shared.members.clone(), member, dialer, key: shared.health_key.clone() };
+            shared.spawn(async move { monitor.run().await });
+        }
+        let members = shared.members.clone();
+        shared.spawn(async move { members.report_outages().await });
+        let (compacting, interval) = (shared.clone(), shared.options.compaction_interval);
+        if !interval.is_zero() {
+            shared.spawn(async move { compactor::run(&compacting, interval).await });
         }
         Ok(Arc::new(Etcd { shared }))
     }
@@ -132,115 +143,92 @@ impl Drop for Etcd {
     }
 }
 
-async fn connect(options: &EtcdOptions) -> Result<Client, Error> {
-    let mut rotating = None;
-    let mut connect = ConnectOptions::new()
-        .with_connect_timeout(Duration::from_secs(5))
-        .with_keep_alive(Duration::from_secs(10), Duration::from_secs(5))
-        .with_require_leader(true);
-    if options.ca.is_some() || options.identity.is_some() || options.servers.iter().any(|url| url.starts_with("https:"))
-    {
-        let files = TlsFiles::read(options.ca.as_ref(), options.identity.clone())?;
-        connect = connect.with_tls(files.options());
-        rotating = options.identity.is_some().then_some(files);
+fn dialers(options: &EtcdOptions) -> Result<Vec<Dialer>, Error> {
+    let invalid = |why: &dyn std::fmt::Display| Error::Unavailable(format!("invalid etcd address: {why}"));
+    let addresses: Result<Vec<Address>, _> = options.servers.iter().map(|server| server.parse()).collect();
+    let addresses = addresses.map_err(|error| invalid(&error))?;
+    if addresses.is_empty() {
+        return Err(invalid(&"there is none"));
     }
-    let server = match options.servers.as_slice() {
-        [server] => server.parse().ok(),
-        _ => None,
+    let is_configured = options.ca.is_some() || options.identity.is_some();
+    let is_secure = |address: &Address| match address.security {
+        Security::Plain => false,
+        Security::Tls => true,
+        Security::AsConfigured => is_configured,
     };
-    let channels = Channels { dial: options.dial.clone(), traced: options.traced, server, rotating };
-    let connected = Client::connect_with_balanced_channel(&options.servers, Some(connect), channels).await;
-    connected.map_err(|error| Error::Unavailable(format!("etcd at {}: {error}", options.servers.join(","))))
+    let tls = addresses.iter().any(is_secure).then(|| Tls::read(options.ca.as_deref(), options.identity.clone()));
+    let tls = tls.transpose()?.map(Arc::new);
+    let dialer = |address: Address| Dialer {
+        tls: tls.clone().filter(|_| is_secure(&address)),
+        address,
+        dial: options.dial.clone(),
+        traced: options.traced,
+    };
+    Ok(addresses.into_iter().map(dialer).collect())
 }
 
 impl Shared {
-    /// Retries a request until it succeeds, fails permanently or times out. `act` must be safe to retry after a failure
-    /// to connect; `again` marks it safe after any failure.
-    async fn call<T, F>(&self, again: bool, mut act: impl FnMut() -> F) -> Result<T, Failure>
+    /// Runs a task until the store is closed.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.closed.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Sends a request that is safe to repeat until it is answered or times out.
+    async fn call<T, F>(&self, send: impl Fn(Arc<Link>) -> F) -> Result<(T, Arc<Link>), Failure>
     where
         F: Future<Output = Result<T, etcd_client::Error>>,
     {
-        let begun = Instant::now();
-        let end = begun + self.options.timeout;
-        loop {
-            let tried = tokio::select! {
-                biased;
-                () = self.closed.cancelled() => return Err(Error::Closed.into()),
-                tried = tokio::time::timeout_at(end, act()) => tried,
-            };
-            let failed = match tried {
-                Ok(Ok(answer)) => {
-                    if let Some(after) = self.reach.answered(Instant::now()) {
-                        tracing::info!(endpoints = self.options.servers.join(","), ?after, "etcd answers again");
-                    }
-                    return Ok(answer);
-                }
-                Ok(Err(error)) => failure(&error),
-                Err(_) => Error::Timeout(format!("etcd did not answer in {:?}", self.options.timeout)).into(),
-            };
-            if let Some(error) = &failed.error
-                && self.reach.failed(error, begun, Instant::now())
-            {
-                tracing::warn!(endpoints = self.options.servers.join(","), %error, "etcd cannot be reached");
+        let limit = self.options.timeout;
+        tokio::select! {
+            biased;
+            () = self.closed.cancelled() => Err(Error::Closed.into()),
+            called = tokio::time::timeout(limit, self.members.call(send)) => {
+                called.unwrap_or_else(|_| Err(self.members.unanswered(limit).into()))
             }
-            let retry = failed.unsent || (again && matches!(failed.error, Some(Error::Unavailable(_))));
-            if !retry || Instant::now() + BACKOFF >= end {
-                return Err(failed);
-            }
-            tokio::time::sleep(BACKOFF).await;
         }
     }
 
-    /// Runs a transaction on one key, conditional on its last write being at `expected` (0 means absent).
-    async fn transact(&self, key: &str, expected: Revision, then: TxnOp) -> Result<Revision, Failure> {
-        let holds = Compare::mod_revision(key, CompareOp::Equal, expected as i64);
-        let txn = Txn::new().when([holds]).and_then([then]).or_else([TxnOp::get(key, None)]);
-        let answer = self.call(false, || {
-            let (mut kv, txn) = (self.kv.clone(), txn.clone());
-            async move { kv.txn(txn).await }
-        });
-        let answer = answer.await?;
-        if answer.succeeded() {
-            return Ok(revision_of(answer.header()));
-        }
-        let current = answer.op_responses().into_iter().find_map(|response| match response {
-            TxnOpResponse::Get(mut get) => get.take_kvs().pop(),
-            _ => None,
-        });
-        Err(Error::Conflict { current: current.map(key_value).transpose()?.map(Box::new) }.into())
+    /// Writes or deletes a key whose last write is at `expected` (0 means absent).
+    async fn write(
+        &self,
+        key: &str,
+        expected: Revision,
+        value: Option<&[u8]>,
+        lease: i64,
+    ) -> Result<Revision, Failure> {
+        let write = Write { members: &self.members, key, expected, value, lease };
+        write.run(self.options.timeout, self.closed.cancelled()).await
     }
 
-    async fn get(&self, key: &str, options: Option<GetOptions>) -> Result<etcd_client::GetResponse, Failure> {
-        self.call(true, || {
-            let (mut kv, options) = (self.kv.clone(), options.clone());
-            async move { kv.get(key, options).await }
-        })
-        .await
+    /// Returns a read's response and revision, and the link that it came from.
+    async fn get(&self, key: &[u8], options: &GetOptions) -> Result<(GetResponse, Revision, Arc<Link>), Failure> {
+        let read = self.call(|link| async move { link.kv.clone().get(key, Some(options.clone())).await });
+        let (answer, link) = read.await?;
+        let revision = link.history.saw(answer.header());
+        Ok((answer, revision, link))
     }
 
     async fn revision(&self) -> Result<Revision, Failure> {
-        let options = GetOptions::new().with_count_only();
-        Ok(revision_of(self.get(&self.health_key(), Some(options)).await?.header()))
+        Ok(self.get(self.health_key.as_bytes(), &GetOptions::new().with_count_only()).await?.1)
     }
 
-    fn health_key(&self) -> String {
-        format!("/{}/health", self.options.prefix.trim_matches('/'))
+    async fn compact(&self, revision: Revision) -> Result<(), Failure> {
+        match self.call(|link| async move { link.kv.clone().compact(revision as i64, None).await }).await {
+            // Another server may have compacted first.
+            Ok(_) | Err(Failure::Compacted) => Ok(()),
+            Err(failed) => Err(failed),
+        }
     }
 
     /// Converts a revision-related failure to its specific error.
     async fn explain(&self, failed: Failure, asked: Revision) -> Error {
-        if let Some(error) = failed.error {
-            return error;
-        }
-        if failed.compacted {
-            return match watch::oldest(self).await {
-                Ok(oldest) => Error::Compacted { oldest },
-                Err(error) => error,
-            };
-        }
-        match self.revision().await {
-            Ok(current) => Error::FutureRevision { asked, current },
-            Err(failed) => failed.into(),
+        match failed {
+            Failure::Compacted => Error::Compacted { oldest: watch::oldest(self).await.unwrap_or(0).max(asked + 1) },
+            Failure::FutureRevision => match self.revision().await {
+                Ok(current) => Error::FutureRevision { asked, current },
+                Err(failed) => failed.into(),
+            },
+            failed => failed.into(),
         }
     }
 }
@@ -249,20 +237,25 @@ impl Shared {
 impl Store for Etcd {
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         limits::check_key(key)?;
-        limits::check_value(&value)?;
-        let size = value.len();
-        let mut options = PutOptions::new();
-        if let Some(ttl) = ttl {
-            options = options.with_lease(self.shared.leases.take(&self.shared, ttl).await?);
-        }
         let expected = match expect {
             Expect::Absent => 0,
             Expect::Revision(revision) => revision,
         };
-        let put = TxnOp::put(key, Vec::from(value), Some(options));
-        match self.shared.transact(key, expected, put).await.map_err(Error::from) {
-            Err(Error::TooLarge { .. }) => Err(Error::TooLarge { size, limit: limits::MAX_VALUE }),
-            result => result,
+        let mut may_renew = true;
+        loop {
+            let lease = match ttl {
+                // The write itself is not sent yet, so it is not in doubt.
+                Some(ttl) => self.shared.leases.take(&self.shared, ttl).await.map_err(|error| match error {
+                    Error::Timeout(why) => Error::Unavailable(why),
+                    error => error,
+                })?,
+                None => 0,
+            };
+            match self.shared.write(key, expected, Some(&value), lease).await {
+                Err(Failure::LeaseNotFound) if std::mem::take(&mut may_renew) => self.shared.leases.forget(lease).await,
+                Err(Failure::TooLarge) => return Err(Error::TooLarge { size: value.len(), limit: 0 }),
+                written => return Ok(written?),
+            }
         }
     }
 
@@ -271,12 +264,11 @@ impl Store for Etcd {
         if expected == 0 {
             return Err(Error::Conflict { current: self.get(key).await?.0.map(Box::new) });
         }
-        Ok(self.shared.transact(key, expected, TxnOp::delete(key, None)).await?)
+        Ok(self.shared.write(key, expected, None, 0).await?)
     }
 
     async fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
-        let mut answer = self.shared.get(key, None).await?;
-        let revision = revision_of(answer.header());
+        let (mut answer, revision, _) = self.shared.get(key.as_bytes(), &GetOptions::new()).await?;
         Ok((answer.take_kvs().pop().map(key_value).transpose()?, revision))
     }
 
@@ -292,30 +284,36 @@ impl Store for Etcd {
             found.revision = self.revision().await?;
             return Ok(found);
         }
+        let (mut page, epoch) = (PAGE.0, self.epoch());
         loop {
-            let page = if limit == 0 { PAGE } else { PAGE.min(limit - found.items.len()) };
-            let mut options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
-            if let Some(at) = at {
-                options = options.with_revision(at as i64);
+            if limit > 0 {
+                page = page.min(limit - found.items.len());
             }
-            let answer = self.shared.call(true, || {
-                let (mut kv, from, options) = (self.shared.kv.clone(), from.clone(), options.clone());
-                async move { kv.get(from, Some(options)).await }
-            });
-            let mut answer = match answer.await {
-                Ok(answer) => answer,
+            let options = GetOptions::new().with_range(end.clone()).with_limit(page as i64);
+            let options = options.with_revision(at.unwrap_or(0) as i64);
+            let (mut answer, revision, link) = match self.shared.get(&from, &options).await {
+                Ok(_) if at.is_some() && epoch.is_over() => return Err(Error::Compacted { oldest: 0 }),
+                Ok(answered) => answered,
+                Err(Failure::TooLarge) if page > 1 => {
+                    page = page.div_ceil(4);
+                    continue;
+                }
                 Err(failed) => return Err(self.shared.explain(failed, at.unwrap_or(0)).await),
             };
-            found.revision = revision_of(answer.header());
-            at.get_or_insert(found.revision);
+            found.revision = revision;
+            at.get_or_insert(revision);
             let (count, kvs) = (answer.count() as usize, answer.take_kvs());
             found.remaining = count.saturating_sub(kvs.len());
             let Some(last) = kvs.last() else { return Ok(found) };
             from = last.key().to_vec();
             from.push(0);
+            let average = kvs.iter().map(|kv| kv.value().len()).sum::<usize>() / kvs.len();
+            page = (PAGE_BYTES / average.max(1)).clamp(1, PAGE.1);
+            let known = found.items.len();
             for kv in kvs {
                 found.items.push(key_value(kv)?);
             }
+            link.history.saw_values(&found.items[known..]);
             if found.remaining == 0 || (limit > 0 && found.items.len() >= limit) {
                 return Ok(found);
             }
@@ -325,7 +323,7 @@ impl Store for Etcd {
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         let options = GetOptions::new().with_range(prefix_end(prefix)).with_count_only();
         let key = if prefix.is_empty() { "\0" } else { prefix };
-        Ok(self.shared.get(key, Some(options)).await?.count() as usize)
+        Ok(self.shared.get(key.as_bytes(), &options).await?.0.count() as usize)
     }
 
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
@@ -341,15 +339,13 @@ impl Store for Etcd {
         Ok(())
     }
 
+    fn epoch(&self) -> Epoch {
+        self.shared.members.history().epoch.clone()
+    }
+
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
-        let done = self.shared.call(true, || {
-            let mut kv = self.shared.kv.clone();
-            async move { kv.compact(revision as i64, None).await }
-        });
-        match done.await {
-            Ok(_) => Ok(()),
-            // Another server compacted first.
-            Err(Failure { compacted: true, .. }) => Ok(()),
+        match self.shared.compact(revision).await {
+            Ok(()) => Ok(()),
             Err(failed) => Err(self.shared.explain(failed, revision).await),
         }
     }
@@ -359,20 +355,16 @@ impl Store for Etcd {
     }
 
     async fn health(&self) -> Result<(), Error> {
-        let key = self.shared.health_key();
-        let read = self.shared.get(&key, None);
-        match tokio::time::timeout(self.shared.options.health_timeout, read).await {
+        let limit = self.shared.options.health_timeout;
+        match tokio::time::timeout(limit, self.shared.revision()).await {
             Ok(answer) => Ok(answer.map(drop)?),
-            Err(_) => Err(Error::Timeout(format!("etcd did not answer in {:?}", self.shared.options.health_timeout))),
+            Err(_) => Err(self.shared.members.unanswered(limit)),
         }
     }
 
     async fn size(&self) -> Result<u64, Error> {
-        let status = self.shared.call(true, || {
-            let mut maintenance = self.shared.client.maintenance_client();
-            async move { maintenance.status().await }
-        });
-        Ok(status.await?.db_size() as u64)
+        let status = self.shared.call(|link| async move { link.connection.client.maintenance_client().status().await });
+        Ok(status.await?.0.db_size() as u64)
     }
 
     async fn close(&self) {

@@ -1,93 +1,85 @@
-//! TLS files for etcd connections, and reconnection when they change.
+//! TLS settings for connections to etcd. The client certificate follows its files; the CA is read once, as upstream.
 
-use std::{collections::HashMap, path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
 
-use etcd_client::{Certificate, Identity, TlsOptions};
-use http::Uri;
-use tokio::sync::mpsc::{Sender, channel};
-use tonic::transport::{Endpoint, channel::Change};
+use rustls::{ClientConfig, client::Resumption, sign::SingleCertAndKey};
+use x509::{Roots, ServerVerifier};
 
 use crate::Error;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-type Endpoints = Sender<Change<Uri, Endpoint>>;
-
-/// The CA and client certificate files, with the contents that were read last.
-pub(super) struct TlsFiles {
+/// The source of client configurations.
+pub(super) struct Tls {
+    /// The client's certificate and key files.
     identity: Option<(PathBuf, PathBuf)>,
-    ca_pem: Option<Vec<u8>>,
-    identity_pem: Option<(Vec<u8>, Vec<u8>)>,
+    current: Mutex<Current>,
 }
 
-impl TlsFiles {
-    pub(super) fn read(ca: Option<&PathBuf>, identity: Option<(PathBuf, PathBuf)>) -> Result<Self, Error> {
-        let read = |path: &PathBuf| {
-            std::fs::read(path).map_err(|error| Error::Unavailable(format!("cannot read {}: {error}", path.display())))
+struct Current {
+    config: Arc<ClientConfig>,
+    /// The certificate and key that were read last, whether usable or not.
+    pem: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Tls {
+    /// Reads the files. Without a CA, the system's roots are trusted.
+    pub(super) fn read(ca: Option<&Path>, identity: Option<(PathBuf, PathBuf)>) -> Result<Self, Error> {
+        let roots = match ca {
+            Some(ca) => Roots::from_bundle(&read(ca)?).map_err(|error| unusable(ca, error))?,
+            None => Roots::from_der(&rustls_native_certs::load_native_certs().certs),
         };
-        let ca_pem = ca.map(read).transpose()?;
-        let identity_pem = match &identity {
-            Some((certificate, key)) => Some((read(certificate)?, read(key)?)),
-            None => None,
-        };
-        Ok(Self { identity, ca_pem, identity_pem })
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let verifier = Arc::new(ServerVerifier::new(Arc::new(roots), &provider));
+        let mut config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(|error| Error::Unavailable(error.to_string()))?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        // A resumed session would keep a replaced certificate.
+        config.resumption = Resumption::disabled();
+        let mut current = Current { config: Arc::new(config), pem: None };
+        if let Some((certificate, key)) = &identity {
+            current.present((read(certificate)?, read(key)?), certificate)?;
+        }
+        Ok(Tls { identity, current: Mutex::new(current) })
     }
 
-    pub(super) fn options(&self) -> TlsOptions {
-        let mut tls = TlsOptions::new();
-        if let Some(ca) = &self.ca_pem {
-            tls = tls.ca_certificate(Certificate::from_pem(ca));
-        }
-        if let Some((certificate, key)) = &self.identity_pem {
-            tls = tls.identity(Identity::from_pem(certificate, key));
-        }
-        tls
-    }
-
-    /// Relays endpoint changes to `balancer`, and replaces every endpoint when the client certificate changes. The task
-    /// ends when the returned sender is dropped.
-    pub(super) fn follow(mut self, balancer: Endpoints) -> Endpoints {
-        let (sender, mut received) = channel::<Change<Uri, Endpoint>>(balancer.max_capacity());
-        tokio::spawn(async move {
-            let mut known = HashMap::new();
-            loop {
-                let changes = match tokio::time::timeout(POLL_INTERVAL, received.recv()).await {
-                    Ok(Some(change)) => {
-                        match &change {
-                            Change::Insert(uri, endpoint) => known.insert(uri.clone(), endpoint.clone()),
-                            Change::Remove(uri) => known.remove(uri),
-                        };
-                        vec![change]
-                    }
-                    Ok(None) => return,
-                    Err(_) => self.reload(&known).unwrap_or_else(|error| {
-                        tracing::warn!(%error, "cannot reload the client certificate for etcd");
-                        Vec::new()
-                    }),
-                };
-                for change in changes {
-                    if balancer.send(change).await.is_err() {
-                        return;
-                    }
-                }
+    /// Returns the configuration with the latest usable certificate. It is the same pointer until that changes.
+    pub(super) fn config(&self) -> Arc<ClientConfig> {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((certificate, key)) = &self.identity {
+            // A file that is missing counts as empty, so that it is reported once.
+            let pem = (read(certificate).unwrap_or_default(), read(key).unwrap_or_default());
+            if current.pem.as_ref() != Some(&pem)
+                && let Err(error) = current.present(pem, certificate)
+            {
+                tracing::warn!(%error, "cannot reload the client certificate for etcd");
             }
-        });
-        sender
+        }
+        current.config.clone()
     }
+}
 
-    /// Returns replacements for the endpoints if the client certificate has changed. As upstream, the CA is not reloaded.
-    fn reload(&mut self, known: &HashMap<Uri, Endpoint>) -> Result<Vec<Change<Uri, Endpoint>>, Error> {
-        let pem = Self::read(None, self.identity.clone())?.identity_pem;
-        if pem == self.identity_pem {
-            return Ok(Vec::new());
-        }
-        self.identity_pem = pem;
-        let mut changes = Vec::new();
-        for (uri, endpoint) in known {
-            let endpoint = endpoint.clone().tls_config(self.options());
-            changes
-                .push(Change::Insert(uri.clone(), endpoint.map_err(|error| Error::Unavailable(format!("{error:?}")))?));
-        }
-        Ok(changes)
+impl Current {
+    fn present(&mut self, pem: (Vec<u8>, Vec<u8>), file: &Path) -> Result<(), Error> {
+        let (certificate, key) = self.pem.insert(pem);
+        let key = x509::certified_key(certificate, key, self.config.crypto_provider());
+        let key = key.map_err(|error| unusable(file, error))?;
+        let mut config = ClientConfig::clone(&self.config);
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
+        self.config = Arc::new(config);
+        Ok(())
     }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    std::fs::read(path).map_err(|error| unusable(path, error))
+}
+
+fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
+    Error::Unavailable(format!("cannot read {}: {why}", path.display()))
 }

@@ -240,3 +240,35 @@ async fn etcd_is_reached_with_tls_and_client_certificates() {
     let missing = EtcdOptions { ca: Some(folder.path().join("missing")), ..tls };
     assert!(matches!(Etcd::connect(missing).await, Err(Error::Unavailable(message)) if message.contains("missing")));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn updates_in_doubt_apply_once() {
+    let servers = cluster(3).await;
+    let urls: Vec<String> = servers.iter().map(Server::url).collect();
+    let store = Etcd::connect(options(&urls)).await.unwrap();
+    let mut keys = Vec::new();
+    for n in 0..12 {
+        let key = format!("/a/{n:02}");
+        let revision = create_in_the_end(&store, &key).await;
+        // Half of the updates below have lost to another one.
+        if n >= 6 {
+            store.put(&key, "other".into(), Expect::Revision(revision), None).await.unwrap();
+        }
+        keys.push((key, revision));
+    }
+    servers[0].stall(true);
+    let updates = keys.iter().map(|(key, revision)| store.put(key, "ours".into(), Expect::Revision(*revision), None));
+    let outcomes = futures_util::future::join_all(updates).await;
+    servers[0].stall(false);
+    for (n, ((key, _), outcome)) in keys.iter().zip(outcomes).enumerate() {
+        let stored = store.get(key).await.unwrap().0.unwrap();
+        assert_eq!(stored.value, if n < 6 { "ours" } else { "other" });
+        match outcome {
+            Ok(revision) => assert_eq!((n < 6, revision), (true, stored.mod_revision)),
+            Err(Error::Conflict { current }) => assert_eq!((n < 6, current), (false, Some(Box::new(stored)))),
+            // An election can lose the answer to a copy that is applied.
+            Err(error) => assert!(n < 6 && matches!(error, Error::Timeout(_)), "{key}: {error}"),
+        }
+    }
+    store.close().await;
+}

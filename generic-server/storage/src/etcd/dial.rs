@@ -1,0 +1,175 @@
+//! Opens a gRPC connection to one member. A connection is never reopened behind its user's back, since whatever
+//! answers next may hold another history.
+
+use std::{
+    error::Error as _,
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use etcd_client::{BalancedChannelBuilder, Channel, Client, ConnectOptions};
+use http::{Request, Response, Uri, uri};
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::{
+    net::{TcpStream, UnixStream},
+    sync::mpsc::{self, Sender},
+};
+use tokio_util::sync::CancellationToken;
+use tonic::{
+    body::Body,
+    transport::{Endpoint, channel::Change},
+};
+use tower::{BoxError, Service, util::BoxCloneSyncService};
+use traces::{Dial, Stream};
+
+use super::{
+    address::{Address, Place},
+    convert::NotSent,
+    tls::Tls,
+    traced::Traced,
+};
+
+/// The limit for a TCP handshake with one IP address. A new attempt is quicker than the kernel's later retransmissions.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
+/// The silence after which a connection is pinged, and the time it then has to answer (same as upstream).
+const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+
+/// The way to one member.
+pub(super) struct Dialer {
+    pub(super) address: Address,
+    /// The TLS settings, unless the connection is plain.
+    pub(super) tls: Option<Arc<Tls>>,
+    /// A custom dialer for TCP addresses.
+    pub(super) dial: Option<Dial>,
+    /// Whether requests propagate their trace context.
+    pub(super) traced: bool,
+}
+
+/// An open connection.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    /// Cancelled once the connection takes no new requests. Those in flight may still complete.
+    pub(super) closed: CancellationToken,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Dialer {
+    /// Opens a connection. The caller limits the time.
+    pub(super) async fn open(&self) -> Result<Connection, BoxError> {
+        let mut stream = self.stream().await?;
+        let tls = self.tls.as_ref().map(|tls| tls.config());
+        if let Some(config) = &tls {
+            let name = ServerName::try_from(self.address.server_name().to_owned())?;
+            stream = Box::new(tokio_rustls::TlsConnector::from(config.clone()).connect(name, stream).await?);
+        }
+        let (requests, driver) = Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(KEEP_ALIVE.0)
+            .keep_alive_timeout(KEEP_ALIVE.1)
+            .handshake(TokioIo::new(stream))
+            .await?;
+        let closed = CancellationToken::new();
+        let closing = closed.clone().drop_guard();
+        tokio::spawn(async move {
+            // Requests report the error.
+            let _ = driver.await;
+            drop(closing);
+        });
+        let scheme = if tls.is_some() { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };
+        let mut service =
+            BoxCloneSyncService::new(Http2 { requests, scheme, authority: self.address.authority().parse()? });
+        if self.traced {
+            service = BoxCloneSyncService::new(Traced { service, server: Arc::new(self.address.place.clone()) });
+        }
+        // The library insists on announcing an endpoint to a balancer. There is none, so the message is dropped.
+        let (endpoints, _announced) = mpsc::channel(1);
+        let options = ConnectOptions::new().with_require_leader(true);
+        let channel = Opened(Channel::Custom(service), endpoints);
+        let client = Client::connect_with_balanced_channel(["http://etcd"], Some(options), channel).await?;
+        Ok(Connection { client, closed, tls })
+    }
+
+    /// Returns whether the client certificate has changed since a connection was opened.
+    pub(super) fn has_rotated(&self, connection: &Connection) -> bool {
+        self.tls.as_ref().zip(connection.tls.as_ref()).is_some_and(|(tls, used)| !Arc::ptr_eq(&tls.config(), used))
+    }
+
+    async fn stream(&self) -> io::Result<Box<dyn Stream>> {
+        match (&self.address.place, &self.dial) {
+            (Place::Unix(path), _) => {
+                let path = path.strip_prefix('@').map_or_else(|| path.clone(), |name| format!("\0{name}"));
+                Ok(Box::new(UnixStream::connect(path).await?))
+            }
+            (place, Some(dial)) => dial(place.to_string()).await,
+            (Place::Tcp(host, port), None) => Ok(Box::new(tcp(host, *port).await?)),
+        }
+    }
+}
+
+/// Connects to the first of a host's addresses that accepts.
+async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
+    let mut failed = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in tokio::net::lookup_host((host, port)).await? {
+        match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
+            Ok(Err(error)) => failed = error,
+            Err(_) => failed = io::ErrorKind::TimedOut.into(),
+        }
+    }
+    Err(failed)
+}
+
+/// Hands an open channel to the client library.
+struct Opened(Channel, Sender<Change<Uri, Endpoint>>);
+
+impl BalancedChannelBuilder for Opened {
+    type Error = tonic::transport::Error;
+
+    fn balanced_channel(self, _: usize) -> Result<(Channel, Sender<Change<Uri, Endpoint>>), Self::Error> {
+        Ok((self.0, self.1))
+    }
+}
+
+/// Sends requests on one HTTP/2 connection, and marks the failures of those that the server has not processed.
+#[derive(Clone)]
+struct Http2 {
+    requests: SendRequest<Body>,
+    scheme: uri::Scheme,
+    authority: uri::Authority,
+}
+
+impl Service<Request<Body>> for Http2 {
+    type Response = Response<Body>;
+    type Error = BoxError;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, BoxError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let Http2 { mut requests, scheme, authority } = self.clone();
+        Box::pin(async move {
+            let mut parts = std::mem::take(request.uri_mut()).into_parts();
+            (parts.scheme, parts.authority) = (Some(scheme), Some(authority));
+            *request.uri_mut() = Uri::from_parts(parts)?;
+            match requests.try_send_request(request).await {
+                Ok(response) => Ok(response.map(Body::new)),
+                Err(failed) if failed.message().is_some() || is_refused(failed.error()) => Err(NotSent.into()),
+                Err(failed) => Err(failed.into_error().into()),
+            }
+        })
+    }
+}
+
+/// Returns whether the server has declared that it did not process a stream (RFC 9113, section 8.7).
+fn is_refused(error: &hyper::Error) -> bool {
+    let Some(error) = error.source().and_then(|source| source.downcast_ref::<h2::Error>()) else { return false };
+    let refusal = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    error.is_remote() && error.reason() == Some(refusal)
+}

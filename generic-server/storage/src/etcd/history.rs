@@ -1,0 +1,118 @@
+//! What this process has seen of etcd's history, kept in order to notice when etcd no longer has that history: after a
+//! restore from a snapshot, or when another cluster answers at the same address.
+
+use std::sync::{
+    Mutex, MutexGuard, OnceLock, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
+
+use bytes::Bytes;
+use etcd_client::{GetOptions, KvClient, ResponseHeader};
+
+use super::convert::{Failure, failure, revision_of};
+use crate::{Epoch, Event, KeyValue, Revision};
+
+/// One unbroken history. Connections and watches belong to one, and end with it.
+pub(super) struct History {
+    pub(super) epoch: Epoch,
+    cluster: OnceLock<u64>,
+    /// The highest revision in any response.
+    revision: AtomicU64,
+    /// The newest put and the newest delete. A store that has both also has everything before them.
+    newest: Mutex<[Option<Change>; 2]>,
+}
+
+#[derive(Clone)]
+struct Change {
+    key: std::sync::Arc<str>,
+    revision: Revision,
+    value: Option<Bytes>,
+}
+
+impl History {
+    /// Starts a history that is known to hold from revision `start`.
+    pub(super) fn new(start: Revision) -> Self {
+        let epoch = Epoch::starting_at(start);
+        History { epoch, cluster: OnceLock::new(), revision: AtomicU64::new(0), newest: Mutex::default() }
+    }
+
+    /// Returns the highest revision seen. A linearizable read that is sent after this call cannot report a lower one.
+    pub(super) fn revision(&self) -> Revision {
+        self.revision.load(Ordering::SeqCst)
+    }
+
+    /// Returns the revision of the newest put seen, up to which [`History::contradiction`] verifies the history.
+    pub(super) fn verifiable(&self) -> Revision {
+        self.newest()[0].as_ref().map_or(0, |put| put.revision)
+    }
+
+    /// Records a response's revision, and returns it.
+    pub(super) fn saw(&self, header: Option<&ResponseHeader>) -> Revision {
+        let revision = revision_of(header);
+        self.revision.fetch_max(revision, Ordering::SeqCst);
+        revision
+    }
+
+    /// Records the events of a watch.
+    pub(super) fn saw_events(&self, events: &[Event]) {
+        for is_put in [true, false] {
+            if let Some(event) = events.iter().rfind(|event| event.value.is_some() == is_put) {
+                self.keep(Change { key: event.key.clone(), revision: event.revision, value: event.value.clone() });
+            }
+        }
+    }
+
+    /// Records the result of a range read.
+    pub(super) fn saw_values(&self, values: &[KeyValue]) {
+        if let Some(kv) = values.iter().max_by_key(|kv| kv.mod_revision) {
+            self.keep(Change { key: kv.key.clone(), revision: kv.mod_revision, value: Some(kv.value.clone()) });
+        }
+    }
+
+    fn keep(&self, change: Change) {
+        let mut newest = self.newest();
+        let kept = &mut newest[usize::from(change.value.is_none())];
+        if kept.as_ref().is_none_or(|kept| kept.revision < change.revision) {
+            *kept = Some(change);
+        }
+    }
+
+    fn newest(&self) -> MutexGuard<'_, [Option<Change>; 2]> {
+        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns how the header of a linearizable read contradicts this history, if it does. `seen` is
+    /// [`History::revision`] from before the read.
+    pub(super) fn header_contradiction(&self, seen: Revision, header: Option<&ResponseHeader>) -> Option<String> {
+        let (cluster, revision) = (header.map_or(0, ResponseHeader::cluster_id), revision_of(header));
+        let known = *self.cluster.get_or_init(|| cluster);
+        if cluster != known {
+            return Some(format!("the cluster ID is {cluster:x}, and was {known:x}"));
+        }
+        (revision < seen).then(|| format!("the revision is {revision}, and was {seen}"))
+    }
+
+    /// Returns how a member's data contradicts the newest changes seen, if it does. This notices a restored store that
+    /// has already passed the old revision.
+    pub(super) async fn contradiction(&self, kv: &mut KvClient) -> Result<Option<String>, Failure> {
+        let changes = self.newest().clone();
+        for Change { key, revision, value } in changes.into_iter().flatten() {
+            let then = GetOptions::new().with_revision(revision as i64);
+            let (answer, is_exact) = match kv.get(&*key, Some(then)).await.map_err(failure) {
+                Ok(answer) => (answer, true),
+                Err(Failure::Compacted) => (kv.get(&*key, None).await.map_err(failure)?, false),
+                Err(Failure::FutureRevision) => return Ok(Some(format!("revision {revision} is gone"))),
+                Err(failed) => return Err(failed),
+            };
+            let agrees = match answer.kvs().first() {
+                Some(found) if found.mod_revision() as Revision == revision => value.as_deref() == Some(found.value()),
+                Some(found) => found.mod_revision() as Revision > revision,
+                None => value.is_none() || !is_exact,
+            };
+            if !agrees {
+                return Ok(Some(format!("the change to {key} at revision {revision} is gone")));
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,179 @@
+//! Progress requests: how a watch learns that it has all events up to a revision.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError, Weak},
+    time::Duration,
+};
+
+use etcd_client::Client;
+use tokio::{sync::Notify, time::Instant};
+
+use super::convert::{Failure, failure};
+use crate::Revision;
+
+/// Time after which an unanswered progress request counts as ignored, as happens since etcd 3.4.31 and 3.5.13 while a
+/// watch lags. (Upstream sends one every 100 ms while a read waits.)
+const IGNORED: Duration = Duration::from_millis(100);
+
+/// How a server orders its responses to progress requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// After all earlier events (3.4.31, 3.5.13 and later).
+    Exact,
+    /// Possibly ahead of in-flight events, so it takes several responses to confirm the first.
+    Loose,
+}
+
+/// Number of progress requests needed to confirm one response from a loose server. The server picks at random between
+/// pending events and responses, so an event practically never trails this many.
+pub(super) const LOOSE_ANSWERS: u32 = 24;
+
+impl Progress {
+    /// Queries a member's version. One that does not tell it to this user is assumed to be old.
+    pub(super) async fn of(client: &Client) -> Result<Progress, Failure> {
+        match client.maintenance_client().status().await.map_err(failure) {
+            Ok(status) if is_exact(status.version()) => Ok(Progress::Exact),
+            Err(failed @ Failure::NotApplied(_)) => Err(failed),
+            _ => Ok(Progress::Loose),
+        }
+    }
+}
+
+fn is_exact(version: &str) -> bool {
+    let mut numbers = version.split(['.', '-', '+']).map_while(|part| part.parse::<u32>().ok());
+    let (major, minor, patch) = (numbers.next(), numbers.next(), numbers.next());
+    match (major, minor, patch) {
+        (Some(3), Some(4), Some(patch)) => patch >= 31,
+        (Some(3), Some(5), Some(patch)) => patch >= 13,
+        (Some(major), Some(minor), _) => (major, minor) > (3, 5),
+        _ => false,
+    }
+}
+
+/// Progress request signals for watches, by key prefix. (Requesting progress on all watches whenever one cache waits
+/// would dominate the server's load.)
+#[derive(Default)]
+pub(super) struct Prompts(Mutex<HashMap<Arc<str>, Weak<Notify>>>);
+
+impl Prompts {
+    /// Returns the signal for a new watch on `prefix`.
+    pub(super) fn of(&self, prefix: &str) -> Arc<Notify> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
+            return prompt;
+        }
+        all.retain(|_, prompt| prompt.strong_count() > 0);
+        let prompt = Arc::new(Notify::new());
+        all.insert(prefix.into(), Arc::downgrade(&prompt));
+        prompt
+    }
+
+    /// Requests progress for the watches on a prefix.
+    pub(super) fn ask(&self, prefix: &str) {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(prompt) = all.get(prefix).and_then(Weak::upgrade) {
+            prompt.notify_waiters();
+        }
+    }
+}
+
+/// An in-flight progress request.
+#[derive(Default)]
+pub(super) struct Asking {
+    /// Number of responses still needed.
+    left: u32,
+    /// The revision of the first response.
+    first: Revision,
+    /// Whether progress was requested again, for which the in-flight response may be too old.
+    again: bool,
+    /// When the last request was sent.
+    sent: Option<Instant>,
+}
+
+impl Asking {
+    /// Returns whether a request must be sent.
+    pub(super) fn begin(&mut self, now: Instant) -> bool {
+        if self.left == 0 {
+            (self.left, self.first) = (LOOSE_ANSWERS, 0);
+        } else {
+            self.again = true;
+            if self.sent.is_some_and(|sent| now < sent + IGNORED) {
+                return false;
+            }
+        }
+        self.sent = Some(now);
+        true
+    }
+
+    /// Counts the responses anew, because the watch has turned out to lag.
+    pub(super) fn distrust(&mut self) {
+        if self.left > 0 {
+            self.left = LOOSE_ANSWERS;
+        }
+    }
+
+    /// Handles a response. Returns the confirmed revision, if any, and whether another request must be sent.
+    pub(super) fn answered(&mut self, told: Progress, revision: Revision, now: Instant) -> (Option<Revision>, bool) {
+        let known = match told {
+            Progress::Exact => revision,
+            // It answers a request that was repeated.
+            Progress::Loose if self.left == 0 => return (None, false),
+            Progress::Loose => {
+                if self.first == 0 {
+                    self.first = revision;
+                }
+                if self.left > 1 {
+                    (self.left, self.sent) = (self.left - 1, Some(now));
+                    return (None, true);
+                }
+                self.first
+            }
+        };
+        self.left = 0;
+        (Some(known), std::mem::take(&mut self.again) && self.begin(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_that_tell_progress_exactly_are_known() {
+        let check = |version: &str, exact: bool| assert_eq!(is_exact(version), exact, "{version}");
+        check("3.4.23", false);
+        check("3.4.31", true);
+        check("3.5.12", false);
+        check("3.5.13", true);
+        check("3.6.0-rc.1", true);
+        check("4.0.0", true);
+        check("2.3.8", false);
+        check("", false);
+    }
+
+    #[test]
+    fn a_loose_answer_counts_once_it_is_certain() {
+        let (mut asking, now) = (Asking::default(), Instant::now());
+        assert!(asking.begin(now));
+        assert!(!asking.begin(now), "one at a time");
+        for n in 1..LOOSE_ANSWERS {
+            assert_eq!(asking.answered(Progress::Loose, Revision::from(100 + n), now), (None, true));
+        }
+        assert_eq!(asking.answered(Progress::Loose, 200, now), (Some(101), true), "asked again meanwhile");
+        assert_eq!(asking.answered(Progress::Exact, 300, now), (Some(300), false));
+        assert!(asking.begin(now));
+        assert_eq!(asking.answered(Progress::Exact, 400, now), (Some(400), false));
+        assert_eq!(asking.answered(Progress::Loose, 500, now), (None, false), "not asked for");
+    }
+
+    #[test]
+    fn a_request_that_is_ignored_is_sent_again() {
+        let (mut asking, now) = (Asking::default(), Instant::now());
+        assert!(asking.begin(now));
+        assert!(!asking.begin(now + IGNORED / 2), "one at a time");
+        assert!(asking.begin(now + IGNORED));
+        assert!(!asking.begin(now + IGNORED), "just sent");
+        assert_eq!(asking.answered(Progress::Exact, 7, now + IGNORED), (Some(7), true), "for who came in between");
+    }
+}
