@@ -9,7 +9,9 @@
 //! map and the window, and then the new snapshot is published: whoever sees a snapshot finds all its changes in the
 //! window. Readers never block the writer beyond a few pointer copies, and the writer never waits for a reader: a watcher
 //! that falls out of the window ends.
+#![allow(clippy::disallowed_methods, reason = "the cache knows its own phase")]
 
+mod backfill;
 mod change;
 mod encodings;
 mod follow;
@@ -63,7 +65,8 @@ pub struct CacheOptions {
     pub window: WindowLimits,
     /// The page size of the initial list, in keys.
     pub page: usize,
-    /// How long a read waits for a revision (upstream: 3 s).
+    /// How long a read waits for the cache to be ready or to reach a revision (upstream: 3 s). Requests to the store
+    /// are limited by the store's timeout and the caller's deadline instead.
     pub patience: Duration,
     /// The bookmark interval, plus up to a quarter of jitter (upstream: one minute).
     pub bookmark_every: Duration,

@@ -15,6 +15,7 @@ use tokio::{
 
 use super::{
     CacheOptions, FoundBy, Metrics,
+    backfill::Backfill,
     encodings::FormId,
     object::{CacheEntry, Decode, Object},
     progress_requests::ProgressRequests,
@@ -24,7 +25,7 @@ use super::{
     sync::Mutex,
     writer::{Phase, Shared},
 };
-use crate::{Error, KeyValue, Range, Revision, Store};
+use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
 /// The number of past snapshots retained for paginated lists.
 const PAST_SNAPSHOTS: usize = 32;
@@ -97,6 +98,7 @@ pub struct Cache {
     pub(super) shared: Arc<Shared>,
     store: Arc<dyn Store>,
     asking: ProgressRequests,
+    backfill: Backfill,
     keeper: AbortHandle,
     past: Mutex<VecDeque<Past>>,
     /// A limit of one store read at a time, since each may hold a full second copy of the resource.
@@ -105,6 +107,7 @@ pub struct Cache {
 
 struct Past {
     snapshot: Snapshot,
+    epoch: Epoch,
     used: Instant,
 }
 
@@ -118,6 +121,7 @@ impl Cache {
             shared,
             store,
             asking: ProgressRequests::default(),
+            backfill: Backfill::default(),
             keeper,
             past: Mutex::default(),
             past_reads: Semaphore::new(1),
@@ -205,7 +209,7 @@ impl Cache {
             },
         };
         let latest = async {
-            if self.is_live() && self.revision() >= self.asking.revision(&*self.store).await? {
+            if self.is_live() && self.has(self.asking.revision(&*self.store).await?) {
                 return Ok((self.latest().get(key).cloned(), Revision::MAX));
             }
             let (found, revision) = self.store.get(key).await?;
@@ -214,12 +218,33 @@ impl Cache {
         if self.phase() == Phase::Stopped {
             return Err(CacheError::Stopped);
         }
-        match tokio::time::timeout(self.shared.options.patience, Box::pin(latest)).await {
-            Ok(Ok((entry, revision))) if revision >= least => Ok(entry),
-            Ok(Ok(_)) => Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
-            Ok(Err(error)) => Err(CacheError::Store(error)),
-            Err(_) => Err(CacheError::Store(Error::Timeout(format!("reading {key}")))),
+        match Box::pin(latest).await {
+            Ok((entry, revision)) if revision >= least => Ok(entry),
+            Ok(_) => Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
+            Err(error) => Err(CacheError::Store(error)),
         }
+    }
+
+    /// Returns whether the cache is complete up to a revision of the store's current epoch.
+    fn has(&self, revision: Revision) -> bool {
+        !self.shared.epoch().is_over() && self.revision() >= revision
+    }
+
+    /// Prepares for a watch from a client's revision, which may come from another server that shares the store.
+    pub(super) async fn reach(&self, after: Revision) -> Result<(), CacheError> {
+        if self.store.delivered_revision().is_some() {
+            return Ok(());
+        }
+        if after > self.revision() {
+            // A revision that the store has not reached is from before a restore, and its watch would miss changes.
+            let current = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
+            if after > current {
+                return Err(CacheError::Expired { asked: after, oldest: current });
+            }
+        } else if after < self.shared.window.floor() {
+            self.backfill.extend(&*self.store, &self.shared, after).await.map_err(|_| CacheError::NotReady)?;
+        }
+        Ok(())
     }
 
     /// Returns a key's entry at a revision without reading other keys.
@@ -228,9 +253,7 @@ impl Cache {
             return Ok(past.get(key).cloned());
         }
         let range = Range { prefix: key.to_owned(), start: None, limit: 1, at: Some(at) };
-        let read = tokio::time::timeout(self.shared.options.patience, self.store.range(range)).await;
-        let found = read.unwrap_or_else(|_| Err(Error::Timeout(format!("reading {key}"))));
-        let found = found.map_err(|error| CacheError::of_past(error, Some(at)))?;
+        let found = self.store.range(range).await.map_err(|error| CacheError::of_past(error, Some(at)))?;
         // Other keys with this prefix sort after the key itself.
         Ok(found.items.into_iter().next().filter(|found| *found.key == *key).map(|found| self.entry_of(found)))
     }
@@ -242,9 +265,10 @@ impl Cache {
 
     /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
+        let is_valid = !self.shared.epoch().is_over();
         let latest = self.shared.latest();
         match latest.get(&kv.key) {
-            Some(known) if known.revision() == kv.mod_revision => known.clone(),
+            Some(known) if is_valid && known.revision() == kv.mod_revision => known.clone(),
             _ => self.shared.entry_of(kv),
         }
     }
@@ -259,18 +283,25 @@ impl Cache {
             ReadAt::Any => Ok(self.latest()),
             ReadAt::NotOlderThan(revision) => self.wait_for(revision, deadline).await,
             ReadAt::Exact(revision) => {
-                self.wait_for(revision, deadline).await?;
-                self.exact(revision).await
+                let epoch = self.shared.epoch();
+                if revision < epoch.start() {
+                    return Err(CacheError::Expired { asked: revision, oldest: epoch.start() });
+                }
+                match self.wait_for(revision, deadline).await {
+                    Ok(_) => self.exact(revision, epoch).await,
+                    // The feed lags behind the server that the revision came from.
+                    Err(CacheError::TooLarge { .. }) if self.delivered().is_none() => {
+                        self.read_from_store(Some(revision)).await
+                    }
+                    Err(error) => Err(error),
+                }
             }
             ReadAt::Latest => {
                 if let Some(delivered) = self.delivered() {
                     return Ok(self.known(Some(delivered)));
                 }
-                let revision = match tokio::time::timeout_at(deadline, self.asking.revision(&*self.store)).await {
-                    Ok(revision) => revision.map_err(CacheError::Store)?,
-                    Err(_) => return Err(CacheError::Store(Error::Timeout("reading the current revision".into()))),
-                };
-                match self.wait_for(revision, deadline).await {
+                let revision = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
+                match self.wait_for(revision, Instant::now() + self.shared.options.patience).await {
                     // The feed is lagging, so read from the store directly.
                     Err(CacheError::TooLarge { .. }) => {
                         *from_store = true;
@@ -313,7 +344,7 @@ impl Cache {
             let fresh = self.shared.fresh.notified();
             tokio::pin!(fresh);
             fresh.as_mut().enable();
-            if self.revision() >= revision {
+            if self.has(revision) {
                 return Ok(self.latest());
             }
             if self.phase() == Phase::Stopped {
@@ -344,7 +375,7 @@ impl Cache {
     }
 
     /// Returns the state at a revision that the cache has reached, by undoing later changes or reading from the store.
-    async fn exact(&self, revision: Revision) -> Result<Snapshot, CacheError> {
+    async fn exact(&self, revision: Revision, epoch: Epoch) -> Result<Snapshot, CacheError> {
         if let Some(past) = self.past(revision) {
             return Ok(past);
         }
@@ -369,7 +400,7 @@ impl Cache {
             }
             None => self.read_from_store(Some(revision)).await?,
         };
-        self.remember(snapshot.clone());
+        self.remember(snapshot.clone(), epoch);
         Ok(snapshot)
     }
 
@@ -386,13 +417,13 @@ impl Cache {
     fn past(&self, revision: Revision) -> Option<Snapshot> {
         let mut all = self.past.lock();
         let now = Instant::now();
-        all.retain(|past| now - past.used < PAST_KEPT);
+        all.retain(|past| now - past.used < PAST_KEPT && !past.epoch.is_over());
         let past = all.iter_mut().find(|past| past.snapshot.revision() == revision)?;
         past.used = now;
         Some(past.snapshot.clone())
     }
 
-    fn remember(&self, snapshot: Snapshot) {
+    fn remember(&self, snapshot: Snapshot, epoch: Epoch) {
         let floor = self.shared.window.floor();
         let mut all = self.past.lock();
         if all.len() == PAST_SNAPSHOTS {
@@ -402,7 +433,7 @@ impl Cache {
             let oldest = all.iter().position(|past| past.snapshot.revision() < floor);
             oldest.and_then(|i| all.remove(i));
         }
-        all.push_back(Past { snapshot, used: Instant::now() });
+        all.push_back(Past { snapshot, epoch, used: Instant::now() });
     }
 
     /// Returns an alternate form of an object if it is cached.

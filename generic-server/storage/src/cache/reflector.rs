@@ -2,13 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{task::spawn_blocking, time::Instant};
+use tokio::{
+    task::{JoinError, spawn_blocking},
+    time::Instant,
+};
 
 use super::{
+    object::CacheEntry,
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared},
 };
-use crate::{Error, Range, Revision, Store};
+use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -19,7 +23,11 @@ const MAX_WAKE_DELAY: Duration = Duration::from_millis(5);
 /// The minimum interval between checks for expired changes in the window.
 const MIN_AGING: Duration = Duration::from_secs(1);
 /// The lifetime after which a watch counts as healthy and the backoff resets.
-const FINE_AFTER: Duration = Duration::from_secs(30);
+const FINE_AFTER: Duration = Duration::from_secs(5);
+/// How long watchers outlast the feed, which a store only ends after trying to restore it.
+const DETACHED_GRACE: Duration = Duration::from_secs(1);
+/// The fewest values that are worth a thread of their own to decode, and the most threads for one page.
+const DECODE_SHARE: (usize, usize) = (500, 4);
 
 /// Runs until it is aborted or the store is closed.
 pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
@@ -27,6 +35,7 @@ pub(super) async fn run(store: Arc<dyn Store>, shared: Arc<Shared>) {
         () = keep(store, shared.clone()) => {}
         () = wake(&shared) => {}
         () = age(&shared) => {}
+        () = interrupt(&shared) => {}
     }
 }
 
@@ -51,12 +60,39 @@ async fn age(shared: &Arc<Shared>) {
     }
 }
 
+/// Ends the watchers of a cache that stays without a feed. They would otherwise wait in silence while other servers
+/// have news.
+async fn interrupt(shared: &Shared) {
+    let mut phase = shared.phase.subscribe();
+    let is_fed = |phase: &Phase| *phase != Phase::Detached;
+    // The sender is a field of `shared`, so the waits do not fail.
+    loop {
+        let _ = phase.wait_for(|phase| !is_fed(phase)).await;
+        if tokio::time::timeout(DETACHED_GRACE, phase.wait_for(is_fed)).await.is_err() {
+            shared.interrupt();
+            let _ = phase.wait_for(is_fed).await;
+        }
+    }
+}
+
+/// Feeds the cache until the store is closed, and starts over in each of the store's epochs.
 async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
+    loop {
+        let epoch = store.epoch();
+        tokio::select! {
+            biased;
+            () = epoch.ended() => shared.invalidate(),
+            () = keep_in(&epoch, &*store, &shared) => return,
+        }
+    }
+}
+
+async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>) {
     let mut pause = MIN_BACKOFF;
     let mut listed = false;
     loop {
         let begun = Instant::now();
-        let error = match round(&*store, &shared, &mut listed).await {
+        let error = match round(store, shared, epoch, &mut listed).await {
             Error::Closed => break shared.stop(),
             error => error,
         };
@@ -79,13 +115,14 @@ async fn keep(store: Arc<dyn Store>, shared: Arc<Shared>) {
 }
 
 /// Lists (unless the cached state can be resumed), then watches until the watch fails.
-async fn round(store: &dyn Store, shared: &Arc<Shared>, listed: &mut bool) -> Error {
+async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &mut bool) -> Error {
     if !*listed {
         shared.counters.lists.add(1);
         match list(store, shared, None).await {
             Ok(snapshot) => shared.replace(snapshot),
             Err(error) => return error,
         }
+        shared.set_epoch(epoch.clone());
         *listed = true;
     }
     let feed = shared.feed();
@@ -93,7 +130,7 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, listed: &mut bool) -> Er
     shared.counters.store_watches.add(1);
     match store.watch(&shared.prefix, after, feed.clone()).await {
         Ok(_watch) => {
-            shared.enter(Phase::Live);
+            feed.attach();
             feed.closed().await
         }
         Err(error) => error,
@@ -114,18 +151,19 @@ pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Rev
             _ => None,
         };
         let last = next.is_none();
-        let decoding = spawn_blocking({
-            let shared = shared.clone();
-            move || {
-                for kv in found.items {
-                    tree.load(shared.entry_of(kv));
+        let decoding = async {
+            let entries = decode(shared, found.items).await?;
+            let loading = spawn_blocking(move || {
+                for entry in entries.into_iter().flatten() {
+                    tree.load(entry);
                 }
                 if last {
                     tree.index();
                 }
                 tree
-            }
-        });
+            });
+            loading.await
+        };
         let reading = async {
             match next {
                 Some(start) => page(Some(start), Some(at)).await.map(Some),
@@ -139,4 +177,19 @@ pub(super) async fn list(store: &dyn Store, shared: &Arc<Shared>, at: Option<Rev
             None => return Ok(Snapshot::new(at, Arc::new(tree))),
         }
     }
+}
+
+/// Decodes a page in order, on several threads if it is large.
+async fn decode(shared: &Arc<Shared>, page: Vec<KeyValue>) -> Result<Vec<Vec<CacheEntry>>, JoinError> {
+    let threads = match page.len() / DECODE_SHARE.0 {
+        0 | 1 => 1,
+        wanted => std::thread::available_parallelism().map_or(1, usize::from).min(wanted).min(DECODE_SHARE.1),
+    };
+    let (share, mut page) = (page.len().div_ceil(threads), page.into_iter());
+    let mut parts = Vec::new();
+    while page.len() > 0 {
+        let (shared, part) = (shared.clone(), page.by_ref().take(share).collect::<Vec<_>>());
+        parts.push(spawn_blocking(move || part.into_iter().map(|kv| shared.entry_of(kv)).collect()));
+    }
+    futures_util::future::try_join_all(parts).await
 }

@@ -21,8 +21,9 @@ use super::{
     reader::{Cache, CacheError, ReadAt},
     snapshot::Snapshot,
     window::{self, Found, Seat},
+    writer::Phase,
 };
-use crate::Revision;
+use crate::{Epoch, Revision};
 
 /// The number of changes or entries per batch.
 const BATCH: usize = 64;
@@ -90,7 +91,7 @@ pub enum WatchEnd {
     /// 410).
     #[error("too slow: the next event is no longer there")]
     Lagged,
-    /// The cache had to relist (upstream closes the connection; a watch from an earlier revision gets a 410).
+    /// The cache had to relist or lost its feed (upstream closes the connection; a watch from an earlier revision gets a 410).
     #[error("the watch cache was filled anew")]
     Relisted,
     /// The resource is gone or the server is stopping.
@@ -105,8 +106,11 @@ pub struct Watcher {
     cache: Arc<Cache>,
     filter: Arc<dyn Filter>,
     seat: Seat,
-    /// The revision up to which changes are skipped or already delivered.
+    epoch: Epoch,
+    /// The revision up to which changes are skipped.
     after: Revision,
+    /// The revision of the last change read. It may have more, as when a lease with many keys expires.
+    last: Revision,
     initial: Option<Box<Initial>>,
     batch: VecDeque<Arc<Change>>,
     bookmarks: bool,
@@ -127,11 +131,12 @@ struct Initial {
 }
 
 impl Cache {
-    /// Opens a watch. Fails with [`CacheError::Expired`] if history since [`Start::After`] is gone. A future revision
-    /// is not an error; the watch is silent until it is reached.
+    /// Opens a watch. Fails with [`CacheError::Expired`] if history since [`Start::After`] is gone, and with
+    /// [`CacheError::NotReady`] if the cache has no feed. A revision that the cache has not reached is not an error, and
+    /// the watch is silent until then, unless a remote store has not reached it either.
     pub async fn watch(self: &Arc<Self>, start: Start, options: WatchOptions) -> Result<Watcher, CacheError> {
         let scope = self.window_scope(options.scope);
-        let (snapshot, after, seat) = self.take_seat(start, scope).await?;
+        let (snapshot, after, seat, epoch) = self.take_seat(start, scope).await?;
         self.shared.counters.watchers.add(1);
         let initial = matches!(start, Start::Initial(_)).then(|| {
             let end_bookmark = options.initial_events_end && options.bookmarks;
@@ -145,7 +150,9 @@ impl Cache {
             cache: self.clone(),
             filter: options.filter,
             seat,
+            epoch,
             after,
+            last: after,
             initial,
             batch: VecDeque::new(),
             bookmarks: options.bookmarks,
@@ -158,26 +165,55 @@ impl Cache {
         Ok(watcher)
     }
 
-    async fn take_seat(&self, start: Start, scope: window::Scope) -> Result<(Snapshot, Revision, Seat), CacheError> {
+    async fn take_seat(
+        &self,
+        start: Start,
+        scope: window::Scope,
+    ) -> Result<(Snapshot, Revision, Seat, Epoch), CacheError> {
         let read_at = match start {
             Start::After(_) => ReadAt::Any,
             Start::Now => ReadAt::Latest,
             Start::Initial(at) => at,
         };
-        let mut tries = 0;
+        // The caller's revision is from before any restore that happens during the waits below.
+        let (mut tries, asked_in) = (0, self.shared.epoch());
         loop {
+            self.fed().await?;
+            let epoch = self.shared.epoch();
+            if let Start::After(revision) = start {
+                self.reach(revision).await?;
+            }
             let snapshot = self.read_cached(read_at).await?;
             let after = match start {
                 Start::After(revision) => revision,
                 Start::Now | Start::Initial(_) => snapshot.revision(),
             };
             match self.shared.window.join(scope.clone(), after) {
-                Ok(seat) => return Ok((snapshot, after, seat)),
+                // The watchers may have been ended while this one waited for the store.
+                Ok(seat) if asked_in.is_over() || epoch.is_over() || self.phase() == Phase::Detached => {
+                    self.shared.window.leave(&seat);
+                    return Err(CacheError::NotReady);
+                }
+                Ok(seat) => return Ok((snapshot, after, seat, epoch)),
                 Err(Revision::MAX) => return Err(CacheError::Stopped),
                 // The cache relisted after the read, so retry.
                 Err(_) if !matches!(start, Start::After(_)) && tries < RETRIES => tries += 1,
                 Err(oldest) => return Err(CacheError::Expired { asked: after, oldest }),
             }
+        }
+    }
+
+    /// Waits up to the read timeout for the cache to have a feed.
+    async fn fed(&self) -> Result<(), CacheError> {
+        if !self.is_live() {
+            let mut phase = self.shared.phase.subscribe();
+            let settled = phase.wait_for(|phase| matches!(phase, Phase::Live | Phase::Stopped));
+            let _ = tokio::time::timeout(self.shared.options.patience, settled).await;
+        }
+        match self.phase() {
+            Phase::Live => Ok(()),
+            Phase::Stopped => Err(CacheError::Stopped),
+            Phase::Starting | Phase::Detached => Err(CacheError::NotReady),
         }
     }
 
@@ -199,6 +235,12 @@ impl Watcher {
     /// Returns the next event, or `None` at the end.
     pub async fn next(&mut self) -> Option<Result<WatchEvent, WatchEnd>> {
         std::future::poll_fn(|cx| self.poll_event(cx)).await
+    }
+
+    /// Returns whether the store has gone back in time since the watch began. Its revisions are then void, and the
+    /// client has to list again rather than resume.
+    pub fn is_void(&self) -> bool {
+        self.epoch.is_over()
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<WatchEvent, WatchEnd>>> {
@@ -260,7 +302,7 @@ impl Watcher {
         if change.revision <= self.after {
             return None;
         }
-        self.after = change.revision;
+        self.last = change.revision;
         let (kind, object) = match &self.seat.log.scope {
             // The log includes changes both to and from the field value.
             window::Scope::Field(field, value) => change
@@ -277,7 +319,7 @@ impl Watcher {
             Found::Read(0) => {}
             found => return self.found(found),
         }
-        if let Some(complete) = complete.filter(|complete| *complete >= self.after) {
+        if let Some(complete) = complete.filter(|complete| *complete >= self.after.max(self.last)) {
             self.bookmark_due = false;
             self.after = complete;
             return More::Event(WatchEvent::Bookmark { revision: complete, initial_events_end: false });

@@ -193,6 +193,8 @@ struct Logs {
     /// The number of recent changes that keep their frames, and the size of those frames.
     hot: usize,
     hot_bytes: usize,
+    /// Whether earlier changes may be added: the window began with the cache's first list and has evicted nothing.
+    is_extensible: bool,
 }
 
 impl Logs {
@@ -206,6 +208,7 @@ impl Logs {
             weight: 0,
             hot: 0,
             hot_bytes: 0,
+            is_extensible: false,
         }
     }
 
@@ -377,6 +380,7 @@ impl Window {
                     }
                     dropped.push(change);
                 }
+                logs.is_extensible = false;
                 logs.floor = main.list.front().map_or(oldest, |next| next.revision - 1).max(logs.floor);
             }
         }
@@ -448,10 +452,57 @@ impl Window {
 
     /// Restarts the window after `floor`, ending all logs. The caller must wake the returned logs.
     pub(super) fn reset(&self, floor: Revision) -> Vec<Arc<Log>> {
+        self.restart(|_| Logs::new(floor))
+    }
+
+    /// Like [`Window::reset`] for the cache's first list, before which [`Window::prepend`] may add changes.
+    pub(super) fn begin(&self, floor: Revision) -> Vec<Arc<Log>> {
+        self.restart(|_| Logs { is_extensible: true, ..Logs::new(floor) })
+    }
+
+    /// Ends all logs but keeps the changes, so that their watchers can resume. The caller must wake the returned logs.
+    pub(super) fn interrupt(&self) -> Vec<Arc<Log>> {
+        self.restart(|old| {
+            let Logs { floor, weight, hot, hot_bytes, is_extensible, .. } = *old;
+            let logs = Logs { weight, hot, hot_bytes, is_extensible, ..Logs::new(floor) };
+            let changes = old.main.changes.read().list.clone();
+            logs.main.changes.write().list = changes;
+            logs
+        })
+    }
+
+    fn restart(&self, next: impl FnOnce(&Logs) -> Logs) -> Vec<Arc<Log>> {
         let mut logs = self.logs.write();
-        let old = std::mem::replace(&mut *logs, Logs::new(floor));
+        let next = next(&logs);
+        let old = std::mem::replace(&mut *logs, next);
         old.all().for_each(|log| log.end());
         old.all().cloned().collect()
+    }
+
+    /// Returns whether [`Window::prepend`] can succeed.
+    pub(super) fn is_extensible(&self) -> bool {
+        self.logs.read().is_extensible
+    }
+
+    /// Lowers the floor from `floor` to `after`, given the changes in between, oldest first. Returns false if they do
+    /// not fit or the floor has moved.
+    pub(super) fn prepend(&self, floor: Revision, after: Revision, changes: Vec<Arc<Change>>) -> bool {
+        let weight: usize = changes.iter().map(|change| change.weight()).sum();
+        let mut guard = self.logs.write();
+        let logs = &mut *guard;
+        let mut main = logs.main.changes.write();
+        let fits =
+            main.list.len() + changes.len() <= self.limits.max_changes && logs.weight + weight <= self.limits.max_bytes;
+        if !(fits && logs.is_extensible && logs.floor == floor) {
+            return false;
+        }
+        for change in changes.into_iter().rev() {
+            change.cool();
+            main.list.push_front(change);
+            main.first -= 1;
+        }
+        (logs.floor, logs.weight) = (after, logs.weight + weight);
+        true
     }
 
     /// Returns the revision after which all changes are in the window.

@@ -19,7 +19,7 @@ use super::{
     sync::{AtomicU64, Mutex, Ordering, RwLock},
     window::{Log, Window},
 };
-use crate::{Error, Event, KeyValue, Revision, Sink};
+use crate::{Epoch, Error, Event, KeyValue, Revision, Sink};
 
 /// The maximum number of tasks woken on the store's own thread.
 const FEW: usize = if cfg!(feature = "shuttle") { 1 } else { 16 };
@@ -27,7 +27,7 @@ const FEW: usize = if cfg!(feature = "shuttle") { 1 } else { 16 };
 /// The state of a cache's connection to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// The initial list has not completed.
+    /// The initial list has not completed, or the one that follows the end of the store's epoch.
     Starting,
     /// Fed by a watch.
     Live,
@@ -55,6 +55,8 @@ pub(super) struct Shared {
     /// Updated logs awaiting a bulk wakeup.
     to_wake: Mutex<Vec<Arc<Log>>>,
     many: Notify,
+    /// The store's epoch that the latest snapshot belongs to.
+    epoch: Mutex<Epoch>,
     /// The lock held while publishing. The number distinguishes the current feed from replaced ones.
     writer: Mutex<u64>,
 }
@@ -74,6 +76,7 @@ impl Shared {
             counters: Counters::default(),
             to_wake: Mutex::default(),
             many: Notify::new(),
+            epoch: Mutex::default(),
             writer: Mutex::new(0),
             options,
         }
@@ -86,9 +89,39 @@ impl Shared {
             return;
         }
         *feed += 1;
-        let ended = self.window.reset(snapshot.revision());
+        let ended = match self.revision() {
+            0 => self.window.begin(snapshot.revision()),
+            _ => self.window.reset(snapshot.revision()),
+        };
         self.publish(snapshot);
         self.wake(ended);
+    }
+
+    /// Returns the store's epoch that the latest snapshot belongs to. If it is over, the snapshot is void.
+    pub(super) fn epoch(&self) -> Epoch {
+        self.epoch.lock().clone()
+    }
+
+    /// Records the epoch of the snapshot that was just installed.
+    pub(super) fn set_epoch(&self, epoch: Epoch) {
+        *self.epoch.lock() = epoch;
+    }
+
+    /// Ends all watchers and stops serving until the next list, because the store's epoch is over.
+    pub(super) fn invalidate(&self) {
+        let mut feed = self.writer.lock();
+        if *self.phase.borrow() == Phase::Stopped {
+            return;
+        }
+        *feed += 1;
+        self.enter(Phase::Starting);
+        self.wake(self.window.reset(self.revision()));
+    }
+
+    /// Ends all watchers, so that their clients can resume on a server that has a feed.
+    pub(super) fn interrupt(&self) {
+        let _feed = self.writer.lock();
+        self.wake(self.window.interrupt());
     }
 
     /// Creates a feed for a new store watch. Earlier feeds are ignored from now on.
@@ -246,6 +279,12 @@ pub(super) struct Feed {
 }
 
 impl Feed {
+    /// Marks the cache as fed, unless the watch has ended already.
+    pub(super) fn attach(&self) {
+        let _feed = self.shared.writer.lock();
+        self.shared.enter(if self.closed.borrow().is_some() { Phase::Detached } else { Phase::Live });
+    }
+
     /// Waits until the watch ends and returns the reason.
     pub(super) async fn closed(&self) -> Error {
         let mut closed = self.closed.subscribe();
@@ -277,10 +316,9 @@ impl Sink for Feed {
 
     fn closed(&self, error: Error) {
         let feed = self.shared.writer.lock();
-        if *feed == self.number {
+        if *feed == self.number && !self.shared.epoch().is_over() {
             self.shared.enter(Phase::Detached);
         }
-        drop(feed);
         self.closed.send_replace(Some(error));
     }
 }

@@ -137,3 +137,94 @@ async fn what_is_too_old_leaves_the_window_though_no_new_changes_come() {
     assert_eq!(drain(&mut watcher), [format!("M a/x=8@{}", last - 1), format!("M a/x=9@{last}")]);
     assert!(cache.watch(Start::After(last - 3), all()).await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn watchers_end_without_a_feed() {
+    let remote = Remote::new();
+    let cache = cache_with(remote.clone(), options()).await;
+    let before = put(&*remote, "a/x", "l f 1").await;
+    let changed = put(&*remote, "a/x", "l f 2").await;
+    let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
+    remote.refuse_watches(true);
+    remote.cut(Error::Unavailable("gone".into()));
+    assert!(matches!(watcher.next().await, Some(Err(WatchEnd::Relisted))) && !watcher.is_void());
+    assert!(matches!(cache.watch(Start::After(changed), all()).await, Err(CacheError::NotReady)));
+    remote.refuse_watches(false);
+    let mut resumed = cache.watch(Start::After(before), all()).await.unwrap();
+    assert_eq!(drain(&mut resumed), [format!("M a/x=2@{changed}")]);
+    assert_eq!((cache.metrics().lists, cache.metrics().window_changes), (1, 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_epoch_voids_the_cache() {
+    let remote = Remote::new();
+    let cache = cache_with(remote.clone(), options()).await;
+    let old = put(&*remote, "a/x", "l f 1").await;
+    let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
+    remote.hold();
+    let start = put(&*remote, "a/x", "l f 2").await;
+    remote.refuse_ranges(true);
+    remote.rewind(start);
+    assert!(matches!(watcher.next().await, Some(Err(WatchEnd::Relisted))) && watcher.is_void());
+    assert!(matches!(cache.read(ReadAt::Any).await, Err(CacheError::NotReady)));
+    remote.refuse_ranges(false);
+    until(|| cache.is_live()).await;
+    assert_eq!(show(&cache.read(ReadAt::Any).await.unwrap()), "a/x=2");
+    assert!(matches!(cache.read(ReadAt::Exact(old)).await, Err(CacheError::Expired { .. })));
+    for after in [old, start + 1] {
+        assert!(matches!(cache.watch(Start::After(after), all()).await, Err(CacheError::Expired { .. })), "{after}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_precedes_the_first_list() {
+    let remote = Remote::new();
+    let compacted = put(&*remote, "a/x", "l f 0").await;
+    let first = put(&*remote, "a/x", "l f 1").await;
+    let second = put(&*remote, "b/y", "l f 1").await;
+    let changed = put(&*remote, "a/x", "l f 2").await;
+    let deleted = delete(&*remote, "b/y").await;
+    remote.compact(first).await.unwrap();
+    let cache = cache_with(remote.clone(), options()).await;
+    let live = put(&*remote, "a/x", "l f 3").await;
+    let in_b = || WatchOptions { scope: Scope::Namespace("b".into()), ..all() };
+    let mut late = cache.watch(Start::After(changed), in_b()).await.unwrap();
+    let mut early = cache.watch(Start::After(first), in_b()).await.unwrap();
+    let mut whole = cache.watch(Start::After(second), all()).await.unwrap();
+    let gone = format!("D b/y=1@{deleted}");
+    assert_eq!(drain(&mut late), [gone.as_str()]);
+    assert_eq!(drain(&mut early), [format!("A b/y=1@{second}"), gone.clone()]);
+    assert_eq!(drain(&mut whole), [format!("M a/x=2@{changed}"), gone, format!("M a/x=3@{live}")]);
+    assert!(matches!(cache.watch(Start::After(compacted), all()).await, Err(CacheError::Expired { .. })));
+    assert_eq!(show(&cache.read(ReadAt::Exact(second)).await.unwrap()), "a/x=1 b/y=1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn backfill_keeps_window_limits() {
+    let remote = Remote::new();
+    let mut last = 0;
+    for n in 0..10 {
+        last = put(&*remote, "a/x", &format!("l f {n}")).await;
+    }
+    let window = WindowLimits { max_changes: 3, ..WindowLimits::default() };
+    let cache = cache_with(remote.clone(), CacheOptions { window, ..options() }).await;
+    assert!(matches!(cache.watch(Start::After(last - 4), all()).await, Err(CacheError::Expired { .. })));
+    assert_eq!(drain(&mut cache.watch(Start::After(last - 3), all()).await.unwrap()).len(), 3);
+}
+
+#[tokio::test]
+async fn one_revision_with_several_changes() {
+    let (store, cache) = memory_and_cache().await;
+    put(&*store, "a/x", "l f 1").await;
+    let revision = put(&*store, "a/y", "l f 1").await + 1;
+    let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
+    let expired = |name: &str| crate::Event {
+        revision,
+        key: format!("{PREFIX}{name}").into(),
+        value: None,
+        previous: None,
+        create_revision: 0,
+    };
+    crate::Sink::apply(&*cache.shared.feed(), &[expired("a/x"), expired("a/y")]);
+    assert_eq!(drain(&mut watcher), [format!("D a/x=1@{revision}"), format!("D a/y=1@{revision}")]);
+}

@@ -8,11 +8,12 @@ use std::sync::{
 use async_trait::async_trait;
 
 use super::*;
-use crate::{Error, Event, KeyValue, Range, RangeResult, Sink, Watch};
+use crate::{Epoch, Error, Event, KeyValue, Range, RangeResult, Sink, Watch};
 
 pub(super) struct Remote {
     pub(super) memory: Arc<Memory>,
     link: Arc<Mutex<Link>>,
+    epoch: Mutex<Epoch>,
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
     /// The numbers of revision requests and progress requests.
@@ -58,6 +59,7 @@ impl Remote {
         Arc::new(Remote {
             memory: Memory::new(),
             link: Arc::default(),
+            epoch: Mutex::new(Epoch::starting_at(0)),
             refuse_ranges: AtomicBool::new(false),
             refuse_watches: AtomicBool::new(false),
             questions: Default::default(),
@@ -81,6 +83,11 @@ impl Remote {
         link.held.clear();
         link.holding = false;
         link.sinks.drain(..).for_each(|sink| sink.closed(error.clone()));
+    }
+
+    /// Ends the epoch, and begins one at this revision.
+    pub(super) fn rewind(&self, start: Revision) {
+        std::mem::replace(&mut *self.epoch.lock().unwrap(), Epoch::starting_at(start)).end();
     }
 
     pub(super) fn refuse_ranges(&self, refuse: bool) {
@@ -136,6 +143,10 @@ impl Store for Remote {
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.questions[1].fetch_add(1, Ordering::SeqCst);
         self.memory.request_progress(prefix).await
+    }
+
+    fn epoch(&self) -> Epoch {
+        self.epoch.lock().unwrap().clone()
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {
