@@ -22,6 +22,8 @@ pub(crate) struct Stores {
     pub(crate) embedded: Option<Arc<Embedded>>,
     /// Per-resource stores and the storage encoding.
     pub(crate) placement: Placement,
+    /// The distinct per-resource stores, in the order of the flag.
+    others: Vec<Arc<dyn Store>>,
 }
 
 /// Opens or connects to the stores.
@@ -47,11 +49,17 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
                 Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?
             }
         };
-        return Ok(Stores { main: store.clone(), embedded: Some(store), placement: Placement::default() });
+        return Ok(Stores {
+            main: store.clone(),
+            embedded: Some(store),
+            placement: Placement::default(),
+            others: Vec::new(),
+        });
     };
     let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
     let mut others: HashMap<GroupResource, Arc<dyn Store>> = HashMap::new();
     let mut known: HashMap<Vec<String>, Arc<dyn Store>> = HashMap::new();
+    let mut distinct = Vec::new();
     for place in &storage.overrides {
         let mut servers = place.servers.clone();
         servers.sort_unstable();
@@ -59,13 +67,15 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
             Some(store) => store.clone(),
             None => {
                 let why = || format!("cannot reach the etcd of {}/{}", place.group, place.resource);
-                connect(config, egress, remote, place.servers.clone()).await.with_context(why)?
+                let store = connect(config, egress, remote, place.servers.clone()).await.with_context(why)?;
+                distinct.push(store.clone());
+                store
             }
         };
         known.insert(servers, store.clone());
         others.insert(GroupResource::new(place.group.as_str(), place.resource.as_str()), store);
     }
-    Ok(Stores { main, embedded: None, placement: Placement { protobuf: storage.protobuf, others } })
+    Ok(Stores { main, embedded: None, placement: Placement { protobuf: storage.protobuf, others }, others: distinct })
 }
 
 async fn connect(
@@ -80,6 +90,8 @@ async fn connect(
         ca: remote.ca.clone(),
         identity: remote.certificate.as_ref().map(|files| (files.certificate.clone(), files.key.clone())),
         prefix: storage.prefix.clone(),
+        // A request's own deadline comes first. This one is for the server's tasks.
+        timeout: config.requests.timeout.max(EtcdOptions::default().timeout),
         compaction_interval: storage.compaction_interval,
         lease_reuse: storage.lease_reuse,
         health_timeout: storage.health_timeout.max(storage.ready_timeout),
@@ -91,14 +103,8 @@ async fn connect(
 }
 
 impl Stores {
-    /// Returns the distinct per-resource stores.
+    /// Returns the distinct per-resource stores, in the order of the flag.
     pub(crate) fn others(&self) -> Vec<Arc<dyn Store>> {
-        let mut all: Vec<Arc<dyn Store>> = Vec::new();
-        for store in self.placement.others.values() {
-            if !all.iter().any(|known| Arc::ptr_eq(known, store)) {
-                all.push(store.clone());
-            }
-        }
-        all
+        self.others.clone()
     }
 }

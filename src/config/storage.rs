@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
+use storage::etcd::Address;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -16,7 +17,7 @@ pub struct Storage {
     pub prefix: String,
     /// `--etcd-compaction-interval`; zero: never.
     pub compaction_interval: Duration,
-    /// `--event-ttl`.
+    /// `--event-ttl`; zero: events do not expire.
     pub event_ttl: Duration,
     /// `--lease-reuse-duration-seconds`.
     pub lease_reuse: Duration,
@@ -75,12 +76,7 @@ pub struct Etcd {
 
 impl Storage {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
-        let servers = flags.list("etcd-servers");
-        for server in &servers {
-            if !["http://", "https://", "unix://"].iter().any(|scheme| server.starts_with(scheme)) {
-                findings.error(format!("--etcd-servers: {server:?} must be of the form scheme://host:port"));
-            }
-        }
+        let servers = addresses("etcd-servers", &flags.list("etcd-servers"), findings);
         if !["", "etcd3"].contains(&flags.text("storage-backend").as_str()) {
             findings.error(
                 "--storage-backend invalid, allowed values: etcd3. If not specified, it will default to 'etcd3'",
@@ -109,10 +105,6 @@ impl Storage {
         }
         // The default here is JSON, because objects stored in their wire format are read without conversion.
         let protobuf = flags.is_given("storage-media-type") && media_type == known[2];
-        let event_ttl = findings.duration(flags, "event-ttl");
-        if event_ttl.is_zero() {
-            findings.error("--event-ttl must be positive");
-        }
         let from_snapshot = findings.file(flags, "from-snapshot");
         if from_snapshot.is_some() && !servers.is_empty() {
             findings.error("--from-snapshot is for the embedded store, and --etcd-servers chooses etcd");
@@ -127,7 +119,7 @@ impl Storage {
             etcd: (!servers.is_empty()).then_some(Etcd { servers, ca, certificate }),
             prefix: format!("/{}", flags.text("etcd-prefix").trim_matches('/')),
             compaction_interval: findings.duration(flags, "etcd-compaction-interval"),
-            event_ttl,
+            event_ttl: findings.duration(flags, "event-ttl"),
             lease_reuse: Duration::from_secs(findings.count(flags, "lease-reuse-duration-seconds")),
             health_timeout: findings.duration(flags, "etcd-healthcheck-timeout"),
             ready_timeout: findings.duration(flags, "etcd-readycheck-timeout"),
@@ -146,13 +138,14 @@ impl Storage {
 fn overrides(flags: &Parsed, findings: &mut Findings) -> Vec<Override> {
     let mut all = Vec::new();
     for given in flags.list("etcd-servers-overrides") {
-        let Some(read) = read_override(&given) else {
+        let Some(mut read) = read_override(&given) else {
             findings.error(
                 "--etcd-servers-overrides invalid, must be of format: group/resource#servers, where servers are URLs, \
                  semicolon separated",
             );
             continue;
         };
+        read.servers = addresses("etcd-servers-overrides", &read.servers, findings);
         all.push(read);
     }
     all
@@ -163,7 +156,20 @@ fn read_override(text: &str) -> Option<Override> {
     let (resource, servers) = text.split_once('#')?;
     let (group, resource) = resource.split_once('/').filter(|(_, resource)| !resource.contains('/'))?;
     let servers: Vec<String> = servers.split(';').map(str::to_owned).collect();
-    let is_url = |server: &String| ["http://", "https://", "unix://"].iter().any(|scheme| server.starts_with(scheme));
-    let read = Override { group: group.to_owned(), resource: resource.to_owned(), servers };
-    read.servers.iter().all(is_url).then_some(read)
+    Some(Override { group: group.to_owned(), resource: resource.to_owned(), servers })
+}
+
+/// Returns the addresses in their normal form. Neither that nor an error holds a password.
+fn addresses(flag: &str, given: &[String], findings: &mut Findings) -> Vec<String> {
+    let mut all = Vec::new();
+    for (index, text) in given.iter().enumerate().filter(|(_, text)| !text.is_empty()) {
+        match text.parse::<Address>() {
+            Ok(address) => all.push(address.to_string()),
+            Err(error) => findings.error(format!("--{flag}: address {} is invalid: {error}", index + 1)),
+        }
+    }
+    if all.is_empty() && !given.is_empty() && given.iter().all(String::is_empty) {
+        findings.error(format!("--{flag}: the address is missing"));
+    }
+    all
 }

@@ -244,14 +244,13 @@ fn what_does_not_hold_together_is_refused_with_the_reason() {
         "the service-account-max-token-expiration must be between 1 hour and 2^32 seconds",
     );
     check(
-        &["--etcd-servers=localhost:2379"],
-        "--etcd-servers: \"localhost:2379\" must be of the form scheme://host:port",
+        &["--etcd-servers=localhost:2379,tcp://root:secret@a:1"],
+        "--etcd-servers: address 2 is invalid: the scheme must be http, https, unix or unixs",
     );
     check(
         &["--storage-backend=etcd2"],
         "--storage-backend invalid, allowed values: etcd3. If not specified, it will default to 'etcd3'",
     );
-    check(&["--event-ttl=0s"], "--event-ttl must be positive");
     check(
         &["--encryption-provider-config=/no/such.yaml"],
         "--encryption-provider-config: /no/such.yaml: No such file or directory",
@@ -298,8 +297,8 @@ fn what_does_not_hold_together_is_refused_with_the_reason() {
     check(&["--runtime-config=apps"], "runtime-config invalid key apps");
     check(&["--logging-format=xml"], "format: Invalid value: \"xml\": Unsupported log format");
     check(
-        &["--event-ttl=0s", "--request-timeout=-1s"],
-        "[--request-timeout can not be negative value, --event-ttl must be positive]",
+        &["--event-ttl=-1s", "--request-timeout=-1s"],
+        "[--request-timeout can not be negative value, --event-ttl can not be negative value]",
     );
 }
 

@@ -164,11 +164,17 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
                 // Polled only when there is nothing to send, not for every event in a burst.
                 () = &mut server_ends => None,
             };
-            // The watcher is too slow or disconnected from the store; the client lists and watches again.
-            let event = next?.ok().filter(|_| shows)?;
             if frames.failed {
                 return None;
             }
+            let event = match next? {
+                Err(_) if watcher.is_void() => {
+                    frames.failed = true;
+                    break (frames.status(&Status::expired("the storage was restored to an earlier state")), false);
+                }
+                // The watcher is too slow or disconnected from the store; the client resumes or lists again.
+                next => next.ok().filter(|_| shows)?,
+            };
             let ends_list = matches!(event, WatchEvent::Bookmark { initial_events_end: true, .. });
             match frames.selected(event).await {
                 Ok(Some(frame)) => break (frame, ends_list),
@@ -219,7 +225,7 @@ impl Frames {
             Scope::Namespace(namespace) => lister.namespace_prefix(namespace),
             Scope::All | Scope::Field { .. } => lister.prefix().to_owned(),
         };
-        let snapshot = lister.cache().latest();
+        let Ok(snapshot) = lister.cache().synced() else { return };
         let objects: Vec<_> = snapshot.range(&prefix, None).filter_map(|e| e.object().cloned()).collect();
         self.view.prepare(lister, objects).await;
     }

@@ -149,6 +149,7 @@ impl Registry {
         let (stored, object) = self.to_be_stored(write.row, object).await?;
         span.event("Encode succeeded", |a| a.int("len", stored.len()));
         if write.options.dry_run {
+            #[allow(clippy::disallowed_methods, reason = "the store is read unless the entry is current")]
             let (taken, is_latest) = self.cache().peek(&key);
             let taken = if is_latest { taken } else { self.entry(&key, ReadAt::Latest).await? };
             return match taken {

@@ -93,7 +93,8 @@ impl<'a> GuaranteedUpdate<'a> {
         match attempt {
             Ok(Attempt::Done(done)) => return Ok(Some(done)),
             Ok(Attempt::Conflict(found)) => self.state = self.latest(found),
-            Err(status) if self.state.is_latest => return Err(status),
+            // A write that may have been applied must not be computed and sent again.
+            Err(status) if self.state.is_latest || super::may_be_written(&status) => return Err(status),
             Err(status) => {
                 let stored = self.stored().await?;
                 if stored.revision() == self.state.revision() {

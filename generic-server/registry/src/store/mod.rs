@@ -54,6 +54,10 @@ use crate::{
     resource::{Resource, WriteContext},
 };
 
+const ETCD_TOO_LARGE: &str = "etcdserver: request is too large";
+const ETCD_NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+const UNKNOWN_OUTCOME: &str = "the storage did not confirm the";
+
 /// Write access to one stored resource: its [lister](Lister), admission, and validation that needs more than the object
 /// itself. It is lightweight, and several registries may share one lister.
 #[derive(Clone)]
@@ -158,14 +162,13 @@ impl Registry {
 
     /// Returns the TTL of an object written now.
     fn ttl(&self) -> Option<std::time::Duration> {
-        self.row.strategy.traits().expires.then_some(self.settings.event_ttl)
+        Some(self.settings.event_ttl).filter(|ttl| self.row.strategy.traits().expires && !ttl.is_zero())
     }
 
     /// Returns the object written at `revision` from the cache, or builds it if the cache has not caught up.
     fn written(&self, key: &str, stored: &Bytes, revision: u64, created: bool) -> Result<Written, Status> {
-        let cached =
-            self.cache().latest().get(key).and_then(|e| e.object().cloned()).filter(|o| o.revision() == revision);
-        let bytes = match cached {
+        let cached = self.cache().synced().ok().and_then(|snapshot| snapshot.get(key)?.object().cloned());
+        let bytes = match cached.filter(|object| object.revision() == revision) {
             Some(object) => object.bytes().clone(),
             None => self.form.with_revision(stored, revision).map_err(|e| Status::internal_error(e.0))?,
         };
@@ -185,10 +188,17 @@ impl Registry {
     fn store_error(&self, error: StoreError, verb: &str, name: &str) -> Status {
         match error {
             StoreError::Conflict { .. } => Status::stale(&self.group_resource(), name),
+            // Upstream passes etcd's refusals on as they are.
+            StoreError::TooLarge { limit: 0, .. } => Status::unknown_error(ETCD_TOO_LARGE),
+            StoreError::NoSpace(why) if why == ETCD_NO_SPACE => Status::unknown_error(why),
             StoreError::TooLarge { .. } => {
                 Status::request_entity_too_large(format!("etcdserver: request is too large ({error})"))
             }
-            StoreError::Timeout(_) => Status::server_timeout(&self.group_resource(), verb, 2),
+            // No Retry-After, on which clients would send the request again.
+            StoreError::Timeout(why) => Status::timeout(
+                format_args!("{UNKNOWN_OUTCOME} {verb} of {} {name:?}: {why}", self.group_resource()),
+                0,
+            ),
             StoreError::NoSpace(_) | StoreError::Unavailable(_) | StoreError::Closed | StoreError::Locked(_) => {
                 Status::service_unavailable(error.to_string())
             }
@@ -206,5 +216,11 @@ impl Registry {
 /// Returns whether the store rejected an object as too large. It may fit without managedFields, which for objects with
 /// very many fields are as large as the fields themselves, and which only apply needs.
 fn is_too_large(status: &Status) -> bool {
-    status.code == 413
+    status.code == 413 || status.message == ETCD_TOO_LARGE
+}
+
+/// Returns whether a write that failed with this status may have been applied, or may be applied later. It must then
+/// neither be repeated blindly nor be undone. etcd can apply the very write for which it reports its quota as exhausted.
+pub fn may_be_written(status: &Status) -> bool {
+    status.code == 504 && status.message.contains(UNKNOWN_OUTCOME) || status.message == ETCD_NO_SPACE
 }
