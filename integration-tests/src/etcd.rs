@@ -31,15 +31,38 @@ impl Etcd {
 
     /// Like [`Etcd::start`], with further arguments, which are computed from the plaintext URL.
     pub fn start_with(arguments: impl FnOnce(&str) -> Vec<String>) -> Self {
-        let mut etcd =
-            Etcd { child: None, dir: scratch::folder(), port: free_port(), peer: free_port(), arguments: Vec::new() };
+        let mut etcd = Self::prepare();
         etcd.arguments = arguments(&etcd.url());
         etcd.run();
         etcd
     }
 
+    /// Starts a cluster and waits until it is serving. Each member's further arguments are computed from its position
+    /// and its plaintext URL.
+    pub fn cluster(size: usize, arguments: impl Fn(usize, &str) -> Vec<String>) -> Vec<Self> {
+        let mut members: Vec<Etcd> = (0..size).map(|_| Self::prepare()).collect();
+        let peers = members.iter().enumerate().map(|(n, member)| format!("m{n}=http://127.0.0.1:{}", member.peer));
+        let peers = peers.collect::<Vec<_>>().join(",");
+        for (n, member) in members.iter_mut().enumerate() {
+            member.arguments = vec![format!("--name=m{n}"), format!("--initial-cluster={peers}")];
+            member.arguments.extend(arguments(n, &member.url()));
+            member.spawn();
+        }
+        members.iter().for_each(Etcd::wait);
+        members
+    }
+
+    fn prepare() -> Self {
+        Etcd { child: None, dir: scratch::folder(), port: free_port(), peer: free_port(), arguments: Vec::new() }
+    }
+
     /// Starts the process on the existing data.
     pub fn run(&mut self) {
+        self.spawn();
+        self.wait();
+    }
+
+    fn spawn(&mut self) {
         let binary = std::env::var("ETCD").unwrap_or_else(|_| "etcd".into());
         let (client, peer) = (self.url(), format!("http://127.0.0.1:{}", self.peer));
         let child = Command::new(&binary)
@@ -52,11 +75,15 @@ impl Etcd {
             .arg(format!("--initial-advertise-peer-urls={peer}"))
             .arg(format!("--initial-cluster=m0={peer}"))
             .args(&self.arguments)
+            .current_dir(self.dir.path())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
             .unwrap_or_else(|error| panic!("these tests need etcd ({binary}: {error})"));
         self.child = Some(child);
+    }
+
+    fn wait(&self) {
         let since = Instant::now();
         while self.call("/v3/kv/range", &json!({"key": STANDARD.encode("a")})).is_err() {
             assert!(since.elapsed() < Duration::from_secs(120), "etcd does not start");
@@ -117,7 +144,8 @@ impl Etcd {
         self.dir.path()
     }
 
-    fn call(&self, path: &str, body: &Value) -> std::io::Result<Value> {
+    /// Sends a request to etcd's JSON gateway.
+    pub fn call(&self, path: &str, body: &Value) -> std::io::Result<Value> {
         let body = body.to_string();
         let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;

@@ -44,7 +44,8 @@ fn kubectl_works_and_etcd_may_be_away_for_a_while() {
     assert!(readyz.status == 500 && readyz.text().contains("[-]etcd failed"), "{}", readyz.text());
     let any = server.request("GET", &format!("{CONFIGMAPS}?resourceVersion=0"), None);
     assert_eq!(any.status, 200, "reads of any state need no etcd");
-    let created = server.request("POST", CONFIGMAPS, Some(&json!({"metadata": {"name": "lost"}})));
+    let created =
+        server.request("POST", &format!("{CONFIGMAPS}?timeout=1s"), Some(&json!({"metadata": {"name": "lost"}})));
     assert!(created.status >= 500, "{}", created.text());
     etcd.run();
     server.in_the_end("ready again", || server.request("GET", "/readyz", None).status == 200);
@@ -74,7 +75,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     server.run();
     etcd.kill();
     server.in_the_end("said", || {
-        server.request("GET", &format!("{CONFIGMAPS}/any"), None);
+        server.request("GET", &format!("{CONFIGMAPS}/any?timeout=1s"), None);
         server.log().contains(lost)
     });
     etcd.run();

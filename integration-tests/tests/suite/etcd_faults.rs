@@ -1,1 +1,323 @@
-//! etcd members that hang, die, lose their leader or go back in time.
+//! etcd in trouble: lost members, late and lost answers, restores, and exhausted limits.
+
+use std::{
+    io::{Read, Write},
+    net::{Shutdown, TcpListener, TcpStream},
+    process::Command,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use integration_tests::{Authority, Etcd, Reply, Server, Watch, free_port};
+use serde_json::{Value, json};
+
+const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const KEYS: &str = "/registry/configmaps/default";
+
+fn server_on(servers: &str, more: &[&str]) -> Server {
+    let mut server = Server::prepare();
+    server.set_arguments(&[&[format!("--etcd-servers={servers}").as_str()], more].concat());
+    server.run();
+    server
+}
+
+fn map(name: &str, value: &str) -> Value {
+    json!({"metadata": {"name": name}, "data": {"v": value}})
+}
+
+fn version_of(object: &Value) -> String {
+    object["metadata"]["resourceVersion"].as_str().unwrap_or_else(|| panic!("{object}")).to_owned()
+}
+
+fn watch(server: &Server, path: &str, version: &str) -> std::io::Result<Watch> {
+    Watch::open(server.port(), &format!("{path}?watch=1&timeoutSeconds=120&resourceVersion={version}"))
+}
+
+fn watch_from_now(server: &Server) -> (Watch, String) {
+    let version = version_of(&server.request("GET", MAPS, None).json());
+    (watch(server, MAPS, &version).expect("a watch"), version)
+}
+
+/// Formats the next event as `ADDED name`.
+fn next(watch: &mut Watch) -> String {
+    let event = watch.next_event().expect("an event");
+    let (kind, object) = (event["type"].as_str().expect("a type"), &event["object"]);
+    format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or_else(|| panic!("{event}")))
+}
+
+fn invites_retry(reply: &Reply) -> bool {
+    reply.headers.iter().any(|(name, _)| name == "retry-after")
+}
+
+/// A TCP relay that can hold back etcd's answers and drop its connections.
+#[derive(Clone, Default)]
+struct Relay {
+    is_holding: Arc<AtomicBool>,
+    open: Arc<Mutex<Vec<TcpStream>>>,
+}
+
+impl Relay {
+    /// Returns the relay and its URL.
+    fn start(etcd: &Etcd) -> (Relay, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("bound"));
+        let (relay, target) = (Relay::default(), etcd.url().replace("http://", ""));
+        let accepting = relay.clone();
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Ok(member) = TcpStream::connect(&target) else { continue };
+                let copy = |stream: &TcpStream| stream.try_clone().expect("a handle");
+                accepting.open.lock().expect("no panic").push(copy(&client));
+                pump(copy(&client), copy(&member), Arc::default());
+                pump(member, client, accepting.is_holding.clone());
+            }
+        });
+        (relay, url)
+    }
+
+    fn hold(&self, hold: bool) {
+        self.is_holding.store(hold, Ordering::SeqCst);
+    }
+
+    fn disconnect(&self) {
+        for stream in self.open.lock().expect("no panic").drain(..) {
+            let _ = stream.shutdown(Shutdown::Both); // it may be closed already
+        }
+    }
+}
+
+fn pump(mut from: TcpStream, mut to: TcpStream, is_holding: Arc<AtomicBool>) {
+    to.set_nodelay(true).expect("a socket");
+    thread::spawn(move || {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(length @ 1..) = from.read(&mut buffer) {
+            while is_holding.load(Ordering::SeqCst) {
+                thread::sleep(Duration::from_millis(5));
+            }
+            if to.write_all(&buffer[..length]).is_err() {
+                break;
+            }
+        }
+        let _ = to.shutdown(Shutdown::Both); // it may be closed already
+    });
+}
+
+#[test]
+fn hung_members_leave_and_rejoin() {
+    let mut server = Server::prepare();
+    let (authority, dir) = (Authority::new("etcd"), server.dir().display().to_string());
+    let issued = authority.issue("member", &[], &["127.0.0.1"]);
+    std::fs::write(format!("{dir}/ca"), authority.pem()).expect("written");
+    std::fs::write(format!("{dir}/pair"), issued.certificate + &issued.key).expect("written");
+    let urls: Vec<String> = (0..3).map(|_| format!("https://127.0.0.1:{}", free_port())).collect();
+    let members = Etcd::cluster(3, |n, plain| {
+        let listen = format!("--listen-client-urls={plain},{}", urls[n]);
+        vec![listen, format!("--cert-file={dir}/pair"), format!("--key-file={dir}/pair")]
+    });
+    server.set_arguments(&[&format!("--etcd-servers={}", urls.join(",")), &format!("--etcd-cafile={dir}/ca")]);
+    server.run();
+    let (mut watch, _) = watch_from_now(&server);
+    // Each member hangs once, so the leader and the watch's member are among them.
+    for (n, member) in members.iter().enumerate() {
+        let before = server.log().len();
+        let logged = |text: &str| server.log()[before..].lines().any(|l| l.contains(text) && l.contains(&urls[n]));
+        member.freeze(true);
+        server.in_the_end("out", || logged("left the rotation"));
+        for name in (0..4).map(|round| format!("m{n}-{round}")) {
+            server.made(MAPS, map(&name, ""));
+            assert_eq!(next(&mut watch), format!("ADDED {name}"));
+            assert!(server.request("GET", MAPS, None).text().contains(&name));
+        }
+        member.freeze(false);
+        server.in_the_end("back", || logged("rejoined the rotation"));
+    }
+    assert!(!server.log().contains("restored"), "{}", server.log());
+}
+
+#[test]
+fn late_and_lost_answers() {
+    let etcd = Etcd::start();
+    let (relay, url) = Relay::start(&etcd);
+    let server = server_on(&url, &[]);
+    server.made(MAPS, map("a", ""));
+    // Reads outlast the cache's own timeout, and end at the request's deadline.
+    relay.hold(true);
+    thread::scope(|scope| {
+        let reads = [format!("{MAPS}/a"), MAPS.to_owned()].map(|path| {
+            let server = &server;
+            scope.spawn(move || server.request("GET", &path, None).status)
+        });
+        let created = server.request("POST", &format!("{MAPS}?timeout=4s"), Some(&map("late", "")));
+        assert!(created.status == 504 && !invites_retry(&created), "{created:?}");
+        relay.hold(false);
+        assert_eq!(reads.map(|read| read.join().expect("no panic")), [200, 200]);
+    });
+    // Returns the reply to a write whose answer is lost, and how often etcd applied it. On a busy machine, a probe can
+    // notice the silence first. The write then waits, and the attempt is repeated.
+    let lose = |method: &str, path: &str, name: &str, body: Value| {
+        let key = format!("{KEYS}/{name}");
+        let before = etcd.version_of(&key);
+        assert_eq!(server.request("GET", MAPS, None).status, 200);
+        relay.hold(true);
+        let reply = thread::scope(|scope| {
+            let write = scope.spawn(|| server.request(method, path, Some(&body)));
+            let is_applied = (0..500).any(|_| {
+                thread::sleep(Duration::from_millis(10));
+                etcd.version_of(&key) > before
+            });
+            relay.disconnect();
+            relay.hold(false);
+            Some(write.join().expect("no panic")).filter(|_| is_applied)
+        });
+        reply.map(|reply| (reply, etcd.version_of(&key) - before))
+    };
+    let create = |n| lose("POST", MAPS, &format!("b{n}"), map(&format!("b{n}"), ""));
+    let (created, writes) = (0..10).find_map(create).expect("a lost answer");
+    assert_eq!((created.status, writes), (201, 1), "{}", created.text());
+    let update = |n: u32| {
+        let mut object = server.request("GET", &format!("{MAPS}/a"), None).json();
+        object["data"]["v"] = n.to_string().into();
+        lose("PUT", &format!("{MAPS}/a"), "a", object)
+    };
+    let (updated, writes) = (0..10).find_map(update).expect("a lost answer");
+    assert_eq!((updated.status, invites_retry(&updated), writes), (504, false, 1), "{}", updated.text());
+}
+
+#[test]
+fn watches_end_without_quorum() {
+    let mut members = Etcd::cluster(2, |_, _| Vec::new());
+    let server = server_on(&members[0].url(), &[]);
+    let (mut open, version) = watch_from_now(&server);
+    members[1].kill();
+    assert_eq!(open.next_event(), None);
+    let refused = watch(&server, MAPS, &version).err().expect("no watch").to_string();
+    assert!(refused.starts_with("429"), "{refused}");
+    members[1].run();
+    server.made(MAPS, map("after", ""));
+    server.in_the_end("watches again", || watch(&server, MAPS, &version).is_ok());
+    assert_eq!(next(&mut watch(&server, MAPS, &version).expect("a watch")), "ADDED after");
+}
+
+#[test]
+fn restore_rebuilds_caches() {
+    let mut etcd = Etcd::start();
+    let (relay, url) = Relay::start(&etcd);
+    let server = server_on(&url, &[]);
+    server.made(MAPS, map("kept", "old"));
+    server.made(MAPS, map("rescued", ""));
+    let restart = |etcd: &mut Etcd, script: &str| {
+        etcd.kill();
+        assert!(Command::new("sh").args(["-c", script]).current_dir(etcd.dir()).status().expect("sh").success());
+        etcd.run();
+    };
+    restart(&mut etcd, "cp -r data backup");
+    // The restored etcd is behind the old revision, and then ahead of it.
+    for (round, writes) in [0, 100].into_iter().enumerate() {
+        for n in 0..20 {
+            assert_eq!(server.request("PUT", &format!("{MAPS}/kept"), Some(&map("kept", &n.to_string()))).status, 200);
+        }
+        server.made(MAPS, map("ghost", ""));
+        assert_eq!(server.request("DELETE", &format!("{MAPS}/rescued"), None).status, 200);
+        let (mut open, version) = watch_from_now(&server);
+        relay.hold(true);
+        restart(&mut etcd, "rm -r data && cp -r backup data");
+        (0..writes).for_each(|_| etcd.put("/other", b""));
+        relay.disconnect();
+        relay.hold(false);
+        let get = |name: &str| server.request("GET", &format!("{MAPS}/{name}"), None);
+        assert_eq!(get("kept").json()["data"]["v"], "old");
+        assert_eq!((get("rescued").status, get("ghost").status), (200, 404));
+        // The watch has ended without an event if the restart took long.
+        assert_eq!(open.next_event().map_or(json!(410), |event| event["object"]["code"].clone()), 410);
+        server.in_the_end("watches again", || watch(&server, MAPS, "0").is_ok());
+        let resumed =
+            server.request("GET", &format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={version}"), None);
+        assert_eq!(resumed.json()["object"]["code"], 410, "{}", resumed.text());
+        let cached = server.request("GET", &format!("{MAPS}?resourceVersion=0"), None).text();
+        assert!(cached.contains("rescued") && !cached.contains("ghost"), "{cached}");
+        assert_eq!(server.log().matches("etcd was restored").count(), round + 1, "{}", server.log());
+    }
+}
+
+#[test]
+fn list_continues_on_another_server() {
+    let etcd = Etcd::start();
+    let first = server_on(&etcd.url(), &[]);
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let spec = json!({
+        "group": "x.test", "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    });
+    let definition = json!({"metadata": {"name": "things.x.test"}, "spec": spec});
+    first.made("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    let things = "/apis/x.test/v1/things";
+    first.in_the_end("served", || first.request("GET", things, None).status == 200);
+    let create =
+        |name| first.made(things, json!({"apiVersion": "x.test/v1", "kind": "Thing", "metadata": {"name": name}}));
+    create("a");
+    create("b");
+    let page = first.request("GET", &format!("{things}?limit=1"), None).json();
+    create("c");
+    first.request("PATCH", &format!("{things}/a"), Some(&json!({"x": 1})));
+    first.request("DELETE", &format!("{things}/b"), None);
+    first.made(MAPS, map("built-in", ""));
+    let second = server_on(&etcd.url(), &[]);
+    let mut changes = watch(&second, things, &version_of(&page)).expect("a watch");
+    create("d");
+    assert_eq!([(); 4].map(|()| next(&mut changes)), ["ADDED c", "MODIFIED a", "DELETED b", "ADDED d"]);
+    assert_eq!(next(&mut watch(&second, MAPS, &version_of(&page)).expect("a watch")), "ADDED built-in");
+    let token = page["metadata"]["continue"].as_str().expect("a token");
+    let rest = second.request("GET", &format!("{things}?continue={token}"), None).json();
+    assert_eq!((rest["items"].as_array().map(Vec::len), &rest["items"][0]["metadata"]["name"]), (Some(1), &json!("b")));
+}
+
+#[test]
+fn limits_leases_and_alarms() {
+    let etcd = Etcd::start_with(|_| vec!["--max-request-bytes=2000000".to_owned()]);
+    let server = server_on(&etcd.url(), &[]);
+    let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+    let role = |name: &str, size: usize| {
+        let rule = json!({"apiGroups": [""], "resources": ["x".repeat(size)], "verbs": ["get"]});
+        server.request("POST", roles, Some(&json!({"metadata": {"name": name}, "rules": [rule]})))
+    };
+    assert_eq!(role("fits", 1_800_000).status, 201);
+    // The first is refused by etcd, and the second by its gRPC server.
+    for size in [2_100_000, 2_900_000] {
+        let refused = role("too-large", size);
+        assert_eq!((refused.status, &refused.json()["message"]), (500, &json!("etcdserver: request is too large")));
+    }
+
+    // A revoked lease deletes its events in one revision, and is replaced.
+    let events = "/api/v1/namespaces/default/events";
+    let event =
+        |name| server.made(events, json!({"metadata": {"name": name}, "involvedObject": {"namespace": "default"}}));
+    event("a");
+    let mut changes = watch(&server, events, &version_of(&event("b"))).expect("a watch");
+    let stored =
+        etcd.call("/v3/kv/range", &json!({"key": STANDARD.encode("/registry/events/default/a")})).expect("read");
+    etcd.call("/v3/lease/revoke", &json!({"ID": stored["kvs"][0]["lease"]})).expect("revoked");
+    event("c");
+    assert_eq!([(); 3].map(|()| next(&mut changes)), ["DELETED a", "DELETED b", "ADDED c"]);
+
+    let member = etcd.call("/v3/maintenance/status", &json!({})).expect("a status")["header"]["member_id"].clone();
+    let alarm = |action: &str, alarm: &str| {
+        etcd.call("/v3/maintenance/alarm", &json!({"action": action, "memberID": member, "alarm": alarm}))
+            .expect("set");
+    };
+    alarm("ACTIVATE", "NOSPACE");
+    let full = server.request("POST", MAPS, Some(&map("a", "")));
+    assert_eq!((full.status, &full.json()["message"]), (500, &json!("etcdserver: mvcc: database space exceeded")));
+    assert_eq!(server.request("DELETE", &format!("{roles}/fits"), None).status, 200);
+    assert_eq!(server.request("GET", "/livez/etcd", None).status, 200);
+    alarm("DEACTIVATE", "NOSPACE");
+    alarm("ACTIVATE", "CORRUPT");
+    let corrupt = server.request("POST", MAPS, Some(&map("a", "")));
+    assert!(corrupt.status == 500 && corrupt.text().contains("corrupt cluster"), "{}", corrupt.text());
+    alarm("DEACTIVATE", "CORRUPT");
+    server.in_the_end("writes again", || server.request("POST", MAPS, Some(&map("a", ""))).status == 201);
+}
