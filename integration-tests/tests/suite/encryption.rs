@@ -241,13 +241,15 @@ fn a_kms_plugin_sees_no_value_and_may_be_away() {
     // Without the plugin, the server starts but is not ready, and reports what it cannot read.
     drop(plugin);
     fs::remove_file(&socket).expect("removed");
-    encrypted.restart(&rules);
+    encrypted.server.kill();
+    encrypted.server.run_until(|line| line.contains("serving"));
     let readyz = encrypted.server.request("GET", "/readyz", None);
     assert!(readyz.status == 500 && readyz.text().contains("[-]kms-providers failed"), "{}", readyz.text());
     assert_eq!(encrypted.read(&format!("{SECRETS}/one")).0, 500);
     assert_eq!(encrypted.read("/api/v1/namespaces/default").0, 200);
     let refused = encrypted.server.request("POST", SECRETS, Some(&secret("two")));
     assert!(refused.status >= 500, "{}", refused.text());
+    assert!(!encrypted.server.log().lines().any(|line| line == "ready"));
     // The plugin is back: the server recovers without a restart.
     let _plugin = start();
     let since = Instant::now();
