@@ -31,7 +31,7 @@ use outbound::{
     egress::{Egress, Network},
 };
 use registry::{
-    Backing, Lister, Listers, Placement, Registries, RegistrySettings, admission::Admission, features::Minor,
+    Backing, Listers, Placement, Registries, RegistrySettings, admission::Admission, features::Minor,
     register_storage_operations,
 };
 use storage::{Store, cache::Cache};
@@ -139,7 +139,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let ready = CancellationToken::new();
     let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone()).context("tasks")?;
 
-    let pages = assembly.pages(&storage, &access, crds, &tasks, caches);
+    let pages = assembly.pages(&storage, &access, &tasks, caches);
     let announce = health::announce_readiness(pages.checks.readyz.clone(), tasks.clone(), ready.clone());
     tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(announce));
     let pipeline = assembly.pipeline(pages.attach(aggregator.builder), steps, access, ready);
@@ -282,7 +282,6 @@ impl<'a> Assembly<'a> {
         &'a self,
         storage: &Storage,
         access: &'a Access,
-        crds: &Arc<Lister>,
         tasks: &Tasks,
         caches: Vec<Arc<Cache>>,
     ) -> pages::Sources<'a> {
@@ -299,7 +298,8 @@ impl<'a> Assembly<'a> {
             flow_control: access.flow_control.as_ref(),
             embedded: storage.stores.embedded.clone(),
             tables: tables.all(),
-            openapi: OpenApi::new(tables.all(), pages::published(crds.clone()), described),
+            // The rows of custom resources carry their own schemas.
+            openapi: OpenApi::new(tables.all(), Arc::new(|_| None), described),
             checks: Healths {
                 config,
                 lifecycle,

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use apimachinery::codec::json::{scan, scan::Step};
 use arc_swap::ArcSwap;
 use generic_server::{
     flow_control::{Dumps, FlowControl},
     metrics::{Metrics, MetricsEndpoint},
-    openapi::Published,
     pages::{
         Differences, Flagz, Forks, Index, Logs, NothingHere, OpenApi, Profiles, Snapshots, Statusz, Verbosity, Version,
     },
     server::{Builder, GenericServer},
     table::ResourceTable,
 };
-use registry::Lister;
 use storage::embedded::Embedded;
 
 use crate::{VERSION, config::Config, health::Checks, version};
@@ -94,18 +91,4 @@ impl Sources<'_> {
         }
         front
     }
-}
-
-/// Looks up custom resource schemas in their CRDs.
-pub(crate) fn published(definitions: Arc<Lister>) -> Published {
-    Arc::new(move |row| {
-        let key = definitions.key("", &format!("{}.{}", row.plural, row.group));
-        let snapshot = definitions.cache().latest();
-        let text = snapshot.get(&key)?.object()?.bytes();
-        let versions =
-            (0..).map_while(|i| scan::at(text, &[Step::Member("spec"), Step::Member("versions"), Step::Item(i)]));
-        let version =
-            versions.into_iter().find(|v| scan::text(v, &["name"]).is_some_and(|name| row.version == *name))?;
-        scan::field(version, &["schema", "openAPIV3Schema"]).map(|schema| text.slice_ref(schema))
-    })
 }
