@@ -71,9 +71,9 @@ impl Cache {
         (self.known(delivered), delivered.is_some())
     }
 
-    /// Returns a key's cached entry and whether it is known to be current.
+    /// Returns a key's cached entry and whether it is known to be current. A cache that has not synced has no entries.
     pub fn peek(&self, key: &str) -> (Option<CacheEntry>, bool) {
-        let (snapshot, is_latest) = self.peek_all();
-        (snapshot.get(key).cloned(), is_latest)
+        let is_current = self.is_current();
+        self.synced().map_or((None, false), |snapshot| (snapshot.get(key).cloned(), is_current))
     }
 }
