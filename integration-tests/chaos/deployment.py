@@ -14,6 +14,13 @@ from .network import HOST, Network
 from .processes import ApiServer, EtcdMember, Process
 
 SNAPSHOT_PATH = "/debug/storage/snapshot"
+# Shows who deleted an object that disappeared.
+AUDIT_POLICY = {
+    "apiVersion": "audit.k8s.io/v1",
+    "kind": "Policy",
+    "omitStages": ["RequestReceived"],
+    "rules": [{"level": "Request", "verbs": ["delete", "deletecollection"]}],
+}
 
 
 @dataclass(frozen=True)
@@ -43,6 +50,7 @@ class Deployment:
         self.kubectl = peers / "kubectl"
         self.network = Network()
         self._write_credentials()
+        (directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))
         self.members = [] if topology.servers == "embedded" else self._members(topology.etcd_scheme)
         self.servers: list[ApiServer] = []
         for i in range(len(self.members) or 1):

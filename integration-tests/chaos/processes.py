@@ -144,6 +144,8 @@ class ApiServer(Process):
             "--service-cluster-ip-range=10.0.0.0/24",
             "--service-node-port-range=30000-30255",
             "--shutdown-delay-duration=2s",
+            "--audit-policy-file=audit.json",
+            f"--audit-log-path={name}-deletions.log",
             *flags,
         ]
         # The balancer's view, from its last health check.

@@ -74,9 +74,9 @@ class Worker(threading.Thread):
         if method != "GET" and response.unknown:
             self.context.report.count("writes with unknown outcome")
         if method != "GET" or not response.ok:
-            version = response.body.get("metadata", {}).get("resourceVersion", "")
-            name = (body or {}).get("metadata", {}).get("name", "")
-            self.context.report.log(f"{self.name} {response.start:.3f} {method} {path} {name}: {response} {version}")
+            metadata = response.body.get("metadata", {})
+            outcome = f"{response} {metadata.get('name', '')} {metadata.get('resourceVersion', '')}"
+            self.context.report.log(f"{self.name} {response.start:.3f} {method} {path}: {outcome} to {body}")
         return response
 
     def expect_no(self, statuses: tuple[int, ...], response: Response, what: str) -> None:
