@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    meta::field_error::{BadValue, FieldError},
+    meta::field_error::{BadValue, FieldError, is_full},
     schema::{ListType, Schema, Shape, structural, structural::Faulty},
     value::Path,
 };
@@ -103,6 +103,9 @@ impl Check<'_> {
             return;
         };
         for (i, rule) in rules.iter().enumerate() {
+            if is_full(&self.errors) {
+                break;
+            }
             self.rule(rule, &decl, scope, &at.index(i));
         }
     }

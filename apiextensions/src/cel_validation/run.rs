@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 use apimachinery::{
     Value,
     codec::json,
-    meta::field_error::{BadValue, FieldError, FieldErrorKind},
+    meta::field_error::{BadValue, FieldError, FieldErrorKind, is_full},
     schema::ListType,
     value::{Path, Segment},
 };
@@ -121,6 +121,13 @@ impl Run {
         // Violations in unchanged values are reported as warnings.
         let found = |error| FieldError { tolerated: !uses_old && (same || old == Some(new)), ..error };
         let kind = tree.type_name.as_str();
+        if is_full(&self.findings) {
+            // Enough is known to refuse the write, or else there are more warnings than a response can carry.
+            if self.findings.iter().any(|error| !error.tolerated) {
+                return Err(Stop);
+            }
+            self.findings.truncate(self.findings.len() / 2);
+        }
         let program = match &rule.compiled.rule {
             Ok(program) => program,
             Err(why) => {

@@ -14,7 +14,7 @@ use std::collections::HashSet;
 use apimachinery::{
     Value,
     meta::{
-        field_error::{BadValue, FieldError},
+        field_error::{BadValue, FieldError, is_full},
         names, validation,
     },
     schema::{structural, structural::Tolerance},
@@ -120,6 +120,9 @@ fn spec(definition: &Value, rules: &Rules<'_>) -> Vec<FieldError> {
     let parts = Parts::of(definition);
     let versions = at.field("versions");
     for (i, version) in Definition(definition).versions().enumerate().filter(|(_, v)| v.schema().is_none()) {
+        if is_full(&errors) {
+            break;
+        }
         let why = match rules.schemaless {
             false => "",
             true if version.is_served() && !preserves_all(definition) => "because otherwise all fields are pruned",
@@ -141,8 +144,11 @@ fn spec(definition: &Value, rules: &Rules<'_>) -> Vec<FieldError> {
         let name = version.name();
         unique &= seen.insert(name.clone());
         let problems = names::dns1035_label(&name);
-        if !problems.is_empty() {
+        if !problems.is_empty() && !is_full(&errors) {
             errors.push(FieldError::invalid(here.field("name"), &name, problems.join(",")));
+        }
+        if is_full(&errors) {
+            continue;
         }
         errors.extend(version::deprecation(version, &here));
         errors.extend(version::own_parts(version, &parts, rules, &here));
@@ -210,7 +216,7 @@ fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let mut label = |place: String, name: &str, mixed_case: bool| {
         let problems = if mixed_case { names::dns1035_label(&name.to_lowercase()) } else { names::dns1035_label(name) };
-        if !problems.is_empty() {
+        if !problems.is_empty() && !is_full(&errors) {
             let prefix = if mixed_case { "may have mixed case, but should otherwise match: " } else { "" };
             errors.push(FieldError::invalid(place, name, format!("{prefix}{}", problems.join(","))));
         }
@@ -233,6 +239,9 @@ fn well_formed(names: &Names, at: &Path<'_>) -> Vec<FieldError> {
         errors.push(FieldError::invalid(at.field("listKind"), &names.list_kind, why));
     }
     for (i, name) in names.categories.iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         let problems = names::dns1035_label(name);
         if !problems.is_empty() {
             errors.push(FieldError::invalid(at.field("categories").index(i), name, problems.join(",")));

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
-    meta::field_error::FieldError,
+    meta::field_error::{FieldError, collect, is_full},
     schema::{Schema, Shape, structural},
     value::{Path, Segment},
 };
@@ -19,7 +19,7 @@ fn text<'a>(value: &'a Value, key: &str) -> &'a str {
 /// Validates additionalPrinterColumns.
 pub(super) fn columns(columns: &Value, at: &Path<'_>) -> Vec<FieldError> {
     let list = columns.as_array().unwrap_or_default();
-    list.iter().enumerate().flat_map(|(i, c)| column(c, &at.index(i))).collect()
+    collect(list.iter().enumerate().flat_map(|(i, c)| column(c, &at.index(i))))
 }
 
 fn column(column: &Value, at: &Path<'_>) -> Vec<FieldError> {
@@ -91,6 +91,9 @@ pub(super) fn selectable_fields(fields: &Value, schema: &Schema, at: &Path<'_>) 
     let mut errors = Vec::new();
     let mut seen: HashSet<Vec<Segment>> = HashSet::new();
     for (i, field) in fields.as_array().unwrap_or_default().iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         let item = at.index(i);
         let at = item.field("jsonPath");
         let path = text(field, "jsonPath");

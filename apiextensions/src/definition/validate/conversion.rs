@@ -4,7 +4,11 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Str, Value,
-    meta::{field_error::FieldError, names, webhook::validate_client_config},
+    meta::{
+        field_error::{FieldError, is_full},
+        names,
+        webhook::validate_client_config,
+    },
     value::Path,
 };
 
@@ -88,6 +92,9 @@ fn review_version_errors(versions: &[Str], rules: &Rules<'_>, at: &Path<'_>) -> 
     let mut errors = Vec::new();
     let mut seen = HashSet::new();
     for (i, version) in versions.iter().enumerate() {
+        if is_full(&errors) {
+            break;
+        }
         if !seen.insert(version) {
             errors.push(FieldError::invalid(at.index(i), version, "duplicate version"));
             continue;

@@ -2,7 +2,11 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Str, Value, meta::field_error::FieldError, value::Path};
+use apimachinery::{
+    Str, Value,
+    meta::field_error::{FieldError, collect},
+    value::Path,
+};
 
 use super::well_formed;
 use crate::definition::view::Definition;
@@ -41,7 +45,7 @@ pub(super) fn stored_versions(definition: &Value) -> Vec<FieldError> {
              storage migration ensures no data remains persisted in {v} and removes {v} from status.storedVersions"
         )
     };
-    errors.extend(missing.map(|(i, v)| FieldError::invalid(at.index(i), v, why(v))));
+    errors.extend(collect(missing.map(|(i, v)| FieldError::invalid(at.index(i), v, why(v)))));
     errors
 }
 

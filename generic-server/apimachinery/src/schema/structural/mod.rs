@@ -39,6 +39,8 @@ fn node(props: &Value, nested: bool) -> Schema {
     let listed = of_type("x-kubernetes-list-type");
     // A shape implied by `properties` or `items` does not restrict the type, which only the validation part records.
     let is_implied = type_name.is_empty() && !matches!(shape, Shape::Any | Shape::IntOrString);
+    // An empty branch takes three bytes to write and restricts nothing.
+    let is_empty = props.as_object().is_some_and(crate::Map::is_empty);
     let schema = Schema {
         nullable: flag(Keys::NULLABLE, "nullable"),
         default: props.get("default").filter(|d| !d.is_null()).cloned(),
@@ -51,7 +53,8 @@ fn node(props: &Value, nested: bool) -> Schema {
         atomic: listed == Some("atomic") || of_type("x-kubernetes-map-type") == Some("atomic"),
         preserve_unknown_fields: extension("x-kubernetes-preserve-unknown-fields"),
         embedded_resource: extension("x-kubernetes-embedded-resource"),
-        validation: (nested || is_implied || keys.any(Keys::RESTRICTING)).then(|| validation(props, type_name)),
+        validation: ((nested && !is_empty) || is_implied || keys.any(Keys::RESTRICTING))
+            .then(|| validation(props, type_name)),
         ..Schema::of(shape)
     };
     Schema { plain: is_plain(&schema), ..schema }
