@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
 
+use crate::Epoch;
+
 /// The gate that a store's restores pass. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct RestoreGate {
@@ -20,7 +22,8 @@ impl RestoreGate {
     pub async fn hold(&self) -> RestoreHold {
         // This cannot fail: `self` is the sender.
         let _ = self.restores.subscribe().wait_for(|restores| *restores == 0).await;
-        RestoreHold { _held: self.holds.clone().read_owned().await, restores: self.restores.clone() }
+        let _held = self.holds.clone().read_owned().await;
+        RestoreHold { _held, restores: self.restores.clone(), epoch: Epoch::default() }
     }
 
     /// Interrupts all holds and waits until they are dropped.
@@ -37,13 +40,28 @@ impl RestoreGate {
 pub struct RestoreHold {
     _held: OwnedRwLockReadGuard<()>,
     restores: watch::Sender<usize>,
+    epoch: Epoch,
 }
 
 impl RestoreHold {
-    /// Resolves when a restore is waiting for this hold. Cancel safe.
+    /// Ties the hold to an epoch. A restore of etcd passes no gate, and can only be noticed afterward.
+    pub fn within(self, epoch: Epoch) -> Self {
+        RestoreHold { epoch, ..self }
+    }
+
+    /// Returns whether the store was restored in spite of the hold.
+    pub fn is_void(&self) -> bool {
+        self.epoch.is_over()
+    }
+
+    /// Resolves when a restore is waiting for this hold, or has made it void. Cancel safe.
     pub async fn interrupted(&self) {
-        // This cannot fail: `self` has a sender.
-        let _ = self.restores.subscribe().wait_for(|restores| *restores > 0).await;
+        let mut restores = self.restores.subscribe();
+        tokio::select! {
+            // This cannot fail: `self` has a sender.
+            _ = restores.wait_for(|restores| *restores > 0) => {}
+            () = self.epoch.ended() => {}
+        }
     }
 }
 
@@ -85,6 +103,15 @@ mod tests {
         assert!(poll(pin!(gate.hold())).is_pending());
         drop(restoring);
         gate.hold().await;
+    }
+
+    #[tokio::test]
+    async fn end_of_epoch_voids_the_hold() {
+        let epoch = Epoch::starting_at(1);
+        let hold = RestoreGate::default().hold().await.within(epoch.clone());
+        assert!(!hold.is_void() && poll(pin!(hold.interrupted())).is_pending());
+        epoch.end();
+        assert!(hold.is_void() && poll(pin!(hold.interrupted())).is_ready());
     }
 
     #[tokio::test]

@@ -60,7 +60,8 @@ impl Term {
     /// election has noticed that the lease is lost.
     pub(crate) fn lasts(&self) -> bool {
         let standing = *self.leadership.0.borrow();
-        standing.transitions == self.transitions && standing.until.is_none_or(|until| Instant::now() < until)
+        let leads = standing.until.is_none_or(|until| Instant::now() < until);
+        leads && standing.transitions == self.transitions && !self.hold.is_void()
     }
 
     /// Resolves when the term has ended.

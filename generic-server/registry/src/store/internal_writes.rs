@@ -46,7 +46,7 @@ impl Lister {
     /// Delays restores of the store until the hold is dropped. Work that writes because of what it has read takes a
     /// hold first, and starts over when the hold is interrupted.
     pub async fn hold_restores(&self) -> RestoreHold {
-        self.store.restore_gate().unwrap_or_default().hold().await
+        self.store.restore_gate().unwrap_or_default().hold().await.within(self.store.epoch())
     }
 }
 
