@@ -1,6 +1,6 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
-.PHONY: chaos chaos-short cluster
+.PHONY: chaos chaos-short cluster interop
 
 OPERATOR = integration-tests/operator/Cargo.toml
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
@@ -61,6 +61,11 @@ cluster: deps
 	cargo build --release
 	integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
 	STORE=embedded integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
+
+# Compares this server with the Go server on everything that Go stores, including an old release.
+interop: deps
+	cargo build --workspace
+	cargo test --workspace --test suite stored_objects -- --ignored
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
 fuzz:
