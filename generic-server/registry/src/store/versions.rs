@@ -252,6 +252,9 @@ impl Lister {
             return Ok((self.form.encode_normalized(&mut object), object));
         }
         let object = if is_stored_version { object } else { self.in_stored_version(row, object).await? };
+        // Readers apply the defaults of the storage version without a limit.
+        apimachinery::schema::try_apply_defaults(&self.row.schema, &mut object.clone())
+            .map_err(Status::request_entity_too_large)?;
         self.form.encode_bare(object).map_err(|e| Status::internal_error(e.0))
     }
 
