@@ -149,8 +149,12 @@ async fn serve_row(request: Request, entry: Arc<TableEntry>) -> Result<Response,
     Ok(response)
 }
 
-/// Returns whether a custom resource has the request's scope and subresource. Its CRD may since have changed both.
+/// Returns whether a custom resource has the request's scope and subresource, and takes creates if this is one. Its CRD
+/// may since have changed all three.
 fn has_custom_route(info: &RequestInfo, row: &Resource) -> bool {
+    if info.verb == Verb::Create && row.strategy.refuse_create().is_some() {
+        return false;
+    }
     let in_scope = match info.namespace.is_empty() {
         true => !row.namespaced || matches!(info.verb, Verb::List | Verb::Watch),
         false => row.namespaced,

@@ -63,10 +63,13 @@ fn namespaces_catch_up(server: &Server) {
     is_gone(server, &format!("{NAMESPACES}/sentinel"));
 }
 
+/// A review, and the way to answer it.
+type Pending = (Value, oneshot::Sender<Value>);
+
 /// A webhook that holds the controllers' deletions of objects named `held`, between their check and their commit.
 struct Hold {
     _webhook: Webhook,
-    held: Arc<Mutex<Vec<(Value, oneshot::Sender<Value>)>>>,
+    held: Arc<Mutex<Vec<Pending>>>,
 }
 
 fn allowed(review: &Value) -> Value {

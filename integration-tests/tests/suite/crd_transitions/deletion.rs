@@ -55,6 +55,23 @@ fn lagging_replica_spares_a_recreated_crd() {
 }
 
 #[test]
+fn lagging_replica_takes_creates_for_a_recreated_crd() {
+    let etcd = Etcd::start();
+    let lag = Lag::to(&etcd);
+    let (first, lagging) = (server_on(&etcd.url()), server_on(&lag.url));
+    let create = |name| lagging.request("POST", &widgets("a.test"), Some(&held_widget(name))).status;
+    first.made(CRDS, crd("a.test"));
+    assert_eq!(create("held"), 201);
+    assert_eq!(code(&first, "DELETE", DEFINITION), 200);
+    lagging.in_the_end("terminating", || create("held") == 403);
+    lag.set(500);
+    patch(&first, "/apis/a.test/v1/widgets/held", json!({"metadata": {"finalizers": null}}));
+    first.in_the_end("deleted", || code(&first, "GET", DEFINITION) == 404);
+    first.made(CRDS, crd("a.test"));
+    assert_eq!(create("new"), 201);
+}
+
+#[test]
 fn late_object_does_not_outlive_its_crd() {
     let etcd = Etcd::start();
     let lag = Lag::to(&etcd);
