@@ -40,11 +40,16 @@ class Lifecycle(Worker):
 class Owners(Lifecycle):
     """Creates owners with dependents, across built-in and custom resources, and deletes some in each possible way."""
 
+    def __init__(self, context: Context, *, orphans_safely: bool) -> None:
+        """kube-controller-manager orphans the dependents that its watches have seen, and later deletes any others."""
+        super().__init__("owner", context)
+        self._policies = ["Background", "Foreground", *(["Orphan"] if orphans_safely else [])]
+
     def step(self) -> None:
         resource = self.random.choice([CONFIG_MAPS, WIDGETS])
         owners = [entry for entry in self.ledger.kept(resource.path()) if entry.children]
         if len(owners) > 3 and self.random.random() < 0.6:
-            self.delete(self.random.choice(owners), self.random.choice(["Background", "Foreground", "Orphan"]))
+            self.delete(self.random.choice(owners), self.random.choice(self._policies))
             return
         owner = self.create(resource.path(), resource.object({}))
         if owner is None:

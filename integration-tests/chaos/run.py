@@ -31,7 +31,10 @@ def run(seed: int, deployment: Deployment, report: Report, faults: str) -> None:
     context = Context(seed, report, deployment.endpoints)
     registers = [Registers(objects.CONFIG_MAPS), Registers(objects.WIDGETS)]
     informers = {each: _informers(context, each, deployment) for each in registers}
-    lifecycles: list[Lifecycle] = [Owners("owner", context), Services("service", context)]
+    lifecycles: list[Lifecycle] = [
+        Owners(context, orphans_safely=not deployment.managers),
+        Services("service", context),
+    ]
     lifecycles += [Churn.of_definition(context), Churn.of_namespace(context)]
     writers: list[Worker] = [*lifecycles, Prober("probe", context, Client(token, timeout=1))]
     for each in registers:
