@@ -97,7 +97,6 @@ async fn connect(
         health_timeout: storage.health_timeout.max(storage.ready_timeout),
         dial: egress.to(Network::Etcd).cloned(),
         traced: config.tracing.is_some(),
-        ..EtcdOptions::default()
     };
     Ok(Etcd::connect(options).await?)
 }
