@@ -197,7 +197,8 @@ impl Feed {
             return None;
         }
         let events: Vec<Event> = response.events().iter().filter_map(event).collect();
-        if events.iter().any(|event| event.revision > self.resume_after && event.revision <= self.watcher.after) {
+        // After a restore, or when an old etcd reports progress ahead of a lagging watch. Skipping it would lose it.
+        if events.first().is_some_and(|event| event.revision <= self.watcher.after) {
             tracing::warn!(prefix = self.prefix, "etcd sent an event for a revision that it had reported as complete");
             return Some(Left::Ended(RELIST));
         }
