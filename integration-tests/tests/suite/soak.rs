@@ -342,7 +342,7 @@ fn a_kms_plugin_that_fails_closes_what_is_encrypted_and_nothing_else() {
             // A server that starts now has no cached data keys.
             plugin.set(mood);
             server.kill();
-            server.run();
+            server.run_until(|line| line.contains("serving"));
             let asked = |server: &Server| {
                 let other = json!({"metadata": {"name": format!("other-{round}-{mood:?}").to_lowercase()}});
                 let read = server.request("GET", &format!("{SECRETS}/s?timeout=3s"), None).status;

@@ -75,12 +75,12 @@ impl Size {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{array, json, object};
+    use crate::{array, object};
 
     #[test]
     fn bytes_match_compact_json() {
         let value = object! { "a" => array![1, "two", array![]], "b" => object! {} };
-        assert_eq!(Size::of(&value), Ok(Size { values: 5, bytes: json::encode(&value).len() }));
+        assert_eq!(Size::of(&value), Ok(Size { values: 5, bytes: r#"{"a":[1,"two",[]],"b":{}}"#.len() }));
     }
 
     #[test]

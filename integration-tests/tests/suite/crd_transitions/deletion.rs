@@ -1,7 +1,10 @@
 //! Deleting a CRD removes its objects and nothing else, whatever fails in between.
 
-use integration_tests::{Etcd, Server, free_port, send};
+use std::{sync::mpsc, time::Duration};
+
+use integration_tests::{Answer, Etcd, Server, Webhook, free_port, send};
 use serde_json::{Value, json};
+use tokio::sync::oneshot;
 
 use super::{API_SERVICES, CRDS, Lag, code, crd, patch, server_on, widget, widgets};
 
@@ -74,20 +77,33 @@ fn lagging_replica_takes_creates_for_a_recreated_crd() {
 #[test]
 fn late_object_does_not_outlive_its_crd() {
     let etcd = Etcd::start();
-    let lag = Lag::to(&etcd);
-    let (first, lagging) = (server_on(&etcd.url()), server_on(&lag.url));
+    let (first, second) = (server_on(&etcd.url()), server_on(&etcd.url()));
     first.made(CRDS, crd("a.test"));
-    lagging.made(&widgets("a.test"), widget("a.test", "early"));
-    let is_stored = || etcd.get("/registry/a.test/widgets/late").is_some();
-    let held = lag.delay.write().expect("not poisoned");
-    assert_eq!(code(&first, "DELETE", DEFINITION), 200);
-    first.in_the_end("deleted", || code(&first, "GET", DEFINITION) == 404);
-    std::thread::scope(|scope| {
-        scope.spawn(|| lagging.request("POST", &widgets("a.test"), Some(&widget("a.test", "late"))));
-        first.in_the_end("stored", is_stored);
-        drop(held);
+    second.made(&widgets("a.test"), widget("a.test", "early"));
+    // The webhook holds the create after its server has admitted it, and before it is stored.
+    let (hold, held) = mpsc::channel();
+    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
+        let (answer, later) = oneshot::channel();
+        hold.send((review, answer)).expect("the test waits");
+        Answer::Later(later)
     });
-    lagging.in_the_end("removed", || !is_stored());
+    let mut configuration = dead_webhook("hold", "a.test", "widgets");
+    configuration["webhooks"][0]["timeoutSeconds"] = json!(30);
+    configuration["webhooks"][0]["clientConfig"] =
+        json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
+    second.made(WEBHOOKS, configuration);
+    assert_eq!(count(&second, WEBHOOKS), 1);
+    std::thread::scope(|scope| {
+        let create = scope.spawn(|| second.request("POST", &widgets("a.test"), Some(&widget("a.test", "late"))));
+        let (review, answer) = held.recv_timeout(Duration::from_secs(60)).expect("a review");
+        assert_eq!(code(&first, "DELETE", DEFINITION), 200);
+        first.in_the_end("deleted", || code(&first, "GET", DEFINITION) == 404);
+        let allowed = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview",
+            "response": {"uid": review["request"]["uid"], "allowed": true}});
+        answer.send(allowed).expect("the create waits");
+        assert_eq!(create.join().expect("no panic").status, 201);
+    });
+    second.in_the_end("removed", || etcd.get("/registry/a.test/widgets/late").is_none());
 }
 
 #[test]
