@@ -343,6 +343,7 @@ fn a_kms_plugin_that_fails_closes_what_is_encrypted_and_nothing_else() {
             plugin.set(mood);
             server.kill();
             server.run_until(|line| line.contains("serving"));
+            server.in_the_end("live", || server.request("GET", "/livez", None).status == 200);
             let asked = |server: &Server| {
                 let other = json!({"metadata": {"name": format!("other-{round}-{mood:?}").to_lowercase()}});
                 let read = server.request("GET", &format!("{SECRETS}/s?timeout=3s"), None).status;
