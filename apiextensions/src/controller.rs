@@ -241,7 +241,7 @@ impl Controller {
         let Slot { served: Some(old), terminating, .. } = std::mem::take(slot) else { return };
         self.tables.remove(name, &old);
         self.dependencies.metrics.forget(name, &old.versions());
-        old.creates().set_closed(true);
+        old.creates().retire();
         if !terminating || old.registry().running_cache().is_none() {
             return old.stop();
         }

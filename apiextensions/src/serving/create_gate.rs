@@ -21,6 +21,8 @@ pub(super) const REFUSAL: &str = "create not allowed while custom resource defin
 pub(crate) struct CreateGate {
     resource: GroupResource,
     closed: AtomicBool,
+    /// Whether the CRD is no longer served. Another may have taken its name.
+    retired: AtomicBool,
     /// Read-locked by each admitted create until the store has answered.
     in_flight: Arc<RwLock<()>>,
 }
@@ -28,7 +30,8 @@ pub(crate) struct CreateGate {
 impl CreateGate {
     /// Creates an open gate.
     pub(super) fn new(resource: GroupResource) -> Arc<Self> {
-        Arc::new(CreateGate { resource, closed: AtomicBool::new(false), in_flight: Arc::default() })
+        let (closed, retired) = (AtomicBool::new(false), AtomicBool::new(false));
+        Arc::new(CreateGate { resource, closed, retired, in_flight: Arc::default() })
     }
 
     /// Sets whether creates are refused.
@@ -36,8 +39,17 @@ impl CreateGate {
         self.closed.store(closed, Ordering::SeqCst);
     }
 
+    /// Sends creates back to be routed again, for good.
+    pub(crate) fn retire(&self) {
+        self.retired.store(true, Ordering::SeqCst);
+    }
+
+    fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::SeqCst)
+    }
+
     pub(super) fn is_closed(&self) -> bool {
-        self.closed.load(Ordering::SeqCst)
+        self.closed.load(Ordering::SeqCst) && !self.is_retired()
     }
 
     /// Waits for the creates that have been admitted.
@@ -55,7 +67,7 @@ impl CreateGate {
 impl Reserve for CreateGate {
     async fn reserve(
         &self,
-        new: &mut Value,
+        _new: &mut Value,
         old: Option<&Value>,
         _dry_run: bool,
     ) -> Result<Box<dyn Reservation>, Status> {
@@ -63,8 +75,10 @@ impl Reserve for CreateGate {
             return Ok(Box::new(Admitted { _in_flight: None }));
         }
         let in_flight = self.in_flight.clone().read_owned().await;
-        if self.is_closed() {
-            return Err(Status::forbidden(&self.resource, new.str_at(&["metadata", "name"]).unwrap_or(""), REFUSAL));
+        // The gate was open when the request was routed. Only routing confirms a refusal against the store.
+        if self.is_closed() || self.is_retired() {
+            let text = format!("the definition of {} changed during the request", self.resource);
+            return Err(Status::service_unavailable(text).with_retry_after(1));
         }
         Ok(Box::new(Admitted { _in_flight: Some(in_flight) }))
     }

@@ -74,13 +74,8 @@ fn lagging_replica_takes_creates_for_a_recreated_crd() {
     assert_eq!(create("new"), 201);
 }
 
-#[test]
-fn late_object_does_not_outlive_its_crd() {
-    let etcd = Etcd::start();
-    let (first, second) = (server_on(&etcd.url()), server_on(&etcd.url()));
-    first.made(CRDS, crd("a.test"));
-    second.made(&widgets("a.test"), widget("a.test", "early"));
-    // The webhook holds the create after its server has admitted it, and before it is stored.
+/// Creates a widget, and runs `meanwhile` while a webhook holds that request. Returns its status.
+fn create_held(server: &Server, configurations: &str, meanwhile: impl FnOnce()) -> u16 {
     let (hold, held) = mpsc::channel();
     let webhook = Webhook::start(&["127.0.0.1"], move |review| {
         let (answer, later) = oneshot::channel();
@@ -91,19 +86,44 @@ fn late_object_does_not_outlive_its_crd() {
     configuration["webhooks"][0]["timeoutSeconds"] = json!(30);
     configuration["webhooks"][0]["clientConfig"] =
         json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
-    second.made(WEBHOOKS, configuration);
-    assert_eq!(count(&second, WEBHOOKS), 1);
+    server.made(configurations, configuration);
+    assert_eq!(count(server, configurations), 1);
     std::thread::scope(|scope| {
-        let create = scope.spawn(|| second.request("POST", &widgets("a.test"), Some(&widget("a.test", "late"))));
+        let create = scope.spawn(|| server.request("POST", &widgets("a.test"), Some(&widget("a.test", "late"))));
         let (review, answer) = held.recv_timeout(Duration::from_secs(60)).expect("a review");
-        assert_eq!(code(&first, "DELETE", DEFINITION), 200);
-        first.in_the_end("deleted", || code(&first, "GET", DEFINITION) == 404);
+        meanwhile();
         let allowed = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview",
             "response": {"uid": review["request"]["uid"], "allowed": true}});
         answer.send(allowed).expect("the create waits");
-        assert_eq!(create.join().expect("no panic").status, 201);
-    });
+        create.join().expect("no panic").status
+    })
+}
+
+fn delete_definition(server: &Server) {
+    assert_eq!(code(server, "DELETE", DEFINITION), 200);
+    server.in_the_end("deleted", || code(server, "GET", DEFINITION) == 404);
+}
+
+#[test]
+fn late_object_does_not_outlive_its_crd() {
+    let etcd = Etcd::start();
+    let (first, second) = (server_on(&etcd.url()), server_on(&etcd.url()));
+    first.made(CRDS, crd("a.test"));
+    second.made(&widgets("a.test"), widget("a.test", "early"));
+    // Validating webhooks are called after the server has let the create in.
+    assert_eq!(create_held(&second, WEBHOOKS, || delete_definition(&first)), 201);
     second.in_the_end("removed", || etcd.get("/registry/a.test/widgets/late").is_none());
+}
+
+#[test]
+fn create_across_a_recreation_is_retryable() {
+    let server = Server::start();
+    server.made(CRDS, crd("a.test"));
+    let status = create_held(&server, &WEBHOOKS.replace("validating", "mutating"), || {
+        delete_definition(&server);
+        server.made(CRDS, crd("a.test"));
+    });
+    assert_eq!((status, count(&server, &widgets("a.test"))), (503, 0));
 }
 
 #[test]
