@@ -39,7 +39,10 @@ RULES = {"rules": many(2, "rbac.v1alpha1.PolicyRule")}
 # By name: the v1 definition it derives from, if any, and the members that differ.
 RETIRED: dict[str, tuple[str | None, dict[str, Any]]] = {
     "apps.v1beta1.Deployment": DEPLOYMENT,
-    "discovery.v1beta1.EndpointSlice": ("discovery.v1.EndpointSlice", {"endpoints": many(2, "discovery.v1beta1.Endpoint")}),
+    "discovery.v1beta1.EndpointSlice": (
+        "discovery.v1.EndpointSlice",
+        {"endpoints": many(2, "discovery.v1beta1.Endpoint")},
+    ),
     "discovery.v1beta1.Endpoint": (
         "discovery.v1.Endpoint",
         {
@@ -57,9 +60,16 @@ RETIRED: dict[str, tuple[str | None, dict[str, Any]]] = {
     EXT + "Ingress": INGRESS,
     EXT + "IngressSpec": (
         "networking.v1.IngressSpec",
-        {"defaultBackend": None, "backend": one(1, EXT + "IngressBackend", pointer=True), "rules": many(3, EXT + "IngressRule")},
+        {
+            "defaultBackend": None,
+            "backend": one(1, EXT + "IngressBackend", pointer=True),
+            "rules": many(3, EXT + "IngressRule"),
+        },
     ),
-    EXT + "IngressRule": ("networking.v1.IngressRule", {"http": {"pointer": True, "ref": EXT + "HTTPIngressRuleValue"}}),
+    EXT + "IngressRule": (
+        "networking.v1.IngressRule",
+        {"http": {"pointer": True, "ref": EXT + "HTTPIngressRuleValue"}},
+    ),
     EXT + "HTTPIngressRuleValue": (None, {"paths": many(1, EXT + "HTTPIngressPath")}),
     EXT + "HTTPIngressPath": ("networking.v1.HTTPIngressPath", {"backend": one(2, EXT + "IngressBackend", keep=True)}),
     EXT + "IngressBackend": (
@@ -69,7 +79,12 @@ RETIRED: dict[str, tuple[str | None, dict[str, Any]]] = {
     "networking.v1beta1.Ingress": INGRESS,
     "node.v1alpha1.RuntimeClass": (
         "node.v1.RuntimeClass",
-        {"handler": None, "overhead": None, "scheduling": None, "spec": one(2, "node.v1alpha1.RuntimeClassSpec", keep=True)},
+        {
+            "handler": None,
+            "overhead": None,
+            "scheduling": None,
+            "spec": one(2, "node.v1alpha1.RuntimeClassSpec", keep=True),
+        },
     ),
     "node.v1alpha1.RuntimeClassSpec": (
         None,
