@@ -300,7 +300,10 @@ impl Store for Etcd {
                 }
                 Err(failed) => return Err(self.shared.explain(failed, at.unwrap_or(0)).await),
             };
-            found.revision = revision;
+            if found.items.is_empty() {
+                // Later pages report a later revision, although they are read at this one.
+                found.revision = revision;
+            }
             at.get_or_insert(revision);
             let (count, kvs) = (answer.count() as usize, answer.take_kvs());
             found.remaining = count.saturating_sub(kvs.len());

@@ -272,3 +272,30 @@ async fn updates_in_doubt_apply_once() {
     }
     store.close().await;
 }
+
+/// A cache watches from the revision that its list reports, and never gets the writes between the two.
+#[tokio::test(flavor = "multi_thread")]
+async fn paged_range_reports_the_revision_it_read() {
+    let server = Server::start().await;
+    let store = connect(&server.url()).await;
+    let mut raw = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    for batch in 0..8 {
+        let puts: Vec<_> = (0..100).map(|n| etcd_client::TxnOp::put(format!("/r/a{batch}-{n}"), "x", None)).collect();
+        raw.txn(etcd_client::Txn::new().and_then(puts)).await.unwrap();
+    }
+    let writing = tokio::spawn({
+        let store = store.clone();
+        async move {
+            for n in 0..300 {
+                create_in_the_end(&store, &format!("/r/b{n}")).await;
+            }
+        }
+    });
+    loop {
+        let found = store.range(Range { prefix: "/r/".into(), ..Range::default() }).await.unwrap();
+        assert_eq!(found.items.iter().map(|kv| kv.mod_revision).max(), Some(found.revision));
+        if writing.is_finished() {
+            break writing.await.unwrap();
+        }
+    }
+}
