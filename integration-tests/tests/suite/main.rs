@@ -43,6 +43,7 @@ mod races;
 mod readme;
 mod reloads;
 mod remote_objects;
+mod repeated_applies;
 mod request_memory;
 mod restricted;
 mod safe_deletions;

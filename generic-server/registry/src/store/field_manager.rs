@@ -24,7 +24,7 @@ use crate::{
     decode,
     options::{FieldValidation, WriteOptions},
     resource::{Converter, Resource},
-    store::{Change, Registry, Write, timestamp_comparison::keep_times_timed},
+    store::{Change, Registry, Write},
 };
 
 /// The served versions of a stored resource, used to compare fields set through different versions.
@@ -150,9 +150,6 @@ pub(crate) async fn track(write: &Write<'_>, registry: &Registry, old: Option<&V
         None => {
             new.remove_at(&["metadata", "managedFields"]);
         }
-    }
-    if let Some(old) = old {
-        keep_times_timed(old, new);
     }
 }
 

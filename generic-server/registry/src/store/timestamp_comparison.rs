@@ -32,10 +32,11 @@ pub fn register_timestamp_comparisons(metrics: &prometheus::Registry) {
 }
 
 /// Calls [`keep_times`] and records its duration.
-pub(crate) fn keep_times_timed(old: &Value, new: &mut Value) {
+pub(crate) fn keep_times_timed(old: &Value, new: &mut Value) -> Compared {
     let begun = Instant::now();
     let outcome = keep_times(old, new);
     note(outcome, begun.elapsed());
+    outcome
 }
 
 fn note(outcome: Compared, took: Duration) {

@@ -5,6 +5,7 @@ use std::pin::pin;
 use apimachinery::{
     Value,
     meta::{Meta, field_error::FieldError, gvk::GroupKind, status::Status, validation},
+    patch::apply::Compared,
     request::Verb,
     schema,
     value::Path,
@@ -140,8 +141,6 @@ impl Registry {
         metadata::metadata_mut(&mut new).insert("resourceVersion", current.revision.to_string());
         if !change.tracks_fields() {
             field_manager::track(write, self, Some(&old_versioned), &mut new).await;
-        } else {
-            keep_times_timed(&old_versioned, &mut new);
         }
         self.admit(Operation::Update, write, name, Some(&old_versioned), &mut new).await?;
         if update.forgets_managers {
@@ -171,13 +170,12 @@ impl Registry {
     ) -> Result<Attempt<Written>, Status> {
         let Update { key, name, change, .. } = *update;
         self.prepare(write, &mut new, old);
+        let settled = self.note_change(write, &mut new, old);
         let verb = if change.replaces() { Verb::Update } else { Verb::Patch };
         self.validate(write, verb, name, (&new, old)).await?;
-        if self.row.built_in {
-            schema::settle(&self.row.schema, &mut new);
-        }
+        drop(new); // lets encoding change the settled state in place
         traces::event("About to Encode", |_| {});
-        let (stored, new) = self.to_be_stored(write.row, new).await?;
+        let (stored, new) = self.to_be_stored(write.row, settled).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
             return self.finish(write, update, &stored, current).await;
@@ -281,10 +279,29 @@ impl Registry {
             "status" => strategy.prepare_status_update(&write.context(&self.settings), new, old),
             _ => strategy.prepare_subresource_update(&write.context(&self.settings), new, old),
         }
-        // Status is not desired state.
-        if write.subresource != "status" && strategy.traits().counts_as_change(new, old) {
-            metadata::metadata_mut(new).insert("generation", metadata::generation(old) + 1);
+    }
+
+    /// Advances the generation if the desired state changed, and restores the managers' timestamps if nothing did.
+    /// Returns the state to store. Only that state can tell: a client's nulls, empty lists, status and server-owned
+    /// fields differ from the stored object until then.
+    fn note_change(&self, write: &Write<'_>, new: &mut Value, old: &Value) -> Value {
+        const MANAGERS: &[&str] = &["metadata", "managedFields"];
+        let mut settled = new.clone();
+        if self.row.built_in {
+            schema::settle(&self.row.schema, &mut settled);
         }
+        // Status is not desired state.
+        if write.subresource != "status" && self.row.strategy.traits().counts_as_change(&settled, old) {
+            for object in [&mut *new, &mut settled] {
+                metadata::metadata_mut(object).insert("generation", metadata::generation(old) + 1);
+            }
+        }
+        if keep_times_timed(old, &mut settled) == Compared::EqualSlow
+            && let Some(managers) = settled.at(MANAGERS)
+        {
+            new.set(MANAGERS, managers.clone());
+        }
+        settled
     }
 
     async fn validate(
