@@ -49,11 +49,15 @@ impl Rule {
     }
 
     /// Returns whether a resource matches: `pods`, `pods/log`, `*/log` (a subresource of any resource) or `*`.
+    /// The rule is compared with the joined name, because a review's resource may itself contain slashes.
     fn allows_resource(&self, resource: &str, subresource: &str) -> bool {
-        self.resources.iter().any(|r| match r.split_once('/') {
+        let is_of = |rule: &str, parent: &str| {
+            rule.strip_prefix(parent).and_then(|rest| rest.strip_prefix('/')) == Some(subresource)
+        };
+        self.resources.iter().any(|r| match subresource {
             _ if r == ALL => true,
-            None => subresource.is_empty() && r == resource,
-            Some((of, sub)) => !subresource.is_empty() && sub == subresource && (of == ALL || of == resource),
+            "" => r == resource,
+            _ => is_of(r, resource) || is_of(r, ALL),
         })
     }
 
@@ -170,7 +174,7 @@ impl Role {
 
 impl<'a> Asked<'a> {
     pub(crate) fn new(info: &'a RequestInfo) -> Self {
-        Asked { info, verb: verb_bits(info.verb_name()), resource: hash_bit(&info.resource) }
+        Asked { info, verb: verb_bits(info.verb_name()), resource: hash_bit(first_segment(&info.resource)) }
     }
 }
 
@@ -185,10 +189,14 @@ fn verb_bits(verb: &str) -> u16 {
 
 /// Returns the bit for a rule's resource, or all bits for the wildcard.
 fn resource_bits(resource: &str) -> u64 {
-    match resource.split('/').next().unwrap_or(resource) {
+    match first_segment(resource) {
         ALL => u64::MAX,
         name => hash_bit(name),
     }
+}
+
+fn first_segment(resource: &str) -> &str {
+    resource.split_once('/').map_or(resource, |(first, _)| first)
 }
 
 /// Selects one of 64 bits by a string's FNV-1a hash.
@@ -215,7 +223,7 @@ fn has(list: &[Str], wanted: &str) -> bool {
 
 /// Returns whether a path matches exactly, or by prefix if the pattern ends in `*`.
 pub(super) fn path_matches(pattern: &str, path: &str) -> bool {
-    pattern == path || pattern.strip_suffix('*').is_some_and(|start| path.starts_with(start))
+    pattern == path || pattern.ends_with('*') && path.starts_with(pattern.trim_end_matches('*'))
 }
 
 #[cfg(test)]
@@ -287,6 +295,25 @@ mod tests {
     }
 
     #[test]
+    fn resources_match_by_joined_name() {
+        let check = |granted: &str, resource: &str, subresource: &str, expect: bool| {
+            let role = Role::new(vec![rule(&["get"], &[""], &[granted], &[])]);
+            let info = resource_info("get", GvrRef::new("", "v1", resource));
+            let info = RequestInfo { subresource: subresource.into(), ..info };
+            assert_eq!(role.allows(&Asked::new(&info)), expect, "{granted} {resource} {subresource}");
+        };
+        check("pods/exec", "pods/exec", "", true);
+        check("https://vault.test/a", "https://vault.test/a", "", true);
+        check("a/b/c", "a/b", "c", true);
+        check("userextras/example.com/key", "userextras", "example.com/key", true);
+        check("*/c", "a/b", "c", true);
+        check("*/exec", "pods/exec", "", false);
+        check("pods", "pods/exec", "", false);
+        check("pods/exec", "pods", "", false);
+        check("pods/*", "pods", "exec", false);
+    }
+
+    #[test]
     fn paths() {
         let urls =
             Rule { verbs: vec!["get".into()], paths: vec!["/metrics".into(), "/api/*".into()], ..Rule::default() };
@@ -298,6 +325,7 @@ mod tests {
         check("get", "/metrics/slis", false);
         check("get", "/api/v1", true);
         check("post", "/api/v1", false);
+        assert!(path_matches("/api/**", "/api/v1"));
     }
 
     #[test]
