@@ -13,6 +13,8 @@ pub struct Reinvocation(Mutex<Rounds>);
 
 #[derive(Debug, Default)]
 struct Rounds {
+    /// Whether the request is an update or a patch, although the operation is a create.
+    creates_by_update: bool,
     is_second: bool,
     wanted: bool,
     plugins: HashMap<&'static str, Memory>,
@@ -79,6 +81,17 @@ impl Reinvocation {
     /// Records a call to a callee that requests reinvocation if the object changes.
     pub fn called(&self, plugin: &'static str, key: String) {
         self.rounds().plugins.entry(plugin).or_default().called.insert(key);
+    }
+
+    /// Records that the write is a PUT or an apply that found no object.
+    pub(crate) fn note_create_by_update(&self) {
+        self.rounds().creates_by_update = true;
+    }
+
+    /// Returns, during mutation, whether a create comes from a PUT or an apply. Unlike a POST, those name the object in
+    /// their path, and were authorized for that name.
+    pub fn creates_by_update(&self) -> bool {
+        self.rounds().creates_by_update
     }
 
     /// Records a plugin's output.

@@ -63,7 +63,11 @@ impl Registry {
             field_manager::track(write, self, None, &mut object).await;
         }
         let name = metadata::text(&object, "name").to_owned();
-        self.admit(Operation::Create, write, &name, None, &mut object).await?;
+        let attributes = write.attributes(Operation::Create, &name, None);
+        if change.is_some() {
+            attributes.rounds.note_create_by_update();
+        }
+        self.admission.mutate(&attributes, &mut object, write.warnings).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let mut object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };

@@ -43,7 +43,7 @@ impl Admission for NoEscalation {
         if a.row.group != GROUP || !writes || a.user.in_group(User::MASTERS) {
             return Ok(());
         }
-        if a.old.is_some_and(|old| changes_owners_only(object, old)) {
+        if a.old.is_some_and(|old| same_but_for_owners(object, old)) {
             return Ok(());
         }
         match a.row.kind.as_str() {
@@ -56,24 +56,30 @@ impl Admission for NoEscalation {
 
 impl NoEscalation {
     async fn check_role(&self, a: &Attributes<'_>, role: &Value) -> Result<(), Status> {
-        if self.may(a, "escalate", a.namespace, &a.row.plural, a.name).await? {
+        // The name is the path's. A POST has none, so a grant that is limited to names does not cover it.
+        let is_named = a.operation == Operation::Update || a.rounds.creates_by_update();
+        if self.may(a, "escalate", &a.row.plural, if is_named { a.name } else { "" }).await? {
             return Ok(());
         }
         let policy = self.rbac.policy().await?;
-        let aggregates = |role: &Value| role.at(&["aggregationRule"]).is_some_and(|rule| !rule.is_null());
+        Self::check_rules(&policy, a, &Rule::all_of(role))?;
+        let aggregates = |role: &Value| {
+            let selectors = role.at(&["aggregationRule", "clusterRoleSelectors"]).and_then(Value::as_array);
+            selectors.is_some_and(|selectors| !selectors.is_empty())
+        };
         if a.row.kind == "ClusterRole"
             && (aggregates(role) || a.old.is_some_and(aggregates))
             && Self::missing(&policy, a, &everything()).is_some()
         {
             return Err(refusal(a, "must have cluster-admin privileges to use the aggregationRule"));
         }
-        Self::check_rules(&policy, a, &Rule::all_of(role))
+        Ok(())
     }
 
     async fn check_binding(&self, a: &Attributes<'_>, binding: &Value) -> Result<(), Status> {
         let role = RoleRef::of_binding(binding, a.namespace);
         let resource = if role.namespace.is_some() { "roles" } else { "clusterroles" };
-        if self.may(a, "bind", a.namespace, resource, &role.name).await? {
+        if self.may(a, "bind", resource, &role.name).await? {
             return Ok(());
         }
         let policy = self.rbac.policy().await?;
@@ -91,18 +97,11 @@ impl NoEscalation {
     }
 
     /// Returns whether the user may use this verb on a role.
-    async fn may(
-        &self,
-        a: &Attributes<'_>,
-        verb: &str,
-        namespace: &str,
-        resource: &str,
-        name: &str,
-    ) -> Result<bool, Status> {
+    async fn may(&self, a: &Attributes<'_>, verb: &str, resource: &str, name: &str) -> Result<bool, Status> {
         let info = RequestInfo {
-            namespace: namespace.into(),
+            namespace: a.namespace.into(),
             name: name.into(),
-            ..resource_info(verb, GvrRef::new(GROUP, &a.row.version, resource))
+            ..resource_info(verb, GvrRef::new(GROUP, "*", resource))
         };
         Ok(auth::decide(&*self.authorizer, &info, a.user).await?.is_allowed())
     }
@@ -176,12 +175,6 @@ fn everything() -> [Rule; 2] {
         Rule { verbs: all(), groups: all(), resources: all(), ..Rule::default() },
         Rule { verbs: all(), paths: all(), ..Rule::default() },
     ]
-}
-
-/// Returns whether an update changes only owner references or finalizers, as the garbage collector does.
-fn changes_owners_only(new: &Value, old: &Value) -> bool {
-    let unlike = |member: &str| new.at(&["metadata", member]) != old.at(&["metadata", member]);
-    (unlike("ownerReferences") || unlike("finalizers")) && same_but_for_owners(new, old)
 }
 
 /// Returns whether the objects differ only in fields that the garbage collector writes.
