@@ -127,7 +127,9 @@ impl Attempt<'_> {
     }
 
     fn attributes(&self, group: &str, resource: &str, name: &str) -> RequestInfo {
-        RequestInfo { name: name.into(), ..resource_info(&self.mode.verb(), GvrRef::new(group, "v1", resource)) }
+        // Without modes, upstream gives the core group no version.
+        let version = if self.uid_last && group.is_empty() { "" } else { "v1" };
+        RequestInfo { name: name.into(), ..resource_info(&self.mode.verb(), GvrRef::new(group, version, resource)) }
     }
 
     /// Returns the API group of users and groups, which differs in the constrained modes.

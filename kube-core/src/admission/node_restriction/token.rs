@@ -93,14 +93,16 @@ impl Audiences {
         }
         let info = resource_info(VERB, GvrRef::new("", "v1", audience));
         let info = RequestInfo { namespace: a.namespace.into(), name: a.name.into(), ..info };
-        if auth::decide(&*self.authorizer, &info, a.user).await?.is_allowed() {
+        let decision = auth::decide(&*self.authorizer, &info, a.user).await?;
+        if decision.is_allowed() {
             return Ok(());
         }
         let (audience, user) = (quote(audience), &a.user.name);
-        let why = format!(
-            "audience {audience} not found in pod spec volume, {user} is not authorized to request tokens for this audience"
-        );
-        Err(a.forbidden(request, why))
+        let why = match &decision.error {
+            Some(error) => format!("error authorizing {user} to request tokens for this audience: {error}"),
+            None => format!("{user} is not authorized to request tokens for this audience"),
+        };
+        Err(a.forbidden(request, format!("audience {audience} not found in pod spec volume, {why}")))
     }
 
     /// Returns whether a pod volume requests a token for the audience, as a file or through its driver.

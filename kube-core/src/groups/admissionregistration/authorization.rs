@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    codec::json,
     meta::{GvrRef, field_error::FieldError},
     request::{RequestInfo, resource_info},
 };
@@ -49,7 +48,7 @@ impl ParamGrants {
             rows.into_iter().find(|row| row.version == version && row.kind == name).map(|row| row.plural.clone())
         };
         let resource = find(&self.table.load()).or_else(|| find(&self.delegate.table()));
-        let unknown = resource.is_none().then(|| format!("unable to resolve paramKind {api_version}, Kind={name}"));
+        let unknown = resource.is_none().then(|| format!("unable to resolve paramKind &{{{api_version} {name}}}"));
         Params {
             group: group.into(),
             version: version.into(),
@@ -127,8 +126,8 @@ impl BindingGrants {
     async fn params(&self, policy: &str) -> Params {
         let all = Str::new_static("*");
         let any = |unknown| Params { group: all.clone(), version: all.clone(), resource: all.clone(), unknown };
-        let object = self.1.find("", policy).await.ok().flatten();
-        let Some(found) = object.and_then(|object| json::decode(object.bytes()).ok()) else {
+        // A cached policy may name another kind than the one that the binding will read.
+        let Ok(Some(found)) = self.1.value_in_store("", policy).await else {
             return any(Some(format!("unable to get policy {policy}")));
         };
         member(&found, "paramKind").map_or_else(|| any(None), |kind| self.0.resolve(kind))
