@@ -30,7 +30,8 @@ pub(super) fn on_update(new: &mut Value, old: &Value) {
             restore(new, old, &["spec", "clusterIPs"]);
         }
     }
-    if before.has_node_ports() && Service(new).has_node_ports() {
+    // Where node ports are not allocated automatically, omitting one gives it up.
+    if before.wants_node_ports() && Service(new).wants_node_ports() {
         keep_node_ports(new, before);
     }
     if before.needs_health_check() && Service(new).needs_health_check() && Service(new).health_check_port() == 0 {

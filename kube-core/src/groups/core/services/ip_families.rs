@@ -4,6 +4,7 @@ use apimachinery::{
     Value,
     meta::{FieldError, ip::Family},
 };
+use registry::features::Features;
 
 use super::validation;
 use crate::{
@@ -21,13 +22,18 @@ pub(super) fn list<'a>(texts: impl IntoIterator<Item = &'a str>) -> Value {
 }
 
 /// Fills in the IP family policy and families of `new`. `configured` lists the cluster's families, preferred first.
-pub(super) fn init(new: &mut Value, old: Option<&Value>, configured: &[Family]) -> Result<(), Vec<FieldError>> {
+pub(super) fn init(
+    new: &mut Value,
+    old: Option<&Value>,
+    configured: &[Family],
+    features: &Features,
+) -> Result<(), Vec<FieldError>> {
     let service = Service(new);
     if service.is_external_name() || old.is_some_and(|old| keeps_preferred(service, Service(old))) {
         return Ok(());
     }
     init_policy(new, old.map(Service));
-    let mut errors = Errors::default();
+    let mut errors = Errors::with(features);
     let field = Field::root(new);
     validation::cluster_ips(&field, old.map(Field::root).as_ref(), &mut errors);
     fail_on(errors)?;
@@ -200,7 +206,7 @@ mod tests {
     fn check(spec: Value, old: Option<Value>, configured: &[Family], expect: Result<(&str, &[&str]), &str>) {
         let mut new = service(spec);
         let old = old.map(service);
-        let done = init(&mut new, old.as_ref(), configured);
+        let done = init(&mut new, old.as_ref(), configured, &Features::default());
         match (done, expect) {
             (Ok(()), Ok((policy, families))) => {
                 assert_eq!(

@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{
         FieldError, GroupKind, Status,
         ip::{Family, parse_sloppy},
+        names,
     },
 };
 use async_trait::async_trait;
@@ -49,11 +50,15 @@ impl Reserve for Pools {
             None => dependent_fields::on_create(new),
             Some(old) => dependent_fields::on_update(new, old),
         }
-        ip_families::init(new, old, &self.0.families).map_err(|errors| invalid(new, errors))?;
+        let features = &self.0.services.settings().features;
+        ip_families::init(new, old, &self.0.families, features).map_err(|errors| invalid(new, errors))?;
+        let owner = Owner::of(new);
+        // No address can refer to a service with such a name, and validation is about to reject it.
+        let is_unnamed = owner.name.is_empty() || !names::path_segment_name(&owner.name).is_empty();
         let mut taken = Box::new(Taken {
             network: self.0.clone(),
-            owner: Owner::of(new),
-            dry_run,
+            owner,
+            dry_run: dry_run || is_unnamed,
             addresses: Vec::new(),
             ports: Vec::new(),
             old_addresses: Vec::new(),
