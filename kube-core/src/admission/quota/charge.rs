@@ -36,6 +36,8 @@ pub(super) struct Ask {
     object: Value,
     /// The old object, for an update.
     old: Option<Value>,
+    /// Whether the write reports what is already in use, so that it is counted but never refused for exceeding a quota.
+    is_status: bool,
     pub(super) dry_run: bool,
 }
 
@@ -47,6 +49,7 @@ impl Ask {
             name: if a.name.is_empty() { Meta::of(object).name().into() } else { a.name.into() },
             object: object.clone(),
             old: a.old.filter(|_| a.operation == Operation::Update).cloned(),
+            is_status: a.subresource == "status",
             dry_run: a.dry_run,
         }
     }
@@ -68,23 +71,31 @@ impl Ask {
             let why = format!("quota usage is negative for resource(s): {}", negative.join(","));
             return Err(self.forbidden(why));
         }
-        let mut more = usage.clone();
+        let mut whole = usage;
+        whole.retain(|_, amount| amount.sign() > 0);
+        let mut more = whole.clone();
         if let Some(old) = &self.old {
             let before = self.evaluator.usage(old);
             more.iter_mut().for_each(|(name, amount)| amount.sub(before.get(name).unwrap_or(&Quantity::default())));
+            more.retain(|_, amount| amount.sign() > 0);
         }
-        more.retain(|_, amount| amount.sign() > 0);
-        if more.is_empty() {
+        // A quota whose scope the object enters has counted none of it yet.
+        let enters = |at: usize| self.old.as_ref().is_some_and(|old| !self.is_in_scope(&quotas[at], old));
+        if more.is_empty() && !matching.iter().copied().any(enters) {
             return Ok(Vec::new());
         }
-        self.check_limited(quotas, &matching, &usage, limited)?;
+        self.check_limited(quotas, &matching, &whole, limited)?;
         let mut changes = Vec::new();
         for at in matching {
             let quota = &quotas[at];
-            let share: Amounts = more.iter().filter(|(name, _)| quota.hard.contains_key(*name)).map(cloned).collect();
+            let charged = if enters(at) { &whole } else { &more };
+            let share: Amounts =
+                charged.iter().filter(|(name, _)| quota.hard.contains_key(*name)).map(cloned).collect();
             let mut used = quota.used.clone();
             add(&mut used, &share);
-            self.check_fits(quota, &share, &used)?;
+            if !self.is_status {
+                self.check_fits(quota, &share, &used)?;
+            }
             if !share.is_empty() {
                 changes.push((at, used));
             }
@@ -92,12 +103,16 @@ impl Ask {
         Ok(changes)
     }
 
+    fn is_in_scope(&self, quota: &Quota, object: &Value) -> bool {
+        quota.scopes.iter().all(|scope| self.evaluator.in_scope(scope, object))
+    }
+
     /// Returns the indexes of the quotas that limit something the object uses.
     fn matching(&self, quotas: &[Quota]) -> Result<Vec<usize>, Status> {
         let mut matching = Vec::new();
         for (at, quota) in quotas.iter().enumerate() {
             let bounded: BTreeSet<&Str> = quota.hard.keys().filter(|name| self.evaluator.counts(name)).collect();
-            if bounded.is_empty() || !quota.scopes.iter().all(|s| self.evaluator.in_scope(s, &self.object)) {
+            if bounded.is_empty() || !self.is_in_scope(quota, &self.object) {
                 continue;
             }
             self.evaluator
@@ -191,7 +206,7 @@ mod tests {
     fn ask(evaluator: Evaluator, object: &str, old: Option<&str>) -> Ask {
         let resource = GroupResource::new("", "pods");
         let (object, old) = (value(object), old.map(value));
-        Ask { evaluator, resource, name: "x".into(), object, old, dry_run: false }
+        Ask { evaluator, resource, name: "x".into(), object, old, is_status: false, dry_run: false }
     }
 
     fn pod(cpu: &str) -> String {
@@ -208,6 +223,29 @@ mod tests {
             shown.collect::<Vec<_>>().join("; ")
         });
         assert_eq!(shown, expect.map(str::to_owned).map_err(str::to_owned));
+    }
+
+    #[test]
+    fn entering_a_scope_charges_everything() {
+        let scope = r#"{"scopeSelector":{"matchExpressions":[
+            {"scopeName":"VolumeAttributesClass","operator":"In","values":["gold"]}]}}"#;
+        let storage = |amount: &str| format!(r#"{{"requests.storage":"{amount}"}}"#);
+        let quotas =
+            [quota("gold", scope, &storage("5"), &storage("0")), quota("all", "{}", &storage("9"), &storage("2"))];
+        let claim = |class: &str, size: &str| {
+            format!(
+                r#"{{"spec":{{"volumeAttributesClassName":"{class}",
+                    "resources":{{"requests":{{"storage":"{size}"}}}}}}}}"#
+            )
+        };
+        let to_gold = |size: &str| {
+            ask(Evaluator::Claims { recovers: true, by_class: true }, &claim("gold", size), Some(&claim("iron", "2")))
+        };
+        check(&to_gold("2"), &quotas, &[], Ok("0: requests.storage=2"));
+        check(&to_gold("3"), &quotas, &[], Ok("0: requests.storage=3; 1: requests.storage=3"));
+        assert!(to_gold("6").charge(&quotas, &[]).is_err());
+        let reported = Ask { is_status: true, ..to_gold("6") };
+        check(&reported, &quotas, &[], Ok("0: requests.storage=6; 1: requests.storage=6"));
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) enum Evaluator {
 
 impl Evaluator {
     /// Returns the evaluator for a write, or `None` if it is not counted.
-    pub(super) fn of(a: &Attributes<'_>, features: &Features) -> Option<Evaluator> {
+    pub(super) fn of(a: &Attributes<'_>, object: &Value, features: &Features) -> Option<Evaluator> {
         let (group, plural) = (a.row.group.as_str(), a.row.plural.as_str());
         if IGNORED.contains(&(group, plural)) {
             return None;
@@ -68,7 +68,10 @@ impl Evaluator {
         let whole = a.subresource.is_empty();
         match (group, plural) {
             ("", "pods") => {
-                ((creates && whole) || (!creates && a.subresource == "resize")).then(|| Evaluator::pods(features))
+                // A deadline is the only scope that an update of the pod itself can change.
+                let moves = || a.old.is_some_and(|old| scopes::ends_by_itself(old) != scopes::ends_by_itself(object));
+                let counts = if whole { creates || moves() } else { !creates && a.subresource == "resize" };
+                counts.then(|| Evaluator::pods(features))
             }
             ("", "services") => whole.then_some(Evaluator::Services),
             ("", "persistentvolumeclaims") => {

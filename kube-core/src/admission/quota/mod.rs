@@ -144,7 +144,7 @@ impl Admission for ResourceQuota {
         if self.limited.is_empty() && self.quotas.in_namespace(a.namespace).await?.is_empty() {
             return Ok(());
         }
-        let Some(mut evaluator) = Evaluator::of(a, &self.features) else { return Ok(()) };
+        let Some(mut evaluator) = Evaluator::of(a, object, &self.features) else { return Ok(()) };
         if let Evaluator::DeviceClaims(extended) = &mut evaluator {
             *extended = ExtendedResources::read(&self.listers, &self.features, a.namespace, Some(object)).await?;
         }

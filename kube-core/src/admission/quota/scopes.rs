@@ -90,7 +90,7 @@ fn attributes_classes(claim: &Value) -> impl Iterator<Item = &str> {
     places.into_iter().filter_map(|place| claim.str_at(place)).filter(|name| !name.is_empty())
 }
 
-fn ends_by_itself(pod: &Value) -> bool {
+pub(super) fn ends_by_itself(pod: &Value) -> bool {
     pod.at(&["spec", "activeDeadlineSeconds"]).and_then(Value::as_i64).is_some_and(|seconds| seconds >= 0)
 }
 
