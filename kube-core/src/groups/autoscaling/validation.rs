@@ -42,11 +42,27 @@ fn check(autoscaler: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let target = spec.at("scaleTargetRef");
     reference(&target, errors);
     let old_target = old_spec.as_ref().map(|old| old.at("scaleTargetRef"));
-    if !old_target.is_some_and(|old| old.same(&target)) {
+    let keeps = |member: &str| old_target.as_ref().is_some_and(|old| old.at(member).text() == target.at(member).text());
+    if !(keeps("apiVersion") && keeps("kind")) {
         api_version(&target, errors);
     }
     let metrics = spec.at("metrics");
-    metrics.each(|metric| metric_spec(&metric, errors));
+    // An autoscaler that already describes an object with a malformed apiVersion may go on doing so.
+    let old_metrics = old_spec.as_ref().map(|old| old.at("metrics"));
+    let is_lenient = old_metrics.is_some_and(|old| {
+        old.items()
+            .iter()
+            .filter_map(|metric| metric.str_at(&["object", "describedObject", "apiVersion"]))
+            .any(is_malformed)
+    });
+    metrics.each(|metric| {
+        let described = metric.at("object");
+        let described = described.at("describedObject");
+        if !is_lenient && is_malformed(described.at("apiVersion").text()) {
+            api_version(&described, errors);
+        }
+        metric_spec(&metric, errors);
+    });
     let scales_to_zero = |m: &apimachinery::Value| matches!(m.str_at(&["type"]), Some("Object" | "External"));
     if least.int() == Some(0) && !metrics.items().iter().any(scales_to_zero) {
         let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
@@ -74,15 +90,16 @@ fn reference(target: &Field<'_>, errors: &mut Errors) {
 fn api_version(target: &Field<'_>, errors: &mut Errors) {
     let version = target.at("apiVersion");
     let text = version.text();
-    match text.matches('/').count() {
-        0 if text == "v1" && target.at("kind").text() == "ReplicationController" => {}
-        0 => version.invalid_as(text, "apiVersion must specify API group", errors),
-        1 if text != "/" && text.starts_with('/') => {
-            version.invalid_as(text, "apiVersion must specify API group", errors)
-        }
-        1 => {}
-        _ => version.invalid_as(text, format!("unexpected GroupVersion string: {text}"), errors),
+    let has_group = text.split_once('/').is_some_and(|(group, _)| !group.is_empty());
+    if is_malformed(text) {
+        version.invalid_as(text, format!("unexpected GroupVersion string: {text}"), errors);
+    } else if !has_group && target.at("kind").text() != "ReplicationController" {
+        version.invalid_as(text, "apiVersion must specify API group", errors);
     }
+}
+
+fn is_malformed(api_version: &str) -> bool {
+    api_version.matches('/').count() > 1
 }
 
 fn scaling_rules(rules: &Field<'_>, errors: &mut Errors) {
@@ -264,8 +281,17 @@ mod tests {
             assert_eq!(texts, expect, "{version}");
         };
         check("apps/v1", &[]);
+        check("/", &[r#"apiVersion: Invalid value: "/": apiVersion must specify API group"#]);
         check("/v1", &[r#"apiVersion: Invalid value: "/v1": apiVersion must specify API group"#]);
         check("a/b/c", &[r#"apiVersion: Invalid value: "a/b/c": unexpected GroupVersion string: a/b/c"#]);
+    }
+
+    #[test]
+    fn replication_controller_needs_no_api_version() {
+        let target = apimachinery::object! { "kind" => "ReplicationController", "name" => "n" };
+        let mut errors = Errors::default();
+        api_version(&Field::root(&target), &mut errors);
+        assert_eq!(errors.len(), 0);
     }
 
     #[test]
