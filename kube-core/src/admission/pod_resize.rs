@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    meta::{Meta, Quantity, status::Status},
+    meta::{
+        Meta, Quantity,
+        status::{Cause, Status},
+    },
 };
 use async_trait::async_trait;
 use registry::{
@@ -38,15 +41,16 @@ impl Admission for PodResize {
         let Some(node) = self.nodes.value_in_store("", node).await? else {
             return Err(a.forbidden(pod, format!("node {node:?} not found")));
         };
-        fits(pod, &node).map_err(|why| a.forbidden(pod, why))
+        fits(pod, &node).map_err(|(cause, why)| a.forbidden(pod, why).with_cause(Cause::new(cause, "")))
     }
 }
 
-/// Checks that the pod would fit on the node if it ran there alone.
-fn fits(pod: &Value, node: &Value) -> Result<(), String> {
+/// Checks that the pod would fit on the node if it ran there alone. An error has the type of its cause and a message.
+fn fits(pod: &Value, node: &Value) -> Result<(), (&'static str, String)> {
     let meta = Meta::of(node);
     if let Some(os) = meta.label("kubernetes.io/os").filter(|os| *os != "linux") {
-        return Err(format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name()));
+        let why = format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name());
+        return Err(("UnsupportedPlatform", why));
     }
     let requests = requests(pod.get("spec").unwrap_or(&Value::Null));
     let zero = Quantity::parse("0").expect("zero is a quantity");
@@ -63,7 +67,7 @@ fn fits(pod: &Value, node: &Value) -> Result<(), String> {
     if lacking.is_empty() {
         return Ok(());
     }
-    Err(format!("node didn't have enough allocatable resources: {}", lacking.join("; ")))
+    Err(("NodeCapacity", format!("node didn't have enough allocatable resources: {}", lacking.join("; "))))
 }
 
 #[cfg(test)]
@@ -74,7 +78,7 @@ mod tests {
 
     #[test]
     fn a_node_must_have_what_is_asked_for() {
-        let check = |cpu: &str, os: &str, expect: Result<(), &str>| {
+        let check = |cpu: &str, os: &str, expect: Result<(), (&'static str, &str)>| {
             let requests = object! { "cpu" => cpu, "memory" => "1Gi" };
             let containers = array![object! { "resources" => object! { "requests" => requests } }];
             let pod = object! { "spec" => object! { "containers" => containers } };
@@ -82,11 +86,12 @@ mod tests {
                 "metadata" => object! { "name" => "n", "labels" => object! { "kubernetes.io/os" => os } },
                 "status" => object! { "allocatable" => object! { "cpu" => "2", "memory" => "2Gi" } },
             };
-            assert_eq!(fits(&pod, &node), expect.map_err(str::to_owned));
+            assert_eq!(fits(&pod, &node), expect.map_err(|(cause, why)| (cause, why.to_owned())));
         };
         check("2", "linux", Ok(()));
         let lacks = "node didn't have enough allocatable resources: cpu, requested: 3000, allocatable: 2000";
-        check("3", "linux", Err(lacks));
-        check("1", "windows", Err("pod resize is only supported on linux nodes, node \"n\" is \"windows\""));
+        check("3", "linux", Err(("NodeCapacity", lacks)));
+        let unsupported = "pod resize is only supported on linux nodes, node \"n\" is \"windows\"";
+        check("1", "windows", Err(("UnsupportedPlatform", unsupported)));
     }
 }
