@@ -286,10 +286,11 @@ fn limits_leases_and_alarms() {
         server.request("POST", roles, Some(&json!({"metadata": {"name": name}, "rules": [rule]})))
     };
     assert_eq!(role("fits", 1_800_000).status, 201);
-    // The first is refused by etcd, and the second by its gRPC server.
-    for size in [2_100_000, 2_900_000] {
+    // etcd refuses the first two, and its gRPC server the last. Beyond 2 MiB, the text is that of upstream's client.
+    let unsent = "rpc error: code = ResourceExhausted desc = trying to send message larger than max (";
+    for (size, text) in [(2_050_000, "etcdserver: request is too large"), (2_100_000, unsent), (2_900_000, unsent)] {
         let refused = role("too-large", size);
-        assert_eq!((refused.status, &refused.json()["message"]), (500, &json!("etcdserver: request is too large")));
+        assert!(refused.status == 500 && refused.text().contains(text), "{}", refused.text());
     }
 
     // A revoked lease deletes its events in one revision, and is replaced.

@@ -55,6 +55,9 @@ use crate::{
 };
 
 const ETCD_TOO_LARGE: &str = "etcdserver: request is too large";
+/// The largest message that upstream's etcd client sends, and the start of its error for a larger one.
+const GRPC_LIMIT: usize = 2 << 20;
+const GRPC_TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = trying to send message larger than max";
 const ETCD_NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 const UNKNOWN_OUTCOME: &str = "the storage did not confirm the";
 
@@ -189,6 +192,9 @@ impl Registry {
         match error {
             StoreError::Conflict { .. } => Status::stale(&self.group_resource(), name),
             // Upstream passes etcd's refusals on as they are.
+            StoreError::TooLarge { limit: 0, size } if size > GRPC_LIMIT => {
+                Status::unknown_error(format!("{GRPC_TOO_LARGE} ({size} vs. {GRPC_LIMIT})"))
+            }
             StoreError::TooLarge { limit: 0, .. } => Status::unknown_error(ETCD_TOO_LARGE),
             StoreError::NoSpace(why) if why == ETCD_NO_SPACE => Status::unknown_error(why),
             StoreError::TooLarge { .. } => {
@@ -216,7 +222,7 @@ impl Registry {
 /// Returns whether the store rejected an object as too large. It may fit without managedFields, which for objects with
 /// very many fields are as large as the fields themselves, and which only apply needs.
 fn is_too_large(status: &Status) -> bool {
-    status.code == 413 || status.message == ETCD_TOO_LARGE
+    status.code == 413 || status.message == ETCD_TOO_LARGE || status.message.starts_with(GRPC_TOO_LARGE)
 }
 
 /// Returns whether a write that failed with this status may have been applied, or may be applied later. It must then
