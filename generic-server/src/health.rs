@@ -3,11 +3,12 @@
 mod slis;
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use apimachinery::meta::status::Status;
+use apimachinery::meta::{go_text::quote, status::Status};
 use async_trait::async_trait;
 use http::StatusCode;
 pub use slis::Slis;
@@ -204,9 +205,13 @@ impl Health {
         let excluded: Vec<&str> = request.query.all("exclude").collect();
         let (mut report, mut failed) = (String::new(), Vec::new());
         let is_excluded = |name: &str| excluded.contains(&name) || excluded.contains(&group_of(name));
+        let mut unknown: BTreeSet<&str> = excluded.iter().copied().collect();
         for (name, result) in self.run(|name| !is_excluded(name)).await {
             if is_excluded(&name) {
-                report.push_str(&format!("[+]{name} excluded: ok\n"));
+                let by = if excluded.contains(&name.as_str()) { &name } else { group_of(&name) };
+                unknown.remove(by);
+                let with = if by == name { String::new() } else { format!(" with {by}") };
+                report.push_str(&format!("[+]{name} excluded{with}: ok\n"));
                 continue;
             }
             match result {
@@ -216,6 +221,10 @@ impl Health {
                     failed.push(format!("{name}: {why}"));
                 }
             }
+        }
+        if !unknown.is_empty() {
+            let names = unknown.into_iter().map(quote).collect::<Vec<_>>().join(",");
+            report.push_str(&format!("warn: some health checks cannot be excluded: no matches for {names}\n"));
         }
         if !failed.is_empty() {
             tracing::info!(path = self.path, failed = failed.join("; "), "not healthy");

@@ -116,6 +116,10 @@ fn every_etcd_cluster_is_checked() {
     events.kill();
     assert_eq!(server.request("GET", "/livez/etcd-override-0", None).status, 500);
     assert_eq!(server.request("GET", "/livez?exclude=etcd", None).status, 200);
+    let report = server.request("GET", "/livez?verbose&exclude=nope&exclude=etcd&exclude=nada", None).text();
+    assert!(report.contains("[+]etcd-override-0 excluded with etcd: ok\n"), "{report}");
+    let end = "warn: some health checks cannot be excluded: no matches for \"nada\",\"nope\"\nlivez check passed\n";
+    assert!(report.ends_with(end), "{report}");
 }
 
 #[test]
