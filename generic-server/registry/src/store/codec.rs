@@ -7,6 +7,7 @@
 //! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). Values without an intact seal
 //! are normalized on their way into the cache.
 
+mod malformed;
 mod normalize;
 mod seal;
 
@@ -251,15 +252,18 @@ impl StoredForm {
 }
 
 impl Custom {
-    /// Prunes and defaults an object written under an older schema of its version, and returns the version. Undecodable
-    /// metadata is left unchanged.
+    /// Prunes and defaults an object written under an older schema of its version, and returns the version. Wrongly
+    /// typed members of metadata are dropped.
     fn bring_up_to_date(&self, object: &mut Value) -> Result<&CustomVersion, DecodeError> {
         let found = object.str_at(&["apiVersion"]).unwrap_or("");
         let version = self.versions.iter().find(|version| version.api_version == found);
         let version = version
             .ok_or_else(|| DecodeError(format!("request to convert CR from an invalid group/version: {found}")))?;
         if schema::read_custom(&version.schema, object).is_err() {
-            schema::prune(&version.schema, object);
+            malformed::drop_malformed(&version.schema, object);
+            if schema::read_custom(&version.schema, object).is_err() {
+                schema::prune(&version.schema, object);
+            }
         }
         if object.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(0) == 0 {
             object.set(&["metadata", "generation"], 1);
