@@ -103,6 +103,8 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     let network = allocators::network(options.network, backing, &plain);
     let registries = with_rules(plain, &options, &network);
 
+    admission::register_pod_security(options.metrics);
+
     let lookup = Lookup::new(listers);
     let secrets = registries.of("", "secrets").clone();
     let verifier = Verifier::new(settings.clone(), lookup.clone()).noting_uses(secrets);
@@ -160,6 +162,8 @@ fn with_rules(mut registries: Registries, options: &CoreOptions<'_>, network: &A
         let grants = resource::Grants { namespaces, authorizer: authorizer.clone(), devices, is_granular };
         registries.change("resource.k8s.io", plural, |registry| registry.consulting(Arc::new(grants)));
     }
+    let durations = Arc::new(certificates::Durations::new(options.metrics));
+    registries.change("certificates.k8s.io", "certificatesigningrequests", |requests| requests.reserving(durations));
     let signing = certificates::SigningGrant(authorizer.clone());
     let requests = "podcertificaterequests";
     registries.change("certificates.k8s.io", requests, |requests| requests.consulting(Arc::new(signing)));

@@ -119,7 +119,7 @@ fn what_is_approved_is_signed_and_believed() {
     let requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
     let ask = |name: &str, request: &str, signer: &str, usage: &str| {
         let spec = json!({"request": request, "signerName": format!("kubernetes.io/{signer}"),
-            "usages": ["digital signature", "key encipherment", usage]});
+            "usages": ["digital signature", "key encipherment", usage], "expirationSeconds": 7200});
         server.made(requests, json!({"metadata": {"name": name}, "spec": spec}));
     };
     let certificate = |name: &str| {
@@ -130,6 +130,11 @@ fn what_is_approved_is_signed_and_believed() {
     ask("jane", &request, "kube-apiserver-client", "client auth");
     server.kubectl(&["certificate", "approve", "jane"]);
     server.in_the_end("it is signed", || certificate("jane").is_some());
+    for family in ["requested", "honored"] {
+        let labels = r#"{signerName="kubernetes.io/kube-apiserver-client"}"#;
+        let series = format!("apiserver_certificates_registry_csr_{family}_duration_total{labels}");
+        server.in_the_end(&series, || server.metric(&series) == 1.0);
+    }
     let (certificate_file, key_file) = (server.dir().join("jane.crt"), server.dir().join("jane.key"));
     std::fs::write(&certificate_file, certificate("jane").expect("it is there")).expect("a file");
     std::fs::write(&key_file, key).expect("a file");

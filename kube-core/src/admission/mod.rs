@@ -47,6 +47,7 @@ pub use namespace_lifecycle::NamespaceLifecycle;
 pub use node_selectors::NodeSelectorSettings;
 pub use plugin_config::PluginConfigError;
 pub use pod_security::PodSecuritySettings;
+pub(crate) use pod_security::metrics::register as register_pod_security;
 pub(crate) use priority::system_classes;
 pub use quota::{LimitedResource, Recount};
 use registry::{

@@ -26,6 +26,11 @@ pub trait Reserve: Send + Sync {
 
     /// Releases what a deleted object held.
     async fn release(&self, object: &Value);
+
+    /// Returns the subresource whose writes reserve; by default none, which is the resource itself.
+    fn subresource(&self) -> &str {
+        ""
+    }
 }
 
 /// The allocations reserved by one write.
@@ -113,7 +118,9 @@ impl Registry {
         old: Option<&Value>,
     ) -> Result<HeldReservation, Status> {
         let reservation = match &self.reserve {
-            Some(pools) if write.subresource.is_empty() => Some(pools.reserve(new, old, write.options.dry_run).await?),
+            Some(pools) if write.subresource == pools.subresource() => {
+                Some(pools.reserve(new, old, write.options.dry_run).await?)
+            }
             _ => None,
         };
         Ok(HeldReservation { reservation, in_doubt: false })

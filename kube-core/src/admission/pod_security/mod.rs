@@ -2,6 +2,7 @@
 
 mod baseline;
 mod checks;
+pub(crate) mod metrics;
 mod policy;
 mod restricted;
 mod update;
@@ -94,12 +95,14 @@ impl PodSecurity {
         let Some(labels) = self.namespaces.get("", a.namespace).await? else {
             let status = Status::internal_error(format!("failed to lookup namespace {:?}", a.namespace));
             note(a, "error", format!("{}: namespaces {:?} not found", status.message, a.namespace));
+            metrics::failed(a);
             return Err(status);
         };
         let (policy, errors) = labels.policy(&self.settings.defaults);
         let demands_nothing = [policy.enforce, policy.audit, policy.warn].iter().all(|d| d.level == Level::Privileged);
         if demands_nothing && errors.is_empty() {
             note(a, ENFORCED, "privileged:latest");
+            metrics::evaluated(a, "enforce", policy.enforce, true);
             return Ok(());
         }
         if a.old.is_some_and(|old| !update::matters(pod, old)) {
@@ -107,18 +110,19 @@ impl PodSecurity {
         }
         let pod_seen = Pod::of(pod);
         if self.settings.spares_class(pod_seen.spec) {
-            note(a, EXEMPT, "runtimeClass");
+            note_exempt(a, "runtimeClass");
             return Ok(());
         }
         note_errors(a, &errors);
         note(a, ENFORCED, policy.enforce.to_string());
         let found = findings(policy.enforce, &pod_seen);
+        metrics::evaluated(a, "enforce", policy.enforce, found.is_empty());
         note_violations(a, policy.audit, &pod_seen);
         if !found.is_empty() {
             let demand = policy.enforce.to_string();
             return Err(a.forbidden(pod, format!("violates PodSecurity {demand:?}: {}", told(&found))));
         }
-        warn(policy.warn, &pod_seen, warnings);
+        warn(a, policy.warn, &pod_seen, warnings);
         Ok(())
     }
 
@@ -136,6 +140,7 @@ impl PodSecurity {
         let Some(labels) = self.namespaces.get("", a.namespace).await? else {
             let why = format!("namespaces {:?} not found", a.namespace);
             note(a, "error", format!("failed to lookup namespace {:?}: {why}", a.namespace));
+            metrics::failed(a);
             return Ok(());
         };
         let (policy, errors) = labels.policy(&self.settings.defaults);
@@ -145,12 +150,12 @@ impl PodSecurity {
         }
         let pod = Pod::of(template);
         if self.settings.spares_class(pod.spec) {
-            note(a, EXEMPT, "runtimeClass");
+            note_exempt(a, "runtimeClass");
             return Ok(());
         }
         note_errors(a, &errors);
         note_violations(a, policy.audit, &pod);
-        warn(policy.warn, &pod, warnings);
+        warn(a, policy.warn, &pod, warnings);
         Ok(())
     }
 
@@ -163,7 +168,7 @@ impl PodSecurity {
         } else {
             return false;
         };
-        note(a, EXEMPT, why);
+        note_exempt(a, why);
         true
     }
 
@@ -267,26 +272,35 @@ fn note(a: &Attributes<'_>, key: &str, value: impl Into<Str>) {
     }
 }
 
+fn note_exempt(a: &Attributes<'_>, why: &'static str) {
+    note(a, EXEMPT, why);
+    metrics::exempted(a);
+}
+
 fn note_errors(a: &Attributes<'_>, errors: &[FieldError]) {
     if let Some(errors) = field_error::aggregate(errors) {
         note(a, "error", format!("Failed to parse policy: {errors}"));
+        metrics::mislabeled(a);
     }
 }
 
 fn note_violations(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>) {
-    if let Some(text) = a.audit.is_on().then(|| violations(demand, pod)).flatten() {
+    if let Some(text) = violations(demand, pod) {
+        metrics::evaluated(a, "audit", demand, false);
         note(a, VIOLATIONS, text);
     }
 }
 
-fn warn(demand: Demand, pod: &Pod<'_>, warnings: &mut Vec<String>) {
-    warnings.extend(violations(demand, pod));
+fn warn(a: &Attributes<'_>, demand: Demand, pod: &Pod<'_>, warnings: &mut Vec<String>) {
+    if let Some(text) = violations(demand, pod) {
+        metrics::evaluated(a, "warn", demand, false);
+        warnings.push(text);
+    }
 }
 
 fn violations(demand: Demand, pod: &Pod<'_>) -> Option<String> {
     let found = findings(demand, pod);
-    let demand = demand.to_string();
-    (!found.is_empty()).then(|| format!("would violate PodSecurity {demand:?}: {}", told(&found)))
+    (!found.is_empty()).then(|| format!("would violate PodSecurity \"{demand}\": {}", told(&found)))
 }
 
 /// Returns the warning for a namespace whose labels are ignored.

@@ -1,6 +1,7 @@
 //! The certificates.k8s.io group: certificate requests and trust bundles.
 
 mod conditions;
+mod durations;
 mod permission;
 mod pod_request;
 mod pod_request_status;
@@ -9,6 +10,7 @@ mod rules;
 mod trust_bundle;
 
 use apimachinery::request::Verbs;
+pub(crate) use durations::Durations;
 pub(crate) use permission::may;
 pub(crate) use pod_request::SigningGrant;
 use registry::resource::{Resource, SelectableField as Field, UnknownField::Unsupported};
