@@ -162,6 +162,7 @@ impl<'a> Assembly<'a> {
             histograms::enable_native();
         }
         kube_core::capabilities::allow_privileged(config.allow_privileged);
+        generic_server::handlers::set_uncached(crate::uncached::resources(config));
         let metrics = Metrics::new();
         version::build(&config.version, config.versions).describe(&metrics);
         config.features.describe(metrics.registry());

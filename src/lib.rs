@@ -19,6 +19,7 @@ mod remotes;
 mod run;
 mod stores;
 mod tracer;
+mod uncached;
 mod version;
 
 pub use run::main;

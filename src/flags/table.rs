@@ -127,8 +127,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Etcd, "lease-reuse-duration-seconds", Int, "60", Used, "How long one etcd lease is shared by events that expire together."),
     row(Etcd, "storage-backend", String, "", Used, "The kind of storage behind --etcd-servers: etcd3."),
     row(Etcd, "storage-media-type", String, "application/vnd.kubernetes.protobuf", Used, "How built-in objects are written to etcd: application/json or application/vnd.kubernetes.protobuf; both are read. Differs: unset, it is JSON, which costs nothing when it is read; the embedded store is always written in JSON."),
-    row(Etcd, "watch-cache", Bool, "true", NotHere, "Answer reads from the watch cache. It is always on here: reads know no other way."),
-    row(Etcd, "watch-cache-sizes", Strings, "", NotHere, "Sizes of the watch caches of some resources. Here they follow the objects."),
+    row(Etcd, "watch-cache", Bool, "true", Used, "Reads are always answered from the watch cache here. With false, lists at resourceVersion 0 are paginated, as they are without a cache."),
+    row(Etcd, "watch-cache-sizes", Strings, "", Used, "Sizes of the watch caches of some resources, as resource.group#size. Here they follow the objects; size 0 is --watch-cache=false for that resource."),
     // Secure serving
     row(SecureServing, "bind-address", Ip, "0.0.0.0", Used, "The address to listen on; 0.0.0.0 or ::: all addresses of both families."),
     row(SecureServing, "cert-dir", String, "/var/run/kubernetes", Used, "Where the serving certificate that the server makes for itself is kept. Differs: unset, it is in --data-dir."),

@@ -1,10 +1,13 @@
 //! GET of a collection: filters and paginates a snapshot, and sends it from shared buffers.
 
-use std::{pin::pin, sync::Arc};
+use std::{
+    pin::pin,
+    sync::{Arc, OnceLock},
+};
 
 use apimachinery::meta::status::Status;
 use audit::Layer;
-use registry::{Registry, read_error};
+use registry::{Registry, read_error, resource::Resource};
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
 use super::{
@@ -16,6 +19,16 @@ use super::{
     transform::{ListMeta, View},
 };
 use crate::response::Response;
+
+type Resources = Box<dyn Fn(&Resource) -> bool + Send + Sync>;
+
+static UNCACHED: OnceLock<Resources> = OnceLock::new();
+
+/// Sets the resources that upstream would serve without its watch cache (`--watch-cache`, `--watch-cache-sizes`). Their
+/// lists honor `limit` at resourceVersion "0" too. Only the first call in a process takes effect.
+pub fn set_uncached(is_uncached: impl Fn(&Resource) -> bool + Send + Sync + 'static) {
+    UNCACHED.get_or_init(|| Box::new(is_uncached));
+}
 
 /// Serves the request.
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
@@ -79,7 +92,8 @@ fn select(
     at: ReadAt,
 ) -> Result<Page, Status> {
     // A list at any state (resourceVersion "0") is not paginated, matching upstream's cache.
-    let limit = if options.resource_version == "0" { 0 } else { options.limit };
+    let is_uncached = || UNCACHED.get().is_some_and(|is_uncached| is_uncached(&registry.row));
+    let limit = if options.resource_version == "0" && !is_uncached() { 0 } else { options.limit };
     let prefix = registry.namespace_prefix(namespace);
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };

@@ -40,6 +40,7 @@ use apimachinery::{
 pub use body::{read_body, read_object};
 use bytes::Bytes;
 use http::Method;
+pub use list::set_uncached;
 pub use registry::decode::{check_namespace, conform};
 use registry::{Registry, Written, features::Features, resource::SubresourceKind};
 pub(crate) use serialization::Serialization;
