@@ -4,6 +4,7 @@ mod admission_manifests;
 mod aggregation;
 mod audit;
 mod bad_input;
+mod builtin_startup;
 mod cbor;
 mod connections;
 mod controllers;

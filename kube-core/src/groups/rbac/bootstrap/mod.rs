@@ -12,11 +12,15 @@ use generic_server::tasks::{Task, TaskResult};
 use registry::{Registry, features::Features, options::DeleteOptions};
 
 use super::authorizer::{Coverage, Rule};
+use crate::strategy::restore;
 
 const POLICY: &[u8] = include_bytes!("policy.json");
 
 /// Annotation that controls whether the object is reconciled at startup: `true` or `false`.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+
+/// The binding that lets anyone read the version and health pages.
+const PUBLIC_VIEWERS: &str = "system:public-info-viewer";
 
 /// Number of objects written concurrently, so that they share commits.
 const AT_ONCE: usize = 64;
@@ -47,9 +51,32 @@ async fn ensure_all(sources: &[Arc<Registry>; 4]) -> TaskResult {
             wanted.push((registry.clone(), object_of(entry, features)));
         }
     }
+    let is_viewers = |(registry, object): &&(Arc<Registry>, Value)| {
+        registry.row.kind == "ClusterRoleBinding" && object.str_at(&["metadata", "name"]) == Some(PUBLIC_VIEWERS)
+    };
+    if let Some((bindings, viewers)) = wanted.iter().find(is_viewers) {
+        split_from_discovery(bindings, viewers).await?;
+    }
     let mut writes = stream::iter(wanted).map(|(registry, wanted)| ensure(registry, wanted)).buffer_unordered(AT_ONCE);
     while writes.try_next().await?.is_some() {}
     Ok(())
+}
+
+/// Creates a missing binding of public viewers with the subjects, labels and annotations of `system:discovery`, which
+/// used to grant the same. A cluster that has shut anonymous users out of that binding does not let them in again.
+async fn split_from_discovery(bindings: &Registry, wanted: &Value) -> Result<(), Status> {
+    if bindings.find("", PUBLIC_VIEWERS).await?.is_some() {
+        return Ok(());
+    }
+    let Some(discovery) = bindings.value_in_store("", "system:discovery").await? else { return Ok(()) };
+    let mut split = wanted.clone();
+    for path in [&["subjects"][..], &["metadata", "labels"], &["metadata", "annotations"]] {
+        restore(&mut split, &discovery, path);
+    }
+    match bindings.create_as_server(mended(&split, wanted).unwrap_or(split)).await {
+        Err(status) if !status.is_already_exists() => Err(status),
+        _ => Ok(()),
+    }
 }
 
 /// Returns whether an entry, rule or path applies with these features.
