@@ -118,11 +118,14 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let access = assembly.access(&storage)?;
 
     let extensions = assembly.apiextensions(&storage, &access);
-    let core = assembly.kube_core(&storage, &access, extensions.server).await?;
+    let tokens = identity::service_accounts(config, pki, metrics).await?;
+    let keys = tokens.keys.clone();
+    let core = assembly.kube_core(&storage, &access, tokens, extensions.server)?;
     let aggregator = assembly.aggregator(&storage, &access, core.server)?;
 
     let crds = extensions.definitions.lister();
-    let (controllers, slot) = controllers(config, pki, (&storage.listers, crds, tables.all()), metrics.registry())?;
+    let (controllers, slot) =
+        controllers(config, pki, (&storage.listers, crds, tables.all()), keys, metrics.registry())?;
     let authentication = identity::authentication(config, pki, core.tokens, metrics, lifecycle.stopped_listening())?;
     let auditor = auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?;
     let (tracer, exporting) =
@@ -215,7 +218,13 @@ impl<'a> Assembly<'a> {
         extensions
     }
 
-    async fn kube_core(&self, storage: &Storage, access: &Access, delegate: Arc<GenericServer>) -> Result<KubeCore> {
+    fn kube_core(
+        &self,
+        storage: &Storage,
+        access: &Access,
+        service_accounts: kube_core::service_accounts::TokenSettings,
+        delegate: Arc<GenericServer>,
+    ) -> Result<KubeCore> {
         let Assembly { config, pki, egress, server, metrics, address, .. } = self;
         kube_core::build(kube_core::CoreOptions {
             backing: &storage.backing,
@@ -226,7 +235,7 @@ impl<'a> Assembly<'a> {
             delegate,
             network: &service_network(config, address.port()),
             tokens: identity::bearer_tokens(config, metrics, (server, egress), self.lifecycle.stopped_listening())?,
-            service_accounts: identity::service_accounts(config, pki, metrics).await?,
+            service_accounts,
             metrics: metrics.registry(),
             trust: identity::trust(config, pki)?,
             kubelets: remotes::kubelets(config, pki, egress, metrics.registry())?,

@@ -7,6 +7,7 @@ use apimachinery::Str;
 use arc_swap::ArcSwap;
 use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot};
 use generic_server::{table::ResourceTable, tasks::Task};
+use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers};
 
 use crate::{config::Config, pki::Pki};
@@ -16,6 +17,7 @@ pub(crate) fn controllers(
     config: &Config,
     pki: &Pki,
     (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),
+    token_keys: KeySource,
     metrics: &prometheus::Registry,
 ) -> Result<(Vec<Task>, PipelineSlot)> {
     let pipeline_slot = PipelineSlot::default();
@@ -27,7 +29,7 @@ pub(crate) fn controllers(
     let root_ca = std::fs::read_to_string(root_ca).with_context(|| format!("cannot read {}", root_ca.display()))?;
     let authorities = authorities(config, pki)?;
     let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
-    let tasks = controllers::build(ControllerOptions {
+    let options = ControllerOptions {
         selection: &settings.selection,
         pipeline_slot: pipeline_slot.clone(),
         tables,
@@ -38,8 +40,8 @@ pub(crate) fn controllers(
         identity: identity(&host),
         root_ca: root_ca.into(),
         authorities,
-    });
-    Ok((tasks, pipeline_slot))
+    };
+    Ok((controllers::build_signing(options, token_keys), pipeline_slot))
 }
 
 /// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client

@@ -58,6 +58,7 @@ mod storage_flags;
 mod stored_objects;
 mod streams;
 mod texts;
+mod token_secrets;
 mod tracing;
 mod unreadable;
 mod unsynced;

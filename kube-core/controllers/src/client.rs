@@ -96,15 +96,17 @@ pub(crate) struct Deletion<'a> {
 }
 
 impl Client {
-    /// Creates a client for the controller with this service account in kube-system.
+    /// Creates a client for the controller with this service account in kube-system. Without one, it acts as
+    /// kube-controller-manager.
     pub(crate) fn of_controller(pipeline_slot: PipelineSlot, account: &str, term: Weak<Term>) -> Self {
-        let user = User {
-            name: Str::from(format!("system:serviceaccount:kube-system:{account}")),
-            groups: ["system:serviceaccounts", "system:serviceaccounts:kube-system", "system:authenticated"]
-                .map(Str::new_static)
-                .to_vec(),
-            ..User::default()
+        let (name, groups): (Str, &[&'static str]) = match account {
+            "" => (Str::new_static("system:kube-controller-manager"), &["system:authenticated"]),
+            _ => (
+                format!("system:serviceaccount:kube-system:{account}").into(),
+                &["system:serviceaccounts", "system:serviceaccounts:kube-system", "system:authenticated"],
+            ),
         };
+        let user = User { name, groups: groups.iter().copied().map(Str::new_static).collect(), ..User::default() };
         Client { pipeline_slot, user: Arc::new(user), term: Some(term) }
     }
 

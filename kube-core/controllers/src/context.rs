@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use apimachinery::Str;
+use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers, features::Features};
 
 use crate::{
@@ -19,7 +20,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub(crate) pipeline_slot: PipelineSlot,
-    /// The service account in kube-system that requests are sent as.
+    /// The service account in kube-system that requests are sent as, or empty for kube-controller-manager's user.
     pub(crate) account: &'static str,
     pub(crate) kinds: Arc<Kinds>,
     /// The listers for built-in kinds.
@@ -35,6 +36,8 @@ pub(crate) struct ControllerContext {
     pub(crate) root_ca: Str,
     /// The CAs that sign certificate requests.
     pub(crate) authorities: Arc<Authorities>,
+    /// The keys that sign the tokens in Secrets.
+    pub(crate) token_keys: Option<KeySource>,
     /// The term in which the controller may write.
     pub(crate) term: Weak<Term>,
 }

@@ -14,7 +14,14 @@ use apimachinery::{
 };
 use storage::cache::CacheEntry;
 
-use crate::{client::Deletion, context::ControllerContext, objects, objects::Key, ready::Ready};
+use crate::{
+    client::Deletion,
+    context::ControllerContext,
+    objects,
+    objects::Key,
+    ready::Ready,
+    token_secrets::{ACCOUNT, ACCOUNT_UID, TOKEN},
+};
 
 /// Seconds a token may go unused (`--legacy-service-account-token-clean-up-period`).
 const PERIOD: i64 = 365 * DAY;
@@ -24,11 +31,8 @@ const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 const RETRY: Duration = Duration::from_secs(60);
 
 const TRACKING: &str = "kube-apiserver-legacy-service-account-token-tracking";
-const TOKEN: &str = "kubernetes.io/service-account-token";
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
-const ACCOUNT: &str = "kubernetes.io/service-account.name";
-const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
 /// Checks the tokens once a day.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {

@@ -41,6 +41,7 @@ mod selection;
 mod service_accounts;
 mod storage_versions;
 mod term;
+mod token_secrets;
 mod ttl_after_finished;
 mod volume_protection;
 mod workqueue;
@@ -55,6 +56,7 @@ use context::ControllerContext;
 use families::Families;
 use generic_server::{table::ResourceTable, tasks::Task};
 use kinds::Kinds;
+use kube_core::service_accounts::KeySource;
 use leadership::Election;
 pub use names::names;
 use registry::{Lister, Listers};
@@ -84,8 +86,18 @@ pub struct ControllerOptions<'a> {
     pub authorities: Authorities,
 }
 
-/// Builds the tasks for the selected controllers. Returns an empty list if none are selected.
+/// Builds the tasks for the selected controllers. Returns an empty list if none are selected. The token
+/// controller needs a key, and so is left out: see [`build_signing`].
 pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
+    tasks(options, None)
+}
+
+/// Like [`build`], but includes the controller that fills in token Secrets, signed with these keys.
+pub fn build_signing(options: ControllerOptions<'_>, token_keys: KeySource) -> Vec<Task> {
+    tasks(options, Some(&token_keys))
+}
+
+fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>) -> Vec<Task> {
     if options.selection.is_empty() {
         return Vec::new();
     }
@@ -101,6 +113,9 @@ pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
     let authorities = Arc::new(options.authorities);
     let mut tasks = vec![election];
     for controller in names::NAMES.iter().filter(|controller| options.selection.has(controller.name)) {
+        if controller.name == token_secrets::NAME && token_keys.is_none() {
+            continue;
+        }
         let shared = ControllerContext {
             pipeline_slot: options.pipeline_slot.clone(),
             account: controller.account,
@@ -112,6 +127,7 @@ pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
             single: options.single,
             root_ca: options.root_ca.clone(),
             authorities: authorities.clone(),
+            token_keys: token_keys.cloned(),
             term: Weak::new(),
         };
         tasks.push(runner::task(controller, shared, leadership.clone()));

@@ -5,7 +5,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 use crate::{
     attributes_class_protection, bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints,
     garbage, legacy_tokens, migrations, namespace, ready::Ready, resource_quota, role_aggregation, root_ca,
-    service_accounts, storage_versions, ttl_after_finished, volume_protection,
+    service_accounts, storage_versions, token_secrets, ttl_after_finished, volume_protection,
 };
 
 /// A controller's future, which runs until it is dropped or its caches stop.
@@ -17,7 +17,7 @@ pub(crate) struct Name {
     pub(crate) name: &'static str,
     /// A legacy name, or empty.
     alias: &'static str,
-    /// Its service account in kube-system.
+    /// Its service account in kube-system, or empty if it acts as kube-controller-manager itself.
     pub(crate) account: &'static str,
     /// Whether `*` includes it. Otherwise it must be named explicitly.
     pub(crate) in_all: bool,
@@ -46,6 +46,13 @@ pub(crate) const NAMES: &[Name] = &[
         account: "service-account-controller",
         in_all: true,
         work: |shared, ready| Box::pin(service_accounts::run(shared, ready)),
+    },
+    Name {
+        name: token_secrets::NAME,
+        alias: "serviceaccount-token",
+        account: "",
+        in_all: true,
+        work: |shared, ready| Box::pin(token_secrets::run(shared, ready)),
     },
     Name {
         name: "root-ca-certificate-publisher-controller",

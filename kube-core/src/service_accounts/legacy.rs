@@ -6,7 +6,8 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{Meta, TimeForm, Timestamp},
+    meta::{Meta, Status, TimeForm, Timestamp},
+    object,
 };
 use auth::{User, service_account_of_name};
 use authn::{TokenError, TokenNotes};
@@ -14,9 +15,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use registry::Registry;
 
 use super::{
+    KeySource,
     claims::text,
     lookup::{Bound, Kind, Lookup},
     notes::Uses,
+    username,
     verify::user,
 };
 
@@ -30,6 +33,26 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 /// The warning for clients that use an auto-generated token.
 const AUTO_GENERATED: &str = "Use tokens from the TokenRequest API or manually created secret-based tokens instead of auto-generated secret-based tokens.";
+
+impl KeySource {
+    /// Signs the token that the Secret named `secret` holds for a service account.
+    ///
+    /// # Errors
+    /// There is no signing key, or signing fails.
+    pub async fn legacy_token(&self, account: Meta<'_>, secret: &str) -> Result<String, Status> {
+        let (namespace, name) = (account.namespace(), account.name());
+        let mut claims = object! { "iss" => ISSUER, "sub" => username(namespace, name) };
+        for (claim, value) in [
+            ("namespace", namespace),
+            ("secret.name", secret),
+            ("service-account.name", name),
+            ("service-account.uid", account.uid()),
+        ] {
+            claims.make_object().insert(format!("{PREFIX}{claim}"), value);
+        }
+        self.sign(&claims).await.map_err(Status::internal_error)
+    }
+}
 
 /// The claims of a legacy token.
 pub(super) struct Legacy {
