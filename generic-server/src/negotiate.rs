@@ -205,7 +205,7 @@ pub fn negotiate(accept: Option<&str>, pretty: Option<&str>, agent: Option<&str>
             None | Some("") => {
                 agent.is_some_and(|a| ["curl", "Wget", "Mozilla/5.0"].iter().any(|browser| a.starts_with(browser)))
             }
-            Some(flag) => matches!(flag, "1" | "t" | "T" | "true" | "TRUE" | "True"),
+            Some(flag) => apimachinery::go_text::parse_bool(flag) == Some(true),
         };
     Some(Accepted { media, form, pretty: pretty && media == Media::Json })
 }

@@ -248,7 +248,7 @@ fn check_jwks_uri(uri: &str, findings: &mut Findings) {
 fn service_accounts(flags: &Parsed, features: &GateState, findings: &mut Findings) -> ServiceAccounts {
     let issuers = issuers(flags, findings);
     let max_expiration = flags.duration("service-account-max-token-expiration");
-    let is_negative = max_expiration.0 < 0;
+    let is_negative = max_expiration.nanoseconds < 0;
     let max_expiration = Some(max_expiration.positive()).filter(|d| !d.is_zero());
     if is_negative || max_expiration.is_some_and(|max| max < HOUR || max > Duration::from_secs(1 << 32)) {
         findings.error("the service-account-max-token-expiration must be between 1 hour and 2^32 seconds");

@@ -48,9 +48,8 @@ impl Logging {
         // The parser has checked that the levels are numbers.
         let level = |(module, level): (String, String)| Some((module, level.parse().ok()?));
         let flush_every = flags.duration("log-flush-frequency");
-        if flush_every.0 <= 0 {
-            let given = apimachinery::meta::duration::GoDuration { nanoseconds: flush_every.0 };
-            findings.error(format!("flushFrequency: Invalid value: \"{given}\": Must be greater than zero"));
+        if flush_every.nanoseconds <= 0 {
+            findings.error(format!("flushFrequency: Invalid value: \"{flush_every}\": Must be greater than zero"));
         }
         let streams = ["text", "json"].map(|name| streams(name, flags, features, findings));
         let (split, buffer) = streams[usize::from(format == LogFormat::Json)];

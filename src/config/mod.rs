@@ -133,7 +133,7 @@ impl Findings {
     /// Reads a non-negative duration.
     fn duration(&mut self, flags: &Parsed, name: &str) -> std::time::Duration {
         let duration = flags.duration(name);
-        if duration.0 < 0 {
+        if duration.nanoseconds < 0 {
             self.error(format!("--{name} can not be negative value"));
         }
         duration.positive()

@@ -40,7 +40,7 @@ impl Requests {
             }
         }
         let livez_grace_period = flags.duration("livez-grace-period");
-        if livez_grace_period.0 < 0 {
+        if livez_grace_period.nanoseconds < 0 {
             findings.error("--livez-grace-period can not be a negative value");
         }
         Self {

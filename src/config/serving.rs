@@ -226,7 +226,7 @@ fn hsts(directives: &[String]) -> Option<HeaderValue> {
 
 fn stream_grace(flags: &Parsed, findings: &mut Findings) -> std::time::Duration {
     let grace = flags.duration("shutdown-watch-termination-grace-period");
-    if grace.0 < 0 {
+    if grace.nanoseconds < 0 {
         findings.error("shutdown-watch-termination-grace-period, if provided, can not be a negative value");
     }
     grace.positive()

@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeMap, ffi::OsString, net::IpAddr};
 
+use apimachinery::meta::GoDuration;
 use lexopt::Arg;
 
 use super::{
-    go::GoDuration,
     table::{self, Effect, FLAGS, Flag},
     value::{PortRange, SniPair, Value},
 };
@@ -154,7 +154,7 @@ mod tests {
             assert_eq!(given(arguments).expect("parses").int("secure-port"), 7443, "{arguments:?}");
         }
         let parsed = given(&["--livez-grace-period", "-5s", "--etcd-prefix="]).expect("parses");
-        assert_eq!(parsed.duration("livez-grace-period"), GoDuration(-5_000_000_000));
+        assert_eq!(parsed.duration("livez-grace-period"), GoDuration::from_secs(-5));
         assert_eq!(parsed.text("etcd-prefix"), "");
         assert_eq!(parsed.int("secure-port"), 6443, "the default");
     }

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use super::go::{GoDuration, parse_bool, parse_duration, parse_float, parse_int};
+use apimachinery::meta::GoDuration;
+
+use super::go::{parse_bool, parse_float, parse_int};
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,9 +80,7 @@ impl std::fmt::Display for Value {
             Self::Text(value) => f.write_str(value),
             Self::Int(value) => write!(f, "{value}"),
             Self::Float(value) => write!(f, "{value}"),
-            Self::Duration(value) => {
-                write!(f, "{}", apimachinery::meta::duration::GoDuration { nanoseconds: value.0 })
-            }
+            Self::Duration(value) => write!(f, "{value}"),
             Self::Ip(value) => value.map_or(Ok(()), |ip| write!(f, "{ip}")),
             Self::List(values) => write!(f, "[{}]", values.join(",")),
             Self::Ports(range) => write!(f, "{}-{}", range.first, range.last),
@@ -152,7 +152,7 @@ impl ValueKind {
             Self::Int => Value::Int(parse_int(text, 64)?),
             Self::Level => Value::Int(parse_int(text, 32)?),
             Self::Float | Self::Float32 => Value::Float(parse_float(text)?),
-            Self::Duration => Value::Duration(parse_duration(text)?),
+            Self::Duration => Value::Duration(GoDuration::parse(text).map_err(|error| error.to_string())?),
             Self::Ip => Value::Ip(Some(read_ip(text)?)),
             Self::Strings => Value::List(read_list(text)?),
             Self::StringArray => Value::List(vec![text.to_owned()]),

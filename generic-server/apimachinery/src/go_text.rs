@@ -67,6 +67,15 @@ pub fn float(f: f64) -> String {
     }
 }
 
+/// Parses a boolean like Go's strconv.ParseBool.
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
+    }
+}
+
 /// Returns Go's name for the type of a JSON value.
 pub fn json_type_name(value: &Value) -> &'static str {
     match value {

@@ -45,9 +45,8 @@ struct Listed<'a> {
 impl<'a> Listed<'a> {
     /// Returns `None` if pods may also use unlisted secrets.
     fn of(account: &'a Value) -> Option<Self> {
-        // These are the values that strconv.ParseBool accepts as true.
         let enforced = account.at(&["metadata", "annotations", ANNOTATION]).and_then(Value::as_str);
-        if !matches!(enforced?, "1" | "t" | "T" | "true" | "TRUE" | "True") {
+        if !apimachinery::go_text::parse_bool(enforced?)? {
             return None;
         }
         let secrets = items(account, &["secrets"]).iter().map(name_of).collect();

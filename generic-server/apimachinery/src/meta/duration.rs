@@ -41,6 +41,11 @@ impl GoDuration {
         Some(std::time::Duration::from_nanos(u64::try_from(self.nanoseconds).ok()?))
     }
 
+    /// Converts to a standard library duration; zero if negative.
+    pub fn positive(self) -> std::time::Duration {
+        self.to_std().unwrap_or_default()
+    }
+
     /// Parses a sign followed by numbers with units. Fractions are allowed, and `0` needs no unit.
     pub fn parse(text: &str) -> Result<Self, DurationError> {
         let fail = |what: &str| DurationError { what: what.to_owned(), text: quote(text) };

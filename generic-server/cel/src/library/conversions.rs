@@ -96,11 +96,9 @@ fn no_conversion(from: &Value, to: &str) -> Error {
 fn to_bool(args: &[Value]) -> Result {
     args!(args, value => match value {
         Value::Bool(b) => Ok(Value::Bool(*b)),
-        Value::String(s) => match s.as_str() {
-            "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(Value::Bool(true)),
-            "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(Value::Bool(false)),
-            _ => Err(no_conversion(value, "bool")),
-        },
+        Value::String(s) => {
+            apimachinery::go_text::parse_bool(s).map(Value::Bool).ok_or_else(|| no_conversion(value, "bool"))
+        }
         _ => Err(Error::no_overload()),
     })
 }

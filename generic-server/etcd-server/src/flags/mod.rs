@@ -276,34 +276,12 @@ impl Url {
 }
 
 fn parse_bool(name: &'static str, text: &str) -> Result<bool, FlagError> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(FlagError::Bool { flag: name, value: text.to_owned() }),
-    }
+    apimachinery::go_text::parse_bool(text).ok_or_else(|| FlagError::Bool { flag: name, value: text.to_owned() })
 }
 
-/// Parses a Go duration: a sequence of numbers with units.
+/// Parses a Go duration that is not negative.
 fn parse_duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut all) = (text, Duration::ZERO);
-    while !rest.is_empty() {
-        let unit_at = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(unit_at);
-        let end = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-        let (unit, next) = after.split_at(end);
-        let seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return None,
-        };
-        all += Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?;
-        rest = next;
-    }
-    (!text.is_empty()).then_some(all)
+    apimachinery::meta::GoDuration::parse(text).ok()?.to_std()
 }
 
 #[cfg(test)]

@@ -187,11 +187,8 @@ fn check_version(group: &str, version: &str, unknown: &mut BTreeSet<String>) -> 
 
 /// Parses the value of a version or resource as a Go boolean. Empty means enabled.
 fn switch(key: &str, value: &str) -> Result<bool, EnablementError> {
-    match value {
-        "" | "1" | "t" | "T" | "TRUE" | "true" | "True" => Ok(true),
-        "0" | "f" | "F" | "FALSE" | "false" | "False" => Ok(false),
-        _ => Err(EnablementError::Value { key: key.to_owned(), value: value.to_owned() }),
-    }
+    let enabled = if value.is_empty() { Some(true) } else { apimachinery::go_text::parse_bool(value) };
+    enabled.ok_or_else(|| EnablementError::Value { key: key.to_owned(), value: value.to_owned() })
 }
 
 /// Returns whether a version has this stage: empty for `v1`, `beta` for `v1beta2`.
