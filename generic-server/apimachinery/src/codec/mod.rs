@@ -4,6 +4,7 @@ pub mod cbor;
 mod media;
 pub mod pem;
 pub mod protobuf;
+pub mod text;
 pub mod yaml;
 
 pub use media::Media;

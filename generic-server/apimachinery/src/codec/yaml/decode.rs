@@ -6,13 +6,15 @@ use std::{
     sync::Arc,
 };
 
-use granit_parser::{Event, Parser, ScalarStyle, Span, StrInput, StructureStyle, Tag};
+use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle, Tag};
 
 use super::{
     YamlError,
+    go_syntax::{go_quote, go_syntax},
+    input::{Lenient, parser, source},
     resolve::{Scalar, resolve},
 };
-use crate::{Map, Str, Value, json::max_depth, value::write_float};
+use crate::{Map, Str, Value, codec::text::Warning, json::max_depth};
 
 /// The maximum total length of the text that aliases repeat: twice what upstream can store. Differs: upstream counts only
 /// nodes, so one long string can be repeated without bound.
@@ -21,40 +23,52 @@ const MAX_ALIAS_BYTES: usize = 4 << 20;
 /// The maximum number of duplicate keys reported.
 const MAX_DUPLICATES: usize = 1000;
 
+/// The maximum number of warnings about changed keys and values.
+const MAX_WARNINGS: usize = 10;
+
+/// A stream's first document, and what was lost in reading it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decoded {
+    /// The document.
+    pub value: Value,
+    /// Duplicate mapping keys, as a single strict decoding error in go-yaml's format
+    /// (`yaml: unmarshal errors:\n  line 6: key "a" already set in map`).
+    pub duplicates: Option<String>,
+    /// What go-yaml drops or changes silently: further documents, keys such as `on`, binary data that is not text.
+    pub warnings: Vec<Warning>,
+}
+
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
 /// and non-string keys become strings.
 pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
-    Decoder::new(source(bytes)?, false).document().map(|d| d.value)
+    Decoder::new(&source(bytes)?, false).document().map(|d| d.value)
 }
 
-/// Decodes the first document and reports duplicate mapping keys as a single strict decoding error in go-yaml's format
-/// (`yaml: unmarshal errors:\n  line 6: key "a" already set in map`).
+/// Like [`decode`], and also returns [`Decoded::duplicates`].
 pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError> {
-    let source = source(bytes)?;
-    let decoder = Decoder::new(source, false).document()?;
-    if !decoder.has_duplicates {
-        return Ok((decoder.value, None));
-    }
-    let lines = Decoder::new(source, true).document()?.duplicates;
-    let text = (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
-    Ok((decoder.value, text))
+    decode_fully(bytes).map(|decoded| (decoded.value, decoded.duplicates))
 }
 
-/// Returns the input as a string if all its characters are allowed in YAML.
-fn source(bytes: &[u8]) -> Result<&str, YamlError> {
-    let text = std::str::from_utf8(bytes).map_err(|e| match bytes[e.valid_up_to()] {
-        0x80..0xc0 | 0xf8.. => YamlError::new("invalid leading UTF-8 octet"),
-        _ if e.error_len().is_none() => YamlError::new("incomplete UTF-8 octet sequence"),
-        _ => YamlError::new("invalid trailing UTF-8 octet"),
-    })?;
-    let refused = |c: char| match c {
-        '\t' | '\n' | '\r' | ' '..='~' | '\u{85}' | '\u{feff}' => false,
-        c => c < '\u{a0}' || matches!(c, '\u{fffe}' | '\u{ffff}'),
-    };
-    if text.contains(refused) {
-        return Err(YamlError::new("control characters are not allowed"));
+/// Like [`decode`], and also reports what is lost.
+pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
+    let source = source(bytes)?;
+    let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(&source, false).document()?;
+    let lines = if has_duplicates { Decoder::new(&source, true).document()?.duplicates } else { Vec::new() };
+    let duplicates = (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
+    Ok(Decoded { value, duplicates, warnings })
+}
+
+/// Returns the line of the first content after a document. Empty documents are none.
+fn further_content<'a>(parser: &mut Parser<'a, Lenient<'a>>) -> Option<usize> {
+    loop {
+        match parser.next_event()? {
+            Ok((Event::StreamEnd, _)) => return None,
+            Ok((Event::DocumentStart(..) | Event::DocumentEnd, _)) => {}
+            Ok((Event::Scalar(text, ScalarStyle::Plain, ..), _)) if resolve(&text) == Scalar::Null => {}
+            Ok((_, span)) => return Some(span.start.line()),
+            Err(error) => return Some(error.marker().line()),
+        }
     }
-    Ok(text)
 }
 
 /// An open collection.
@@ -97,6 +111,9 @@ struct Decoder<'a> {
     strict: bool,
     has_duplicates: bool,
     duplicates: Vec<String>,
+    warnings: Vec<Warning>,
+    /// The line of the current event.
+    line: usize,
     /// The first non-syntax error, deferred because go-yaml parses the whole document first.
     failure: Option<YamlError>,
     value: Value,
@@ -115,20 +132,15 @@ impl<'a> Decoder<'a> {
             strict,
             has_duplicates: false,
             duplicates: Vec::new(),
+            warnings: Vec::new(),
+            line: 1,
             failure: None,
             value: Value::Null,
         }
     }
 
     fn document(mut self) -> Result<Self, YamlError> {
-        let options = granit_parser::options! {
-            emit_comments: false,
-            emit_unresolved_aliases: true,
-            block_scalar_eof_without_line_feed: true,
-            flow_nesting_limit: max_depth(),
-            block_nesting_limit: max_depth(),
-        };
-        let mut parser: Parser<'_, StrInput<'_>> = Parser::new_from_str_with_options(self.source, options);
+        let mut parser = parser(self.source);
         while let Some(event) = parser.next_event() {
             let (event, span) =
                 event.map_err(|e| YamlError::from_scan(&e, self.source, self.flow.last().copied().flatten()))?;
@@ -137,20 +149,23 @@ impl<'a> Decoder<'a> {
             }
             self.event(event, span);
         }
-        match self.failure.take() {
-            Some(failure) => Err(failure),
-            None => Ok(self),
+        if let Some(failure) = self.failure.take() {
+            return Err(failure);
         }
+        let cause = || "only the first YAML document is read, and the rest is ignored".to_owned();
+        self.warnings.extend(further_content(&mut parser).map(|line| Warning { line, cause: cause() }));
+        Ok(self)
     }
 
     fn event(&mut self, event: Event<'_>, span: Span) {
         let line = span.start.line();
+        self.line = line;
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 self.nodes += 1;
                 let scalar = self.scalar(&text, style, tag.as_deref());
                 let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
-                self.add_scalar(scalar, merge, anchor, Size { nodes: 1, depth: 0, bytes: text.len() }, line);
+                self.add_scalar((scalar, &text), merge, anchor, line);
             }
             Event::SequenceStart(style, anchor, _) => {
                 self.flow.push((style == StructureStyle::Flow).then_some('['));
@@ -175,7 +190,13 @@ impl<'a> Decoder<'a> {
     }
 
     fn fail(&mut self, text: impl FnOnce() -> String) {
-        self.failure.get_or_insert_with(|| YamlError::new(text()));
+        self.failure.get_or_insert_with(|| YamlError::new(text()).at(self.line));
+    }
+
+    fn warn(&mut self, cause: impl FnOnce() -> String) {
+        if self.warnings.len() < MAX_WARNINGS {
+            self.warnings.push(Warning { line: self.line, cause: cause() });
+        }
     }
 
     /// Resolves a scalar from its style, tag and content.
@@ -186,7 +207,7 @@ impl<'a> Decoder<'a> {
             Some(tag) => format!("{}{}", tag.handle(), tag.suffix()).into(),
         };
         let Some(kind) = tag.strip_prefix("tag:yaml.org,2002:") else {
-            return if tag == "!" { resolve(text) } else { Scalar::Text(text.into()) };
+            return Scalar::Text(text.into());
         };
         let resolved = match kind {
             "str" => return Scalar::Text(text.into()),
@@ -208,7 +229,12 @@ impl<'a> Decoder<'a> {
         use base64::Engine as _;
         let packed: String = text.split(['\n', '\r']).collect();
         match base64::engine::general_purpose::STANDARD.decode(packed) {
-            Ok(bytes) => Scalar::Text(String::from_utf8_lossy(&bytes).into()),
+            Ok(bytes) => {
+                if std::str::from_utf8(&bytes).is_err() {
+                    self.warn(|| "!!binary data that is not valid UTF-8 is replaced with U+FFFD".into());
+                }
+                Scalar::Text(String::from_utf8_lossy(&bytes).into())
+            }
             Err(_) => {
                 self.fail(|| "!!binary value contains invalid base64 data".into());
                 Scalar::Null
@@ -217,7 +243,8 @@ impl<'a> Decoder<'a> {
     }
 
     /// Adds a scalar as a key if one is expected, and as a value otherwise.
-    fn add_scalar(&mut self, scalar: Scalar, merge: bool, anchor: usize, size: Size, line: usize) {
+    fn add_scalar(&mut self, (scalar, text): (Scalar, &str), merge: bool, anchor: usize, line: usize) {
+        let size = Size { nodes: 1, depth: 0, bytes: text.len() };
         let key_is_due = matches!(self.open.last(), Some(Open::Mapping { key: None, .. }));
         if key_is_due {
             let key = match &scalar {
@@ -232,6 +259,9 @@ impl<'a> Decoder<'a> {
                     Key::Refused
                 }
             };
+            if matches!(key, Key::Int(_) | Key::Float(_) | Key::Bool(_)) && key.clone().name() != text {
+                self.warn(|| format!("the unquoted key {text:.32} is read as {}", go_quote(&key.clone().name())));
+            }
             self.count_in_open(size);
             self.set_key(key);
             if anchor != 0 {
@@ -444,45 +474,4 @@ impl Key {
             other => other.clone().name().into(),
         }
     }
-}
-
-/// Formats a value as Go's `%#v` prints go-yaml's result.
-fn go_syntax(value: &Value) -> String {
-    match value {
-        Value::Null => "interface {}(nil)".into(),
-        Value::Bool(b) => b.to_string(),
-        Value::Int(i) => i.to_string(),
-        Value::Float(f) => {
-            let mut out = Vec::new();
-            write_float(&mut out, *f);
-            String::from_utf8_lossy(&out).into_owned()
-        }
-        Value::String(s) => go_quote(s),
-        Value::Array(items) => {
-            format!("[]interface {{}}{{{}}}", items.iter().map(go_syntax).collect::<Vec<_>>().join(", "))
-        }
-        Value::Object(members) => {
-            let members: Vec<String> =
-                members.iter().map(|(k, v)| format!("{}:{}", go_quote(k), go_syntax(v))).collect();
-            format!("map[interface {{}}]interface {{}}{{{}}}", members.join(", "))
-        }
-    }
-}
-
-fn go_quote(s: &str) -> String {
-    let mut out = String::with_capacity(s.len() + 2);
-    out.push('"');
-    for c in s.chars() {
-        match c {
-            '"' => out.push_str("\\\""),
-            '\\' => out.push_str("\\\\"),
-            '\n' => out.push_str("\\n"),
-            '\r' => out.push_str("\\r"),
-            '\t' => out.push_str("\\t"),
-            c if c.is_control() => out.push_str(&format!("\\u{:04x}", c as u32)),
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
 }

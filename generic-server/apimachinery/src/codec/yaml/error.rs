@@ -8,11 +8,29 @@ use granit_parser::{ErrorKind, ScanError};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct YamlError {
     text: String,
+    /// The line, if the text does not name it.
+    line: Option<usize>,
 }
 
 impl YamlError {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        YamlError { text: text.into() }
+        YamlError { text: text.into(), line: None }
+    }
+
+    pub(super) fn at(self, line: usize) -> Self {
+        YamlError { line: Some(line), ..self }
+    }
+
+    /// Returns the error with its line in place of the input that it quotes, which in a file may be a secret.
+    pub(crate) fn without_input(self) -> Self {
+        let Some(line) = self.line else { return self };
+        let problem = self.text.split(['\'', '`', ':']).next().unwrap_or_default().trim_end();
+        YamlError::new(format!("line {line}: {}", if problem == "anchor" { "anchor contains itself" } else { problem }))
+    }
+
+    /// Creates the error for a file that is not in a Unicode encoding.
+    pub(crate) fn encoding(line: usize) -> Self {
+        YamlError::new(format!("line {line}: invalid UTF-8: save the file as UTF-8"))
     }
 
     /// Converts a scanner or parser error. `flow` is the enclosing flow collection (`[` or `{`).

@@ -5,12 +5,16 @@ mod emit;
 mod encode;
 mod error;
 mod flow;
+mod go_syntax;
+mod input;
+mod lines;
 mod order;
 mod resolve;
 mod style;
 #[cfg(test)]
 mod tests;
 
-pub use decode::{decode, decode_strict};
+pub use decode::{Decoded, decode, decode_fully, decode_strict};
 pub use encode::encode;
 pub use error::YamlError;
+pub(crate) use lines::lines;

@@ -173,3 +173,31 @@ fn the_deepest_values_are_written() {
     let value = crate::json::decode(text.as_bytes()).expect("JSON");
     assert!(!encode(&value).is_empty());
 }
+
+#[test]
+fn utf16_and_touching_comments_are_read() {
+    let expect = decode(b"a: b\nc: [d]\n").expect("YAML");
+    let little: Vec<u8> = "\u{feff}a: b\r\nc: [d]\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for text in [&little[..], b"a: \"b\"# x\nc: [#y\n 'd'#z\n ]#", b"a: |-# x\n  b\nc: [d,#y\n ]"] {
+        assert_eq!(decode(text).as_ref(), Ok(&expect), "{text:?}");
+    }
+    assert_eq!(decode(b"a: b#c").expect("YAML").str_at(&["a"]), Some("b#c"));
+    assert_eq!(decode("a: \u{feff}b\nc: ! 1".as_bytes()), Ok(object! {"a" => "\u{feff}b", "c" => "1"}));
+    assert!(decode(&little[..little.len() - 1]).is_err());
+}
+
+#[test]
+fn losses_are_reported() {
+    let check = |text: &str, expect: &[&str]| {
+        let warnings = super::decode_fully(text.as_bytes()).expect(text).warnings;
+        assert_eq!(warnings.iter().map(ToString::to_string).collect::<Vec<_>>(), expect, "{text}");
+    };
+    let rest = "line 3: only the first YAML document is read, and the rest is ignored";
+    check("a: 1\n---\nb: 2\n", &[rest]);
+    check("a: 1\n...\nb: 2\n", &[rest]);
+    check("{\"a\": 1}\n\n{\"b\": 2}\n", &[rest]);
+    check("---\na: 1\n---\n# nothing\n---\n...\n", &[]);
+    check("on: a\n80: b\ntrue: c\n'no': d", &["line 1: the unquoted key on is read as \"true\""]);
+    check("1.10: a", &["line 1: the unquoted key 1.10 is read as \"1.1\""]);
+    check("a: !!binary /w==", &["line 1: !!binary data that is not valid UTF-8 is replaced with U+FFFD"]);
+}

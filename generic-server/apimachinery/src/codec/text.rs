@@ -1,0 +1,103 @@
+//! Text as editors save it: UTF-8 or UTF-16, with or without a byte order mark, with any line ends.
+
+use std::{borrow::Cow, fmt};
+
+/// A part of a text that is ignored, or read otherwise than it was probably meant. It never quotes a value.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Warning {
+    /// The 1-based line.
+    pub line: usize,
+    /// What is wrong there.
+    pub cause: String,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, self.cause)
+    }
+}
+
+/// Decodes a text file to UTF-8 without a byte order mark, with `\n` ending its lines. Bytes that are not text become
+/// U+FFFD, with a warning.
+pub fn decode(bytes: &[u8]) -> (String, Option<Warning>) {
+    let (text, first_invalid) = match utf16(bytes) {
+        Some(Ok(text)) => (Cow::Owned(text), None),
+        Some(Err(text)) => (Cow::Owned(text), Some("UTF-16")),
+        None => (String::from_utf8_lossy(bytes), std::str::from_utf8(bytes).is_err().then_some("UTF-8")),
+    };
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let warning = first_invalid.map(|encoding| {
+        let before = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        invalid(before.as_bytes(), encoding)
+    });
+    (text, warning)
+}
+
+/// Decodes UTF-16 that begins with a byte order mark, which is dropped; `None` for other input. The error is the text
+/// with U+FFFD for what is malformed.
+pub(crate) fn utf16(bytes: &[u8]) -> Option<Result<String, String>> {
+    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
+        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
+        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
+        _ => return None,
+    };
+    let mut units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+    if rest.len() % 2 == 1 {
+        units.push(0xd800); // half of a unit is as malformed as half of a pair
+    }
+    Some(String::from_utf16(&units).map_err(|_| String::from_utf16_lossy(&units)))
+}
+
+/// Returns a warning if decoding this JSON replaces characters with U+FFFD: bytes that are not UTF-8, or the escape of
+/// half a surrogate pair.
+pub fn replaced_in_json(bytes: &[u8]) -> Option<Warning> {
+    if let Err(error) = std::str::from_utf8(bytes) {
+        return Some(invalid(&bytes[..error.valid_up_to()], "UTF-8"));
+    }
+    let escaped = |at: usize| {
+        let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u").filter(|digits| matches!(digits[0], b'd' | b'D'))?;
+        u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+    };
+    let mut next = 0;
+    for at in memchr::memchr_iter(b'\\', bytes) {
+        next = match escaped(at) {
+            _ if at < next => continue,
+            Some(0xd800..0xdc00) if matches!(escaped(at + 6), Some(0xdc00..0xe000)) => at + 12,
+            Some(0xd800..0xe000) => return Some(invalid(&bytes[..at], "Unicode (an unpaired surrogate)")),
+            _ => at + 2,
+        };
+    }
+    None
+}
+
+/// Builds the warning for malformed text that follows `before`.
+fn invalid(before: &[u8], encoding: &str) -> Warning {
+    let line = 1 + memchr::memchr_iter(b'\n', before).count();
+    Warning { line, cause: format!("text that is not valid {encoding} is replaced with U+FFFD") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn encodings_and_line_ends_agree() {
+        let units = || "\u{feff}é\r\n😀\r".encode_utf16();
+        let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
+        let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
+        for bytes in ["é\n😀\n".as_bytes(), "\u{feff}é\r😀\r\n".as_bytes(), &little, &big] {
+            assert_eq!(decode(bytes), ("é\n😀\n".to_owned(), None), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn malformed_text_is_reported() {
+        assert_eq!(decode(b"a\rcaf\xe9").1.map(|warning| warning.line), Some(2));
+        assert_eq!(decode(b"\xff\xfea\0b").1.map(|warning| warning.line), Some(1));
+        let line = |json: &[u8]| replaced_in_json(json).map(|warning| warning.line);
+        assert_eq!(line(b"[\n\"caf\xe9\"]"), Some(2));
+        assert_eq!(line(br#""\ud83d""#), Some(1));
+        assert_eq!(line(br#""\\\ude00""#), Some(1));
+        assert_eq!(line(br#""\ud83d\ude00 \\ud83d \ud55c \u00e9""#), None);
+    }
+}
