@@ -5,6 +5,7 @@
 
 mod budget;
 mod gofmt;
+mod operations;
 mod status;
 #[cfg(test)]
 mod testing;
@@ -15,6 +16,7 @@ pub mod merge;
 pub mod strategic;
 
 pub use gofmt::go_format;
+pub use operations::json_patch_findings;
 
 /// A patch error, classified by the Status that upstream returns.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
