@@ -7,7 +7,7 @@ use std::fmt;
 
 use apimachinery::{
     Value,
-    codec::{Media, json, protobuf, yaml},
+    codec::{Media, json, protobuf, text, yaml},
     meta::{
         GroupVersion, GvkRef, field_error::FieldError, go_text, go_text::no_type_in, gvk::GroupKind, status::Status,
     },
@@ -36,11 +36,26 @@ pub fn decode_object(
     kind: GvkRef<'_>,
     validation: FieldValidation,
 ) -> Result<(Value, Vec<String>), Status> {
-    let expected = Expected { gvk: kind, row };
+    decode_with_warnings(bytes, media, &Expected { gvk: kind, row }, validation, &mut Vec::new())
+}
+
+/// Like [`decode_object`], and adds a warning for each loss that upstream's decoders are silent about: further YAML
+/// documents, and text that is not Unicode.
+pub fn decode_with_warnings(
+    bytes: &Bytes,
+    media: Media,
+    expected: &Expected<'_>,
+    validation: FieldValidation,
+    warnings: &mut Vec<String>,
+) -> Result<(Value, Vec<String>), Status> {
+    let Expected { gvk: kind, row } = *expected;
     if media == Media::Cbor {
         return expected.decode_cbor(bytes, validation);
     }
-    let (value, mut problems, cut) = expected.parse(bytes, media, validation)?;
+    let (value, mut problems, cut) = expected.parse(bytes, media, validation, warnings)?;
+    if media == Media::Json {
+        warnings.extend(text::replaced_in_json(bytes).map(|warning| warning.to_string()));
+    }
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
     let value =
@@ -88,6 +103,7 @@ impl Expected<'_> {
         bytes: &[u8],
         media: Media,
         validation: FieldValidation,
+        warnings: &mut Vec<String>,
     ) -> Result<(Value, Vec<String>, bool), Status> {
         let strict = validation != FieldValidation::Ignore;
         // Kind detection ignores invalid numbers elsewhere.
@@ -102,14 +118,10 @@ impl Expected<'_> {
                 Ok((value, repeated, false))
             }
             Media::Json => Ok((json::decode(bytes).map_err(json_error)?, Vec::new(), false)),
-            Media::Yaml if strict => {
-                let (value, repeated) =
-                    yaml::decode_strict(bytes).map_err(|e| self.unrecognized(&e.to_string(), bytes))?;
-                Ok((value, repeated.into_iter().collect(), false))
-            }
             Media::Yaml => {
-                let value = yaml::decode(bytes).map_err(|e| self.unrecognized(&e.to_string(), bytes))?;
-                Ok((value, Vec::new(), false))
+                let decoded = yaml::decode_fully(bytes).map_err(|e| self.unrecognized(&e.to_string(), bytes))?;
+                warnings.extend(decoded.warnings.iter().map(ToString::to_string));
+                Ok((decoded.value, decoded.duplicates.filter(|_| strict).into_iter().collect(), false))
             }
             Media::Protobuf => Ok((self.parse_protobuf(bytes)?, Vec::new(), false)),
             Media::Cbor => Ok((self.parse_cbor(bytes)?, Vec::new(), false)),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
 use registry::{
-    decode::{Expected, NO_SCALE, decode_object, report},
+    decode::{Expected, NO_SCALE, decode_with_warnings, report},
     options::FieldValidation,
     resource::Resource,
 };
@@ -188,8 +188,9 @@ pub async fn read_object(
     let bytes = read_body(request).await?;
     // The custom resource server does not know the Scale type, so it has only this one error message for it.
     let refused = |status| if row.built_in || kind.kind == row.kind { status } else { Status::bad_request(NO_SCALE) };
-    let (value, problems) = decode_object(&bytes, media, row, kind, validation).map_err(refused)?;
-    report(&Expected { gvk: kind, row }, validation, problems, warnings).map_err(refused)?;
+    let expected = Expected { gvk: kind, row };
+    let (value, problems) = decode_with_warnings(&bytes, media, &expected, validation, warnings).map_err(refused)?;
+    report(&expected, validation, problems, warnings).map_err(refused)?;
     if let Some(lease) = memory::cover(request, &value, None)? {
         request.extensions.insert(Arc::new(lease));
     }

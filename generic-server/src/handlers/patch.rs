@@ -2,7 +2,7 @@
 
 use apimachinery::{
     Value,
-    codec::{Media, json},
+    codec::{Media, json, text},
     meta::{
         GvkRef,
         field_error::FieldError,
@@ -10,7 +10,7 @@ use apimachinery::{
         gvk::{GroupKind, GroupResource, GroupVersion},
         status::{Details, Status},
     },
-    patch::{PatchError, go_format, json_patch, merge, strategic},
+    patch::{PatchError, go_format, json_patch, json_patch_findings, merge, strategic},
     schema::Schema,
     value::Size,
 };
@@ -115,6 +115,8 @@ pub(super) struct Document {
     /// Strict decoding errors in the patch itself: duplicate members, and unknown ones in operations.
     oddities: Vec<String>,
     validation: FieldValidation,
+    /// The warning about characters that decoding replaced.
+    replaced: Option<String>,
 }
 
 impl Document {
@@ -128,13 +130,16 @@ impl Document {
         match kind {
             PatchType::Json if validation != FieldValidation::Ignore => {
                 let unknown = json_patch::strict_errors(&patch).map_err(|e| refuse(&e))?;
-                oddities = json_patch::repeated(&oddities).chain(unknown).collect();
+                if !unknown.is_empty() || !oddities.is_empty() {
+                    oddities = json_patch_findings(bytes);
+                }
             }
             PatchType::Json => oddities.clear(),
             PatchType::Merge => merge::check_type(&patch).map_err(|e| refuse(&e))?,
             PatchType::Strategic | PatchType::Apply(_) => {}
         }
-        Ok(Document { kind, patch, oddities, validation })
+        let replaced = text::replaced_in_json(bytes).map(|warning| warning.to_string());
+        Ok(Document { kind, patch, oddities, validation, replaced })
     }
 
     /// Applies the patch to an object of this type. The result is not yet decoded.
@@ -159,6 +164,7 @@ impl Document {
         patched: Value,
         warnings: &mut Vec<String>,
     ) -> Result<Value, Status> {
+        warnings.extend(self.replaced.clone());
         let mut problems = self.oddities.clone();
         let object = registry::decode::conform(row, kind, patched.clone(), &mut problems)
             .map_err(|why| refusal(why, |why| self.invalid(&patched, why.to_string())))?;

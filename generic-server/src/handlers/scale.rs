@@ -10,7 +10,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use registry::{
     Change, Write,
-    decode::{check_name, check_namespace, repeated_keys},
+    decode::{check_name, check_namespace},
     field_manager,
     options::{FieldValidation, WriteKind},
     resource::{Resource, SubresourceKind},
@@ -181,10 +181,8 @@ async fn read_patch(
     let Some(media) = kind.applied() else {
         return Document::read(kind, &bytes, validation).map(NewScale::Patched);
     };
-    let (config, repeated) = field_manager::read_applied(&bytes, media, validation)?;
-    if let (Some(repeated), FieldValidation::Warn) = (repeated, validation) {
-        warnings.extend(repeated_keys(&repeated));
-    }
+    let (config, found) = field_manager::read_applied_with_warnings(&bytes, media, validation)?;
+    warnings.extend(found);
     Ok(NewScale::Applied(config))
 }
 

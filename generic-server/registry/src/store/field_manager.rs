@@ -181,6 +181,28 @@ pub fn read_applied(
     media: Media,
     validation: FieldValidation,
 ) -> Result<(Value, Option<String>), Status> {
+    parse_applied(bytes, media, validation, &mut Vec::new())
+}
+
+/// Parses an apply configuration, and returns it with the warnings for the client: about duplicate keys, and about what
+/// upstream's decoder loses silently.
+pub fn read_applied_with_warnings(
+    bytes: &Bytes,
+    media: Media,
+    validation: FieldValidation,
+) -> Result<(Value, Vec<String>), Status> {
+    let mut warnings = Vec::new();
+    let (config, repeated) = parse_applied(bytes, media, validation, &mut warnings)?;
+    warnings.extend(repeated.iter().flat_map(|repeated| decode::repeated_keys(repeated)));
+    Ok((config, warnings))
+}
+
+fn parse_applied(
+    bytes: &Bytes,
+    media: Media,
+    validation: FieldValidation,
+    warnings: &mut Vec<String>,
+) -> Result<(Value, Option<String>), Status> {
     if media == Media::Cbor {
         let config =
             cbor::decode(bytes).map_err(|error| Status::bad_request(format!("error decoding YAML: {error}")))?;
@@ -189,8 +211,9 @@ pub fn read_applied(
     let strict = validation != FieldValidation::Ignore;
     let bad =
         |e: yaml::YamlError| Status::bad_request(format!("error decoding YAML: error converting YAML to JSON: {e}"));
-    let (config, repeated) =
-        if strict { yaml::decode_strict(bytes).map_err(bad)? } else { (yaml::decode(bytes).map_err(bad)?, None) };
+    let decoded = yaml::decode_fully(bytes).map_err(bad)?;
+    warnings.extend(decoded.warnings.iter().map(ToString::to_string));
+    let (config, repeated) = (decoded.value, decoded.duplicates.filter(|_| strict));
     let config = match config {
         Value::Object(_) => config,
         Value::Null => Value::object(),
@@ -223,8 +246,8 @@ pub struct Apply<'a> {
     subresource: &'a str,
     options: &'a WriteOptions,
     config: Value,
-    /// Duplicate keys in the document.
-    repeated: Option<String>,
+    /// The warnings from reading the document.
+    warnings: Vec<String>,
 }
 
 impl<'a> Apply<'a> {
@@ -236,13 +259,13 @@ impl<'a> Apply<'a> {
         (bytes, media): (&Bytes, Media),
         options: &'a WriteOptions,
     ) -> Result<Self, Status> {
-        let (config, repeated) = read_applied(bytes, media, options.field_validation)?;
+        let (config, warnings) = read_applied_with_warnings(bytes, media, options.field_validation)?;
         // Merging copies the configuration several times, and puts the defaults of list keys into field sets.
         Size::of(&config).map_err(Status::request_entity_too_large)?;
         if !row.built_in {
             schema::try_apply_defaults(&row.schema, &mut config.clone()).map_err(Status::request_entity_too_large)?;
         }
-        Ok(Apply { row, registry, namespace, name, subresource, options, config, repeated })
+        Ok(Apply { row, registry, namespace, name, subresource, options, config, warnings })
     }
 
     async fn merged(&self, current: Option<&Value>) -> Result<Value, Status> {
@@ -262,9 +285,7 @@ impl Change for Apply<'_> {
         if current.is_none() && !self.subresource.is_empty() {
             return Ok(None);
         }
-        if let (Some(repeated), FieldValidation::Warn) = (&self.repeated, self.options.field_validation) {
-            warnings.extend(decode::repeated_keys(repeated));
-        }
+        warnings.extend_from_slice(&self.warnings);
         let object = self.merged(current).await?;
         let uid = self.config.str_at(&["metadata", "uid"]).unwrap_or("");
         decode::check_name(&object, self.name)?;
