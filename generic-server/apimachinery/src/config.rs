@@ -1,16 +1,23 @@
 //! Decodes server configuration files (such as `kind: AuthenticationConfiguration`) as strictly as upstream. Decoding
-//! stops at the first error; a decoded file conforms to the schema of its version.
+//! stops at the first error; a decoded file conforms to the schema of its version. What upstream ignores in a file is
+//! reported as a [`Warning`]. Neither errors nor warnings quote the file's values.
 
 mod document;
+mod near_miss;
+mod redact;
+mod untyped;
 
 use std::sync::Arc;
 
 pub use document::{DocumentError, Unregistered, read_document, type_text};
+pub use near_miss::{nearest, suggestion};
+pub use redact::redact_urls;
+pub use untyped::Untyped;
 
+pub use crate::codec::text::Warning;
 use crate::{
     Str, Value,
-    codec::{json, yaml},
-    schema::{self, DecodeError, Field, IntFormat, Object, Schema, Shape},
+    schema::{DecodeError, Field, IntFormat, Object, Schema, Shape},
 };
 
 /// A kind of configuration file.
@@ -63,7 +70,7 @@ pub enum ConfigError {
     TypeMissing {
         /// `apiVersion` or `Kind`.
         field: &'static str,
-        /// The whole content.
+        /// What the document does declare of its type. Differs: upstream prints the whole file, with any keys in it.
         content: String,
     },
     /// An unregistered type.
@@ -85,70 +92,6 @@ pub enum ConfigError {
     Strict(Vec<String>),
 }
 
-/// A parsed JSON or YAML document whose type has not been resolved yet.
-#[derive(Clone, Debug)]
-pub struct Untyped {
-    /// The document.
-    pub document: Value,
-    /// The declared API version.
-    pub api_version: String,
-    /// The declared kind.
-    pub kind: String,
-    /// The document as JSON, possibly with duplicate members.
-    text: Vec<u8>,
-    /// The duplicate keys found in YAML.
-    repeated: Option<String>,
-}
-
-impl Untyped {
-    /// Parses a document that declares its type.
-    ///
-    /// # Errors
-    /// The content is not a document, or does not declare its type.
-    pub fn read(content: &[u8]) -> Result<Self, ConfigError> {
-        let is_json = document::is_json(content);
-        let (document, repeated) = if is_json {
-            (json::decode(content).map_err(DocumentError::Json)?, None)
-        } else {
-            yaml::decode_strict(content).map_err(DocumentError::Yaml)?
-        };
-        if document.as_object().is_none() && !document.is_null() {
-            return Err(document::not_an_object(&document).into());
-        }
-        let (api_version, kind) =
-            (type_text(&document, "apiVersion")?.to_owned(), type_text(&document, "kind")?.to_owned());
-        let missing =
-            |field| Err(ConfigError::TypeMissing { field, content: String::from_utf8_lossy(content).into_owned() });
-        if kind.is_empty() {
-            return missing("Kind");
-        }
-        if api_version.is_empty() {
-            return missing("apiVersion");
-        }
-        let text = if is_json { content.to_vec() } else { json::encode(&document) };
-        Ok(Untyped { document, api_version, kind, text, repeated })
-    }
-
-    /// Decodes the document strictly against a schema.
-    ///
-    /// # Errors
-    /// The document does not match the schema.
-    pub fn shaped(self, shape: &Schema) -> Result<Value, ConfigError> {
-        let (document, _) = schema::decode_text(shape, self.document, Some(&self.text)).map_err(ConfigError::Shape)?;
-        let findings = json::strict_findings(&self.text, shape).map_err(DocumentError::Json)?;
-        let problems: Vec<String> = self.repeated.into_iter().chain(findings.iter().map(ToString::to_string)).collect();
-        match problems.is_empty() {
-            true => Ok(document),
-            false => Err(ConfigError::Strict(problems)),
-        }
-    }
-
-    /// Builds the error for an unregistered type. `registry` is the source location of upstream's scheme.
-    pub fn unregistered(self, registry: &'static str) -> Unregistered {
-        Unregistered { api_version: self.api_version, kind: self.kind, registry }
-    }
-}
-
 impl ConfigKind {
     /// Reads a file's content, JSON or YAML.
     ///
@@ -158,7 +101,14 @@ impl ConfigKind {
         if content.is_empty() {
             return Err(ConfigError::Empty);
         }
-        let untyped = Untyped::read(content)?;
+        self.decode(Untyped::read(content)?)
+    }
+
+    /// Decodes a parsed file.
+    ///
+    /// # Errors
+    /// It is of another type, or invalid.
+    pub fn decode(&self, untyped: Untyped) -> Result<Config, ConfigError> {
         match self.version(&untyped)? {
             Some(version) => Ok(Config { version, document: untyped.shaped(&(self.schema)(version))? }),
             None => Err(untyped.unregistered(self.registry).into()),
@@ -262,10 +212,10 @@ mod tests {
         let go_struct = "Go value of type struct { APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \
                          \"json:\\\"kind,omitempty\\\"\" }";
         check("", "empty config data");
-        check("foo: bar", "Object 'Kind' is missing in 'foo: bar'");
+        check("foo: bar", "Object 'Kind' is missing in '...'");
         check(
             "kind: AuthenticationConfiguration\n",
-            "Object 'apiVersion' is missing in 'kind: AuthenticationConfiguration\n'",
+            "Object 'apiVersion' is missing in 'kind: AuthenticationConfiguration'",
         );
         check(
             "[1]",
@@ -287,7 +237,8 @@ mod tests {
         );
         check(
             &format!("{HEAD}b: 1\na: 2\nanonymous: {{conditions: [{{path: /a, foo: 1}}]}}\n"),
-            "strict decoding error: unknown field \"a\", unknown field \"anonymous.conditions[0].foo\", unknown field \"b\"",
+            "strict decoding error: unknown field \"a\" (line 4), \
+             unknown field \"anonymous.conditions[0].foo\" (line 5), unknown field \"b\" (line 3)",
         );
         check(
             &format!("{HEAD}names: [a]\nnames: [b]\n"),
@@ -295,7 +246,7 @@ mod tests {
         );
         check(
             r#"{"kind":"AuthenticationConfiguration","apiVersion":"apiserver.config.k8s.io/v1","names":[],"names":[]}"#,
-            "strict decoding error: duplicate field \"names\"",
+            "strict decoding error: duplicate field \"names\" (line 1)",
         );
     }
 

@@ -116,6 +116,17 @@ impl WrongType {
     pub fn of(found: &Value, field: impl Into<String>, expected: impl Into<String>) -> Self {
         WrongType { found: json_type_name(found), field: field.into(), expected: expected.into() }
     }
+
+    /// Reads the parts of the error from a decoder's message. Another message is kept whole as the expected type.
+    pub fn from_message(message: &str) -> Self {
+        let parts = message.strip_prefix("json: cannot unmarshal ").and_then(|rest| {
+            let (found, rest) = rest.split_once(" into Go struct field ")?;
+            let found = ["bool", "number", "string", "array", "object"].into_iter().find(|name| *name == found)?;
+            Some((found, rest.split_once(" of type ")?))
+        });
+        let (found, (field, expected)) = parts.unwrap_or(("value", ("", message)));
+        WrongType { found, field: field.to_owned(), expected: expected.to_owned() }
+    }
 }
 
 impl NotAnObject {

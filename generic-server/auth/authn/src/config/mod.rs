@@ -296,8 +296,9 @@ jwt:
         );
         check(
             "jwt:\n- foo: 1\n  bar: 2\nbaz: 3\n",
-            "strict decoding error: unknown field \"baz\", unknown field \"jwt[0].bar\", unknown field \"jwt[0].foo\"",
+            "strict decoding error: unknown field \"baz\" (line 6), unknown field \"jwt[0].bar\" (line 5), \
+             unknown field \"jwt[0].foo\" (line 4)",
         );
-        check("metadata: {name: x}", "strict decoding error: unknown field \"metadata\"");
+        check("metadata: {name: x}", "strict decoding error: unknown field \"metadata\" (line 3)");
     }
 }

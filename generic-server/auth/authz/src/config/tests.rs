@@ -56,7 +56,8 @@ fn authorizers_have_types_and_names() {
     );
     check(
         "- {type: RBAC, name: rbac, foo: 1}",
-        "failed to load AuthorizationConfiguration from file: strict decoding error: unknown field \"authorizers[0].foo\"",
+        "failed to load AuthorizationConfiguration from file: strict decoding error: \
+         unknown field \"authorizers[0].foo\" (line 4)",
     );
 }
 
