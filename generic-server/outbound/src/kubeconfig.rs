@@ -1,17 +1,14 @@
 //! Loads kubeconfig files: the server address, trusted CAs and client credentials (client-go's clientcmd).
 
 mod error;
+mod file;
 
 use std::{
     fmt,
     path::{Path, PathBuf},
 };
 
-use apimachinery::{
-    Value,
-    codec::{json, yaml},
-    meta::{go_text::no_type_in, go_url::GoUrl},
-};
+use apimachinery::{Value, meta::go_url::GoUrl};
 use base64::{Engine, engine::general_purpose::STANDARD};
 pub use error::{KubeconfigError, KubeconfigFault};
 
@@ -145,7 +142,7 @@ fn load<T>(path: &Path, read: impl FnOnce(&Value, &Path) -> Result<T, Kubeconfig
     let text = std::fs::read(path);
     let text = text.map_err(|error| KubeconfigError::Open { path: path.to_owned(), why: plain(&error) })?;
     let directory = path.parent().unwrap_or(Path::new(""));
-    let found = decode(&text).and_then(|document| read(&document, directory));
+    let found = file::decode(path, &text).and_then(|document| read(&document, directory));
     found.map_err(|fault| KubeconfigError::Load { path: path.to_owned(), fault })
 }
 
@@ -307,24 +304,6 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Decodes a JSON or YAML file.
-fn decode(text: &[u8]) -> Result<Value, KubeconfigFault> {
-    let is_json = text.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'{');
-    let document = match is_json {
-        true => json::decode(text).map_err(KubeconfigFault::Json)?,
-        false => yaml::decode(text).map_err(KubeconfigFault::Yaml)?,
-    };
-    if document.as_object().is_none() && !document.is_null() {
-        return Err(KubeconfigFault::NoObject(no_type_in(&document)));
-    }
-    let stated = |key: &str| document.str_at(&[key]).unwrap_or_default();
-    let (version, kind) = (stated("apiVersion"), stated("kind"));
-    if matches!(version, "" | "v1") && matches!(kind, "" | "Config") {
-        return Ok(document);
-    }
-    Err(KubeconfigFault::UnknownKind { kind: kind.to_owned(), version: version.to_owned() })
-}
-
 /// Formats an OS error as Go does.
 fn plain(error: &std::io::Error) -> String {
     let text = error.to_string();
@@ -359,6 +338,8 @@ fn url(server: &str, tls: bool) -> Result<String, KubeconfigFault> {
 
 #[cfg(test)]
 mod tests {
+    use apimachinery::codec::yaml;
+
     use super::*;
 
     fn read(cluster: &str, user: &str) -> Result<Kubeconfig, KubeconfigFault> {

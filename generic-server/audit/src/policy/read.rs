@@ -3,14 +3,15 @@
 
 use apimachinery::{
     Str, Value,
-    codec::{json, yaml},
-    config::{DocumentError, Unregistered, type_text},
+    codec::json,
+    config::{DocumentError, Unregistered, Untyped, field, flag, list, object, pointer, root, text, texts},
     meta::{
         field_error,
         field_error::{BadValue, FieldError},
-        go_text::{NotAnObject, WrongType},
+        go_text::WrongType,
         names,
     },
+    schema::{Schema, Shape},
 };
 
 use super::{GroupResources, Names, Policy, Rule, Stages, Verdict};
@@ -21,7 +22,7 @@ use crate::{event::Stage, level::Level};
 pub struct ReadPolicy {
     /// The policy.
     pub policy: Policy,
-    /// A warning about unknown or duplicate members, which are ignored.
+    /// What is ignored in the file, such as unknown or duplicate members: one line for each.
     pub warning: Option<String>,
 }
 
@@ -69,47 +70,31 @@ impl Policy {
     /// # Errors
     /// The policy is invalid.
     pub fn read(text: &[u8]) -> Result<ReadPolicy, PolicyError> {
-        let (document, repeated) = decode(text).map_err(DecodingFault::from)?;
-        let mut reader = Reader { odd: repeated };
-        check_kind(&document)?;
-        let policy = reader.policy(&document).map_err(DecodingFault::from)?;
+        let (file, shape) = (Untyped::parse(text).map_err(DecodingFault::from)?, shape());
+        check_kind(&file)?;
+        let document = file.decoded(&shape).map_err(|why| DecodingFault::from(WrongType::from_message(&why.0)))?;
         let errors = validate(&document);
         if !errors.is_empty() {
             return Err(PolicyError::Invalid(errors));
         }
+        let omit = stages(&document);
+        let omit_managed_fields = omits_managed_fields(&document).unwrap_or_default();
+        let rules = items(&document, "rules").iter().map(|value| rule(value, omit, omit_managed_fields));
+        let policy = Policy { rules: rules.collect(), omit, omit_managed_fields };
         if policy.rules.is_empty() {
             return Err(PolicyError::NoRules);
         }
-        let warning = (!reader.odd.is_empty()).then(|| format!("strict decoding error: {}", reader.odd.join(", ")));
+        let warning = file.ignored(&shape).iter().map(ToString::to_string).reduce(|all, next| all + "\n" + &next);
         Ok(ReadPolicy { policy, warning })
     }
 }
 
-/// Decodes the document, and also returns its duplicate members.
-fn decode(text: &[u8]) -> Result<(Value, Vec<String>), DocumentError> {
-    let (document, repeated) = match text.trim_ascii_start().first() {
-        Some(b'{') => json::decode_strict(text).map_err(DocumentError::Json)?,
-        _ => {
-            let (document, repeated) = yaml::decode_strict(text).map_err(DocumentError::Yaml)?;
-            (document, repeated.into_iter().collect())
-        }
-    };
-    match document {
-        Value::Object(_) | Value::Null => Ok((document, repeated)),
-        other => Err(DocumentError::NotAnObject(NotAnObject::of(&other))),
-    }
-}
-
-fn check_kind(document: &Value) -> Result<(), PolicyError> {
-    let text = |key| type_text(document, key).map_err(DecodingFault::from);
-    let (version, kind) = (text("apiVersion")?, text("kind")?);
-    // Unless both are set, a document takes the decode target's version, which is not allowed in a file.
-    if version.is_empty() || kind.is_empty() {
-        return Err(PolicyError::NoType);
-    }
-    match (version, kind) {
+fn check_kind(file: &Untyped) -> Result<(), PolicyError> {
+    // What is missing is taken from the decode target, whose version is not allowed in a file.
+    match (file.api_version.as_str(), if file.kind.is_empty() { "Policy" } else { &file.kind }) {
+        ("", _) => Err(PolicyError::NoType),
         ("audit.k8s.io/v1", "Policy") => Ok(()),
-        ("audit.k8s.io/v1", "Event" | "EventList" | "PolicyList") => {
+        ("audit.k8s.io/v1", kind @ ("Event" | "EventList" | "PolicyList")) => {
             Err(DecodingFault::OtherKind(kind.to_owned()).into())
         }
         (api_version, kind) => {
@@ -120,134 +105,55 @@ fn check_kind(document: &Value) -> Result<(), PolicyError> {
     }
 }
 
-/// A decoder that records unknown members.
-struct Reader {
-    odd: Vec<String>,
+fn shape() -> Schema {
+    let resources = object("v1.GroupResources", [text("group"), texts("resources"), texts("resourceNames")]);
+    let lists = ["users", "userGroups", "verbs", "namespaces", "nonResourceURLs", "omitStages"].map(texts);
+    let others =
+        [text("level"), list("resources", resources), pointer("omitManagedFields", Schema::of(Shape::Boolean))];
+    let rules = list("rules", object("v1.PolicyRule", lists.into_iter().chain(others)));
+    root("v1.Policy", [field("metadata", Schema::default()), rules, texts("omitStages"), flag("omitManagedFields")])
 }
 
-/// A member's path, as Go reports it (`PolicyRule.rules.level`) and as strict decoding does (`rules[0].level`).
-struct At<'a> {
-    go: &'a str,
-    path: &'a str,
+fn strings(value: &Value, key: &str) -> Vec<Str> {
+    items(value, key).iter().filter_map(Value::as_shared_str).cloned().collect()
 }
 
-fn mismatch(value: &Value, at: &At<'_>, key: &str, go_type: &str) -> WrongType {
-    WrongType::of(value, format!("{}.{key}", at.go), go_type)
+fn stages(value: &Value) -> Stages {
+    let (mut stages, names) = (Stages::default(), strings(value, "omitStages"));
+    Stage::ALL
+        .into_iter()
+        .filter(|stage| names.iter().any(|name| name == stage.name()))
+        .for_each(|stage| stages.add(stage));
+    stages
 }
 
-fn text(value: &Value, at: &At<'_>, key: &str, go_type: &str) -> Result<Str, WrongType> {
-    match value {
-        Value::Null => Ok(Str::default()),
-        Value::String(text) => Ok(text.clone()),
-        other => Err(mismatch(other, at, key, go_type)),
-    }
+fn omits_managed_fields(value: &Value) -> Option<bool> {
+    value.get("omitManagedFields")?.as_bool()
 }
 
-fn flag(value: &Value, at: &At<'_>, key: &str) -> Result<Option<bool>, WrongType> {
-    match value {
-        Value::Null => Ok(None),
-        Value::Bool(flag) => Ok(Some(*flag)),
-        other => Err(mismatch(other, at, key, "bool")),
-    }
-}
-
-fn list<'v>(value: &'v Value, at: &At<'_>, key: &str, go_type: &str) -> Result<&'v [Value], WrongType> {
-    match value {
-        Value::Null => Ok(&[]),
-        Value::Array(items) => Ok(items),
-        other => Err(mismatch(other, at, key, &format!("[]{go_type}"))),
-    }
-}
-
-fn texts(value: &Value, at: &At<'_>, key: &str) -> Result<Vec<Str>, WrongType> {
-    list(value, at, key, "string")?.iter().map(|item| text(item, at, key, "string")).collect()
-}
-
-fn stages(value: &Value, at: &At<'_>) -> Result<Stages, WrongType> {
-    let mut stages = Stages::default();
-    for item in list(value, at, "omitStages", "v1.Stage")? {
-        let name = text(item, at, "omitStages", "v1.Stage")?;
-        // Validation reports unknown stages.
-        if let Some(stage) = Stage::ALL.into_iter().find(|stage| stage.name() == name) {
-            stages.add(stage);
-        }
-    }
-    Ok(stages)
-}
-
-impl Reader {
-    fn unknown(&mut self, at: &At<'_>, key: &str) {
-        let dot = if at.path.is_empty() { "" } else { "." };
-        self.odd.push(format!("unknown field \"{}{dot}{key}\"", at.path));
-    }
-
-    fn policy(&mut self, document: &Value) -> Result<Policy, WrongType> {
-        let at = At { go: "Policy", path: "" };
-        let (mut policy, mut rules) = (Policy::default(), &[][..]);
-        for (key, value) in document.as_object().into_iter().flatten() {
-            match key.as_str() {
-                "apiVersion" | "kind" | "metadata" => {}
-                "omitStages" => policy.omit = stages(value, &at)?,
-                "omitManagedFields" => policy.omit_managed_fields = flag(value, &at, key)?.unwrap_or_default(),
-                "rules" => rules = list(value, &at, key, "v1.PolicyRule")?,
-                _ => self.unknown(&at, key),
-            }
-        }
-        for (i, rule) in rules.iter().enumerate() {
-            let mut rule = self.rule(rule, &format!("rules[{i}]"), policy.omit_managed_fields)?;
-            rule.verdict.omit = rule.verdict.omit.union(policy.omit);
-            policy.rules.push(rule);
-        }
-        Ok(policy)
-    }
-
-    fn rule(&mut self, value: &Value, path: &str, omit_managed_fields: bool) -> Result<Rule, WrongType> {
-        let at = At { go: "PolicyRule.rules", path };
-        let mut rule = Rule { verdict: Verdict { omit_managed_fields, ..Verdict::default() }, ..Rule::default() };
-        if !matches!(value, Value::Object(_) | Value::Null) {
-            return Err(mismatch(value, &At { go: "Policy", path }, "rules", "v1.PolicyRule"));
-        }
-        for (key, value) in value.as_object().into_iter().flatten() {
-            match key.as_str() {
-                "level" => {
-                    let name = text(value, &at, key, "v1.Level")?;
-                    rule.verdict.level = Level::ALL.into_iter().find(|level| level.name() == name).unwrap_or_default();
-                }
-                "users" => rule.users = Names::new(texts(value, &at, key)?),
-                "userGroups" => rule.groups = Names::new(texts(value, &at, key)?),
-                "verbs" => rule.verbs = Names::new(texts(value, &at, key)?),
-                "namespaces" => rule.namespaces = Names::new(texts(value, &at, key)?),
-                "nonResourceURLs" => rule.paths = texts(value, &at, key)?,
-                "omitStages" => rule.verdict.omit = stages(value, &at)?,
-                "omitManagedFields" => {
-                    rule.verdict.omit_managed_fields = flag(value, &at, key)?.unwrap_or(omit_managed_fields);
-                }
-                "resources" => {
-                    for (i, value) in list(value, &at, key, "v1.GroupResources")?.iter().enumerate() {
-                        rule.resources.push(self.resources(value, &format!("{path}.resources[{i}]"))?);
-                    }
-                }
-                _ => self.unknown(&at, key),
-            }
-        }
-        Ok(rule)
-    }
-
-    fn resources(&mut self, value: &Value, path: &str) -> Result<GroupResources, WrongType> {
-        let at = At { go: "GroupResources.rules.resources", path };
-        let mut found = GroupResources::default();
-        if !matches!(value, Value::Object(_) | Value::Null) {
-            return Err(mismatch(value, &At { go: "PolicyRule.rules", path }, "resources", "v1.GroupResources"));
-        }
-        for (key, value) in value.as_object().into_iter().flatten() {
-            match key.as_str() {
-                "group" => found.group = text(value, &at, key, "string")?,
-                "resources" => found.resources = texts(value, &at, key)?,
-                "resourceNames" => found.names = Names::new(texts(value, &at, key)?),
-                _ => self.unknown(&at, key),
-            }
-        }
-        Ok(found)
+/// Builds a validated rule, given what its policy omits.
+fn rule(value: &Value, omit: Stages, omit_managed_fields: bool) -> Rule {
+    let names = |value: &Value, key: &str| Names::new(strings(value, key));
+    let resources = |value: &Value| GroupResources {
+        group: value.str_at(&["group"]).unwrap_or_default().into(),
+        resources: strings(value, "resources"),
+        names: names(value, "resourceNames"),
+    };
+    Rule {
+        verdict: Verdict {
+            level: Level::ALL
+                .into_iter()
+                .find(|level| Some(level.name()) == value.str_at(&["level"]))
+                .unwrap_or_default(),
+            omit: stages(value).union(omit),
+            omit_managed_fields: omits_managed_fields(value).unwrap_or(omit_managed_fields),
+        },
+        users: names(value, "users"),
+        groups: names(value, "userGroups"),
+        verbs: names(value, "verbs"),
+        namespaces: names(value, "namespaces"),
+        resources: items(value, "resources").iter().map(resources).collect(),
+        paths: strings(value, "nonResourceURLs"),
     }
 }
 

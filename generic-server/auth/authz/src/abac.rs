@@ -2,8 +2,10 @@
 
 use apimachinery::{
     Str, Value,
-    config::{DocumentError, Unregistered, read_document},
+    codec::text,
+    config::{self, DocumentError, Unregistered, Untyped, Warning},
     meta::go_text::WrongType,
+    schema::Schema,
 };
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules};
@@ -24,7 +26,7 @@ pub struct PolicyFileError {
     pub file: String,
     /// The 1-based line.
     pub line: usize,
-    /// The line's text.
+    /// The line's text, if it looks like a policy. Another file given by mistake may hold secrets.
     pub text: String,
     /// The error in the line.
     pub fault: Box<PolicyFault>,
@@ -69,88 +71,108 @@ impl Abac {
     /// # Errors
     /// Reports the first invalid line.
     pub fn parse(path: &str, text: &[u8]) -> Result<Self, PolicyFileError> {
-        let mut policies = Abac::default();
-        let mut unversioned = false;
-        for (number, line) in text.split(|byte| *byte == b'\n').enumerate() {
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let shown = String::from_utf8_lossy(line);
-            let trimmed = shown.trim();
-            if trimmed.is_empty() || trimmed.starts_with('#') {
-                continue;
-            }
-            let policy = read_document(line).map_err(PolicyFault::from).and_then(|document| Policy::of(&document));
-            let (policy, versioned) = policy.map_err(|fault| PolicyFileError {
-                file: path.to_owned(),
-                line: number + 1,
-                text: shown.to_string(),
-                fault: Box::new(fault),
-            })?;
-            unversioned |= !versioned;
-            policies.0.push(policy);
-        }
-        if unversioned {
-            tracing::warn!(path, "the policy file has rules without a version");
+        let (policies, warnings) = Self::read(path, text)?;
+        for warning in warnings {
+            tracing::warn!("{path}: {warning}");
         }
         Ok(policies)
     }
+
+    fn read(path: &str, content: &[u8]) -> Result<(Self, Vec<Warning>), PolicyFileError> {
+        let (content, malformed) = text::decode(content);
+        let (mut policies, mut warnings) = (Abac::default(), Vec::from_iter(malformed));
+        for (before, line) in content.lines().enumerate() {
+            let trimmed = line.trim();
+            if trimmed.is_empty() || trimmed.starts_with('#') {
+                continue;
+            }
+            let file = Untyped::parse(line.as_bytes()).map_err(PolicyFault::from);
+            let policy = file.and_then(|file| Policy::of(&file.after_lines(before), &mut warnings));
+            policies.0.push(policy.map_err(|fault| PolicyFileError {
+                file: path.to_owned(),
+                line: before + 1,
+                text: if trimmed.starts_with('{') { line } else { "..." }.to_owned(),
+                fault: Box::new(fault),
+            })?);
+        }
+        Ok((policies, warnings))
+    }
+}
+
+/// Returns the schema of a line.
+fn shape(versioned: bool) -> Schema {
+    let common =
+        ["user", "group", "resource", "namespace"].map(config::text).into_iter().chain([config::flag("readonly")]);
+    if !versioned {
+        return config::root("v0.Policy", common);
+    }
+    let spec = config::object("v1beta1.PolicySpec", common.chain(["apiGroup", "nonResourcePath"].map(config::text)));
+    config::root("v1beta1.Policy", [config::field("spec", spec)])
 }
 
 impl Policy {
-    /// Returns a line's policy, and whether the line declares its version.
-    fn of(document: &Value) -> Result<(Self, bool), PolicyFault> {
-        let (api_version, kind) = (text(document, "apiVersion", ".")?, text(document, "kind", ".")?);
-        let or = |given: &Str, usual: &'static str| if given.is_empty() { usual.into() } else { given.clone() };
-        match (&*or(&api_version, UNVERSIONED), &*or(&kind, "Policy")) {
-            (UNVERSIONED, "Policy") => Ok((Self::unversioned(document)?, !api_version.is_empty())),
-            (VERSIONED, "Policy") if !kind.is_empty() => {
-                Ok((Self::versioned(document.get("spec").unwrap_or(&Value::Null))?, true))
+    /// Returns a line's policy, and adds to the warnings.
+    fn of(line: &Untyped, warnings: &mut Vec<Warning>) -> Result<Self, PolicyFault> {
+        let api_version = if line.api_version.is_empty() { UNVERSIONED } else { &line.api_version };
+        let versioned = match (api_version, line.kind.as_str()) {
+            (UNVERSIONED, "Policy" | "") => false,
+            (VERSIONED, "Policy") => true,
+            (VERSIONED, "") => return Err(PolicyFault::NoKind),
+            (api_version, kind) => {
+                return Err(PolicyFault::Unregistered(Unregistered {
+                    api_version: api_version.to_owned(),
+                    kind: if kind.is_empty() { "Policy" } else { kind }.to_owned(),
+                    registry: "pkg/apis/abac/register.go:33",
+                }));
             }
-            (VERSIONED, "Policy") => Err(PolicyFault::NoKind),
-            (api_version, kind) => Err(PolicyFault::Unregistered(Unregistered {
-                api_version: api_version.to_owned(),
-                kind: kind.to_owned(),
-                registry: "pkg/apis/abac/register.go:33",
-            })),
+        };
+        let shape = shape(versioned);
+        let document = line.decoded(&shape).map_err(|why| WrongType::from_message(&why.0))?;
+        warnings.extend(line.ignored(&shape));
+        if versioned {
+            return Ok(Self::versioned(document.get("spec").unwrap_or(&Value::Null)));
         }
+        if line.api_version.is_empty() {
+            warnings
+                .push(line.warning("", "the rule has no apiVersion, so each field that it omits matches everything"));
+        }
+        Ok(Self::unversioned(&document))
     }
 
-    fn versioned(spec: &Value) -> Result<Self, PolicyFault> {
-        if !spec.is_null() && spec.as_object().is_none() {
-            return Err(WrongType::of(spec, "Policy.spec", "v1beta1.PolicySpec").into());
-        }
-        let of = |key| text(spec, key, "PolicySpec.spec.");
+    fn versioned(spec: &Value) -> Self {
+        let of = |key| string(spec, key);
         let mut policy = Policy {
-            user: of("user")?,
-            group: of("group")?,
-            readonly: flag(spec, "readonly", "PolicySpec.spec.")?,
-            api_group: of("apiGroup")?,
-            resource: of("resource")?,
-            namespace: of("namespace")?,
-            path: of("nonResourcePath")?,
+            user: of("user"),
+            group: of("group"),
+            readonly: is_readonly(spec),
+            api_group: of("apiGroup"),
+            resource: of("resource"),
+            namespace: of("namespace"),
+            path: of("nonResourcePath"),
         };
         if policy.user == ALL || policy.group == ALL {
             policy.user = Str::default();
             policy.group = AUTHENTICATED.into();
         }
-        Ok(policy)
+        policy
     }
 
     /// Parses an unversioned line, where omitted fields match everything.
-    fn unversioned(line: &Value) -> Result<Self, PolicyFault> {
-        let of = |key| text(line, key, "Policy.");
-        let (user, group, resource, namespace) = (of("user")?, of("group")?, of("resource")?, of("namespace")?);
+    fn unversioned(line: &Value) -> Self {
+        let of = |key| string(line, key);
+        let (user, group, resource, namespace) = (of("user"), of("group"), of("resource"), of("namespace"));
         let anybody = (user.is_empty() && group.is_empty()) || user == ALL || group == ALL;
         let or_all = |text: &Str| if text.is_empty() { Str::new_static(ALL) } else { text.clone() };
         let paths = namespace.is_empty() && resource.is_empty();
-        Ok(Policy {
+        Policy {
             user: if anybody { Str::default() } else { user },
             group: if anybody { AUTHENTICATED.into() } else { group },
-            readonly: flag(line, "readonly", "Policy.")?,
+            readonly: is_readonly(line),
             api_group: ALL.into(),
             resource: or_all(&resource),
             namespace: or_all(&namespace),
             path: if paths { ALL.into() } else { Str::default() },
-        })
+        }
     }
 
     /// Returns whether the policy applies to this user.
@@ -184,20 +206,12 @@ fn covers(pattern: &str, value: &str) -> bool {
     pattern == ALL || pattern == value
 }
 
-fn text(object: &Value, key: &str, place: &str) -> Result<Str, WrongType> {
-    match object.get(key) {
-        None | Some(Value::Null) => Ok(Str::default()),
-        Some(Value::String(text)) => Ok(text.clone()),
-        Some(other) => Err(WrongType::of(other, format!("{place}{key}"), "string")),
-    }
+fn string(object: &Value, key: &str) -> Str {
+    object.str_at(&[key]).unwrap_or_default().into()
 }
 
-fn flag(object: &Value, key: &str, place: &str) -> Result<bool, WrongType> {
-    match object.get(key) {
-        None | Some(Value::Null) => Ok(false),
-        Some(Value::Bool(flag)) => Ok(*flag),
-        Some(other) => Err(WrongType::of(other, format!("{place}{key}"), "bool")),
-    }
+fn is_readonly(object: &Value) -> bool {
+    object.get("readonly").and_then(Value::as_bool).unwrap_or_default()
 }
 
 #[async_trait]
@@ -332,6 +346,21 @@ mod tests {
             r#"{"user":1}"#,
             "error reading policy file /p, line 1: {\"user\":1}: json: cannot unmarshal number into Go struct field Policy.user \
              of type string",
+        );
+    }
+
+    #[test]
+    fn ignored_fields_are_reported() {
+        let typo = v1beta1(r#""user":"a","readOnly":true"#);
+        let text = format!("\u{feff}# title\r{typo}\r{}", v1beta1("").replace("apiVersion", "ApiVersion"));
+        let (policies, warnings) = Abac::read("p", text.as_bytes()).expect("policies");
+        assert_eq!(policies.0[1], Policy::default(), "the version is found in any case");
+        assert_eq!(
+            warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            [
+                "line 2: unknown field \"spec.readOnly\" is ignored; did you mean \"readonly\"?",
+                "line 3: unknown field \"ApiVersion\" is ignored; did you mean \"apiVersion\"?",
+            ]
         );
     }
 
