@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use apimachinery::Str;
+use apimachinery::{Str, go_text::is_print};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::User;
@@ -69,11 +69,13 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
     let mut tokens = HashMap::new();
     let records = csv::records(text).map_err(|error| TokenFileError::Csv { file: file.to_owned(), error })?;
     for csv::Record { line, fields } in records {
+        let warn = |cause: &str| tracing::warn!("{file}: line {line}: {cause}");
+        mistakes(&fields).for_each(warn);
         let [token, name, uid, ..] = fields.as_slice() else {
             return Err(TokenFileError::TooFewColumns { file: file.to_owned(), found: fields.len(), line });
         };
-        if token.is_empty() {
-            tracing::warn!(file, line, "an empty token has been found in the token file");
+        if token.is_empty() || token.contains(char::REPLACEMENT_CHARACTER) {
+            warn("the token is empty or not UTF-8, and the line is ignored");
             continue;
         }
         let user = User {
@@ -83,10 +85,47 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
             extra: Vec::new(),
         };
         if tokens.insert(Str::from(token.as_str()), Arc::new(user.authenticated())).is_some() {
-            tracing::warn!(file, line, "a duplicate token has been found in the token file");
+            warn("duplicate token: the earlier line with it is ignored");
         }
     }
     Ok(tokens)
+}
+
+/// Returns the ways in which a record probably differs from what was meant. It keeps the meaning that upstream gives
+/// it, so that servers of both kinds agree on who a token is. No field is quoted, since any may be the token.
+fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
+    let column = |index: usize| fields.get(index).map_or("", String::as_str);
+    let values = || fields.iter().take(4).flat_map(|field| field.split(','));
+    let is_heading = |index: usize, word: &str| column(index).to_lowercase().contains(word);
+    let is_header = column(0).len() <= 12 && is_heading(0, "token") && (is_heading(1, "user") || is_heading(1, "name"));
+    let is_record = fields.len() >= 3;
+    [
+        (column(0).starts_with('#'), "the file has no comments: # is part of the token, and the line stays in force"),
+        (
+            is_header && is_heading(2, "id") && !column(2).contains(|c: char| c.is_ascii_digit()),
+            "the file has no header row: this line lets anyone log in who sends its first word",
+        ),
+        (!is_record && column(0).contains([';', '\t', '|']), "columns must be separated by commas"),
+        (is_record && column(1).is_empty() && !column(0).is_empty(), "the user name is empty"),
+        (values().any(|value| value != value.trim()), "spaces around a token, name or group are part of it"),
+        (is_record && column(0).trim().contains(' '), "a token with a space in it cannot be sent"),
+        (
+            fields.iter().skip(4).any(|field| !field.is_empty()),
+            "columns after the fourth are ignored: quote several groups as \"a,b\"",
+        ),
+        (column(3).contains([';', '|']), "groups must be separated by commas, within quotes"),
+        (
+            values().any(|value| value.contains(" #")),
+            "the file has no comments: # and what follows is part of a column",
+        ),
+        (values().any(|value| value.starts_with(['\'', '‘', '“'])), "only plain double quotes enclose a column"),
+        (
+            is_record && values().any(|value| !value.chars().all(is_print)),
+            "a column has a line break or an invisible character",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(applies, cause)| applies.then_some(cause))
 }
 
 #[async_trait]
@@ -127,6 +166,28 @@ mod tests {
             "a,b,c,\"d",
             "token file 't.csv': parse error on line 1, column 9: extraneous or missing \" in quoted-field",
         );
+    }
+
+    #[test]
+    fn likely_mistakes_are_reported() {
+        let causes = |text: &str| mistakes(&csv::records(text).expect(text)[0].fields).collect::<Vec<_>>();
+        for (text, expect) in [
+            ("#t,ann,1", "no comments"),
+            ("t,ann,1,dev # note", "no comments"),
+            ("Token,User Name,UID,Groups", "no header row"),
+            ("t;ann;1", "separated by commas"),
+            ("t,,1", "name is empty"),
+            ("t,ann,1,\"dev, qa\"", "spaces around"),
+            ("t,ann,1,dev,qa", "after the fourth"),
+            ("t,ann,1,'dev'", "double quotes"),
+            ("t\u{200b},ann,1", "invisible"),
+            ("t,ann,1,\"dev\nu,bob,2,qa\"", "line break"),
+        ] {
+            assert!(matches!(causes(text)[..], [cause] if cause.contains(expect)), "{text}: {:?}", causes(text));
+        }
+        for text in ["t,Ann Müller,1,\"dev,qa\"", "t,ann,,,", "token1,user1,uid1"] {
+            assert!(causes(text).is_empty(), "{text}");
+        }
     }
 
     #[test]
