@@ -5,11 +5,14 @@ use std::{collections::HashSet, time::Duration};
 
 use apimachinery::{
     codec::json,
-    config::{APISERVER_CONFIG_SIBLINGS, ConfigKind, list, object, pointer, root, text, texts},
+    config::{APISERVER_CONFIG_SIBLINGS, ConfigError, ConfigKind, Untyped, list, object, pointer, root, text, texts},
     meta::GoDuration,
     schema::{Field, IntFormat, Schema, Shape},
 };
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::{
+    Engine, alphabet,
+    engine::{GeneralPurpose, general_purpose::PAD},
+};
 use serde::Deserialize;
 
 use super::{
@@ -136,7 +139,13 @@ impl std::fmt::Debug for Key {
 impl Key {
     /// Returns the decoded key, which is empty if it is not valid base64.
     pub(super) fn secret(&self) -> Vec<u8> {
-        STANDARD.decode(&self.secret).unwrap_or_default()
+        self.decoded().unwrap_or_default()
+    }
+
+    /// Decodes the key as Go does, which skips line breaks and does not look at the unused bits.
+    fn decoded(&self) -> Result<Vec<u8>, base64::DecodeError> {
+        GeneralPurpose::new(&alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true))
+            .decode(self.secret.replace(['\r', '\n'], ""))
     }
 }
 
@@ -174,8 +183,16 @@ const KEYS: i32 = 1000;
 ///
 /// # Errors
 /// Returns all errors in the configuration.
-pub(super) fn parse(text: &str, allowed: EncryptionRules) -> Result<Config, EncryptionFault> {
-    let read = KIND.read(text.as_bytes())?;
+pub(super) fn parse(content: &[u8], allowed: EncryptionRules) -> Result<Config, EncryptionFault> {
+    if content.is_empty() {
+        return Err(ConfigError::Empty.into());
+    }
+    let mut file = Untyped::read(content)?.confidential();
+    // The type's name before Kubernetes 1.13.
+    if file.api_version == "v1" && file.kind == "EncryptionConfig" {
+        (file.api_version, file.kind) = (format!("{}/v1", KIND.group), KIND.kind.to_owned());
+    }
+    let read = KIND.decode(file)?;
     let config: Config = serde_json::from_slice(&json::encode(&read.document)).map_err(EncryptionFault::Shape)?;
     let errors = Validation { allowed, ..Validation::default() }.run(&config);
     if !errors.is_empty() {
@@ -216,7 +233,22 @@ impl Validation {
                 self.provider(provider, &format!("{providers}[{at}]"));
             }
         }
+        if self.errors.is_empty() {
+            self.masked(config);
+        }
         self.errors
+    }
+
+    /// Refuses a resource that an earlier entry's wildcard covers.
+    fn masked(&mut self, config: &Config) {
+        let mut earlier = HashSet::new();
+        for resource in config.resources.iter().flat_map(|entry| &entry.resources) {
+            let (group, name) = group_resource(resource);
+            if let Some(wildcard) = [group, "*"].into_iter().find(|group| earlier.contains(&(*group, "*"))) {
+                self.errors.push(format!("resource {resource:?} is masked by earlier rule \"*.{wildcard}\""));
+            }
+            earlier.insert((group, name));
+        }
     }
 
     fn required(&mut self, field: &str, why: &str) {
@@ -307,7 +339,7 @@ impl Validation {
                 self.required(&secret, "secret is a mandatory field for a key");
                 continue;
             }
-            match STANDARD.decode(&key.secret) {
+            match key.decoded() {
                 Err(_) => self.invalid(&secret, "REDACTED", "secrets must be base64 encoded"),
                 Ok(bytes) if !sizes.contains(&bytes.len()) => {
                     let sizes = sizes.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
@@ -378,15 +410,15 @@ mod tests {
 
     fn config(resources: &str, providers: &str) -> String {
         format!(
-            "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n\
-             - resources: [{resources}]\n  providers: [{providers}]\n"
+            "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\n\
+             resources: [{{resources: [{resources}], providers: [{providers}]}}]\n"
         )
     }
 
     #[test]
     fn what_is_wrong_is_said_as_upstream_says_it() {
         let check = |resources: &str, providers: &str, expect: &str| {
-            let found = parse(&config(resources, providers), EncryptionRules::default())
+            let found = parse(config(resources, providers).as_bytes(), EncryptionRules::default())
                 .map(drop)
                 .map_err(|error| error.to_string());
             match expect {
@@ -397,6 +429,12 @@ mod tests {
         let key = "{name: k, secret: MDEyMzQ1Njc4OWFiY2RlZg==}";
         check("secrets", "{identity: {}}", "");
         check("secrets, '*.apps', deployments.extensions.example", &format!("{{aescbc: {{keys: [{key}]}}}}"), "");
+        check("secrets", "{aescbc: {keys: [{name: k, secret: \"MDEyMzQ1Njc4\\nOWFiY2RlZh==\\n\"}]}}", "");
+        check(
+            "'*.'], providers: [{identity: {}}]}, {resources: [secrets",
+            "{identity: {}}",
+            "masked by earlier rule \"*.\"",
+        );
         check("", "{identity: {}}", "resources[0].resources: Required value: at least one");
         check("secrets", "", "resources[0].providers: Required value: at least one");
         check("Secrets", "{identity: {}}", "should not contain capital letters");
@@ -430,7 +468,7 @@ mod tests {
         );
         check("secrets", "{kms: {name: k, endpoint: 'unix:///k.sock'}}", "KMSv1 is deprecated");
         assert!(
-            parse("kind: Pod\napiVersion: v1\nresources: []", EncryptionRules::default())
+            parse(b"kind: Pod\napiVersion: v1\nresources: []", EncryptionRules::default())
                 .is_err_and(|error| error.to_string().contains("no kind"))
         );
         let twice = "{kms: {apiVersion: v2, name: k, endpoint: 'unix:///k'}}";

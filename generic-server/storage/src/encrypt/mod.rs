@@ -47,7 +47,7 @@ pub struct Encryption {
 }
 
 struct Loaded {
-    text: String,
+    content: Vec<u8>,
     /// Providers by configured resource name: `secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`.
     rules: HashMap<String, Arc<Vec<Provider>>>,
     kms: Vec<Arc<Kms>>,
@@ -75,14 +75,19 @@ impl Encryption {
     /// Returns all errors in the file.
     pub fn load(file: &Path, allowed: EncryptionRules) -> Result<Arc<Encryption>, EncryptionError> {
         let fault = |fault| EncryptionError::File { file: file.to_owned(), fault };
-        let text = std::fs::read_to_string(file).map_err(|error| fault(EncryptionFault::Read(error)))?;
-        let current = ArcSwap::from_pointee(Loaded::read(text, allowed, None).map_err(fault)?);
+        let content = std::fs::read(file).map_err(|error| fault(EncryptionFault::Read(error)))?;
+        let current = ArcSwap::from_pointee(Loaded::read(content, allowed, None).map_err(fault)?);
         Ok(Arc::new(Encryption { file: file.into(), allowed, current }))
     }
 
     /// Returns the file content currently in use.
     pub fn text(&self) -> String {
-        self.current.load().text.clone()
+        apimachinery::codec::text::decode(&self.current.load().content).0
+    }
+
+    /// Like [`text`](Self::text), in the file's own encoding.
+    pub fn content(&self) -> Vec<u8> {
+        self.current.load().content.clone()
     }
 
     /// Switches to new file content once its KMS providers are healthy
@@ -91,7 +96,15 @@ impl Encryption {
     /// # Errors
     /// The configuration is unusable. The old one stays in use.
     pub async fn replace(&self, text: String) -> Result<(), EncryptionError> {
-        let next = Loaded::read(text, self.allowed, Some(&self.current.load_full()));
+        self.replace_content(text.into_bytes()).await
+    }
+
+    /// Like [`replace`](Self::replace), in the file's own encoding.
+    ///
+    /// # Errors
+    /// The configuration is unusable. The old one stays in use.
+    pub async fn replace_content(&self, content: Vec<u8>) -> Result<(), EncryptionError> {
+        let next = Loaded::read(content, self.allowed, Some(&self.current.load_full()));
         let next = next.map_err(|fault| EncryptionError::File { file: self.file.clone(), fault })?;
         next.wait_until_well(TIMEOUT).await?;
         self.current.store(Arc::new(next));
@@ -138,14 +151,17 @@ impl Loaded {
         }
     }
 
-    fn read(text: String, allowed: EncryptionRules, before: Option<&Loaded>) -> Result<Loaded, EncryptionFault> {
-        let config = config::parse(&text, allowed)?;
-        let mut loaded = Loaded { text, rules: HashMap::new(), kms: Vec::new() };
+    fn read(content: Vec<u8>, allowed: EncryptionRules, before: Option<&Loaded>) -> Result<Loaded, EncryptionFault> {
+        let config = config::parse(&content, allowed)?;
+        let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new() };
         let mut rules: HashMap<String, Vec<(usize, usize)>> = HashMap::new();
         for (at, entry) in config.resources.iter().enumerate() {
             for resource in &entry.resources {
+                // `secrets.` is `secrets`, in the group with an empty name.
+                let resource =
+                    resource.strip_suffix('.').filter(|name| *name != "*" && !name.contains('.')).unwrap_or(resource);
                 rules
-                    .entry(resource.clone())
+                    .entry(resource.to_owned())
                     .or_default()
                     .extend((0..entry.providers.len()).map(|provider| (at, provider)));
             }
