@@ -3,15 +3,14 @@
 //! those do.
 
 use std::{
-    borrow::Cow,
     collections::{HashMap, HashSet},
     path::Path,
 };
 
 use apimachinery::{
     Value,
-    codec::json,
-    config::{ConfigError, Untyped},
+    codec::text,
+    config::{ConfigError, Untyped, field, list, root},
     meta::{GvkRef, Meta},
     schema::{Schema, builtin, builtin::Scheme},
 };
@@ -49,7 +48,7 @@ enum Decoded<'a> {
     /// Objects of a row.
     Objects(&'a Resource, Vec<Value>),
     /// A list of arbitrary objects.
-    List(Value),
+    List(Box<Untyped>),
     /// A type the plugin does not support, by its Go name.
     Unsupported(String),
 }
@@ -87,12 +86,19 @@ impl Kinds {
     pub(super) fn load(&self, files: &Directory) -> Result<Loaded, ManifestFault> {
         let mut loaded = Loaded::default();
         let mut seen: HashMap<(&str, String), &Path> = HashMap::new();
-        for (path, text) in files.files() {
+        for (path, content) in files.files() {
             let file = || path.display().to_string();
-            let documents = documents(text)
-                .map_err(|separator| ManifestFault::Separator { file: file(), separator: separator.into_owned() })?;
-            for document in documents {
-                let read = self.objects(document).and_then(|objects| {
+            let (text, malformed) = text::decode(content);
+            malformed.iter().for_each(|warning| tracing::warn!("{}: {warning}", file()));
+            let documents = documents(&text)
+                .map_err(|separator| ManifestFault::Separator { file: file(), separator: separator.to_owned() })?;
+            for (offset, document) in documents {
+                let objects = Untyped::read(document.as_bytes()).map_err(ObjectFault::from).and_then(|untyped| {
+                    let untyped = untyped.after_lines(offset);
+                    untyped.warnings().iter().for_each(|warning| tracing::warn!("{}: {warning}", file()));
+                    self.accepted(self.decoded(untyped)?)
+                });
+                let read = objects.and_then(|objects| {
                     for Read { row, object } in objects {
                         check_name(row, &object, path, &mut seen)?;
                         check_constraints(row, &object, path)?;
@@ -105,21 +111,19 @@ impl Kinds {
             }
         }
         check_references(&loaded)?;
+        warn_of_unbound(&loaded, &seen);
         for objects in [&mut loaded.objects, &mut loaded.bindings] {
             objects.sort_by(|a, b| Meta::of(a).name().cmp(Meta::of(b).name()));
         }
         Ok(loaded)
     }
 
-    /// Returns a document's objects: the document itself, or the items of a list.
-    fn objects(&self, text: &[u8]) -> Result<Vec<Read<'_>>, ObjectFault> {
-        self.accepted(self.decoded(text)?)
-    }
-
-    fn decoded(&self, text: &[u8]) -> Result<Decoded<'_>, ObjectFault> {
-        let untyped = Untyped::read(text)?;
+    fn decoded(&self, untyped: Untyped) -> Result<Decoded<'_>, ObjectFault> {
         if untyped.kind == "List" {
-            return Ok(Decoded::List(untyped.document));
+            untyped
+                .clone()
+                .shaped(&root("v1.List", [field("metadata", Schema::default()), list("items", Schema::default())]))?;
+            return Ok(Decoded::List(Box::new(untyped)));
         }
         let (kind, of_list) = match untyped.kind.strip_suffix("List") {
             Some(kind) => (kind, true),
@@ -143,8 +147,9 @@ impl Kinds {
             Decoded::Unsupported(go_type) => Err(ObjectFault::Unsupported(go_type)),
             Decoded::List(list) => {
                 let mut objects = Vec::new();
-                for item in list.get("items").and_then(Value::as_array).unwrap_or_default() {
-                    let decoded = self.decoded(&json::encode(item));
+                for index in 0..list.document.get("items").and_then(Value::as_array).map_or(0, <[Value]>::len) {
+                    let item = list.embedded("items", index, None).map_err(ConfigError::from).and_then(Untyped::typed);
+                    let decoded = item.map_err(ObjectFault::from).and_then(|item| self.decoded(item));
                     let decoded = decoded.map_err(|fault| ObjectFault::Item(Box::new(fault)))?;
                     objects.extend(self.accepted(decoded)?);
                 }
@@ -191,29 +196,26 @@ fn shape(untyped: &Untyped) -> Option<&'static Schema> {
     builtin::schema_of(GvkRef::new(group, version, &untyped.kind))
 }
 
-/// Splits a file into its documents.
+/// Splits a file into its documents, each with the number of lines before it. Differs: upstream refuses a document that
+/// has only comments.
 ///
 /// # Errors
 /// Returns the unexpected content that follows a document separator.
-fn documents(text: &[u8]) -> Result<Vec<&[u8]>, Cow<'_, str>> {
-    let (mut documents, mut start, mut at) = (Vec::new(), 0, 0);
-    for line in text.split_inclusive(|byte| *byte == b'\n') {
-        let end = at + line.len();
-        if let Some(rest) = line.strip_prefix(b"---") {
-            let rest = rest.trim_ascii();
-            if !rest.is_empty() && rest[0] != b'#' {
-                return Err(String::from_utf8_lossy(rest));
+fn documents(text: &str) -> Result<Vec<(usize, &str)>, &str> {
+    let (mut documents, mut start, mut at) = (Vec::new(), None, 0);
+    for (number, line) in text.split_inclusive('\n').chain(["---"]).enumerate() {
+        // Concatenated files may each begin with a byte order mark.
+        let content = line.trim_start_matches('\u{feff}');
+        if let Some(rest) = content.strip_prefix("---").map(str::trim_ascii) {
+            if !rest.is_empty() && !rest.starts_with('#') {
+                return Err(rest);
             }
-            if start < at {
-                documents.push(&text[start..at]);
-                start = end;
-            }
+            documents.extend(start.take().map(|(number, start)| (number, text[start..at].trim_ascii())));
+        } else if !matches!(content.trim_ascii(), "" | "...") && !content.trim_ascii().starts_with(['#', '%']) {
+            start.get_or_insert((number, at));
         }
-        at = end;
+        at += line.len();
     }
-    documents.push(&text[start..]);
-    documents.iter_mut().for_each(|document| *document = document.trim_ascii());
-    documents.retain(|document| !document.is_empty());
     Ok(documents)
 }
 
@@ -289,24 +291,30 @@ fn check_references(loaded: &Loaded) -> Result<(), ManifestFault> {
     Ok(())
 }
 
+/// Warns of policies that no binding puts into effect.
+fn warn_of_unbound(loaded: &Loaded, files: &HashMap<(&str, String), &Path>) {
+    let bound: HashSet<&str> = loaded.bindings.iter().filter_map(|b| b.str_at(&["spec", "policyName"])).collect();
+    for ((kind, name), file) in files {
+        if kind.ends_with("Policy") && !bound.contains(name.as_str()) {
+            tracing::warn!("{}: {kind} {name:?} has no binding, so it has no effect", file.display());
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn documents_are_told_apart_by_lines_of_three_dashes() {
-        let check = |text: &str, expect: Result<&[&str], &str>| {
-            let found = documents(text.as_bytes());
-            let found = found.map(|all| all.into_iter().map(|one| String::from_utf8_lossy(one).into_owned()).collect());
-            let expect: Result<Vec<String>, String> =
-                expect.map(|all| all.iter().map(|one| (*one).to_owned()).collect()).map_err(str::to_owned);
-            assert_eq!(found.map_err(|separator| separator.into_owned()), expect, "{text:?}");
+        let check = |text: &str, expect: Result<&[(usize, &str)], &str>| {
+            assert_eq!(documents(text), expect.map(<[_]>::to_vec), "{text:?}");
         };
         check("", Ok(&[]));
-        check("a: 1\n", Ok(&["a: 1"]));
-        check("a: 1\n---\nb: 2", Ok(&["a: 1", "b: 2"]));
-        check("a: 1\n--- # next\n\n---\nb: |\n  ---\n", Ok(&["a: 1", "b: |\n  ---"]));
-        check("---\na: 1\n", Ok(&["---\na: 1"]));
+        check("a: 1\n", Ok(&[(0, "a: 1")]));
+        check("a: 1\n---\nb: 2", Ok(&[(0, "a: 1"), (2, "b: 2")]));
+        check("a: 1\n--- # next\n\n---\nb: |\n  ---\n", Ok(&[(0, "a: 1"), (4, "b: |\n  ---")]));
+        check("# title\n%YAML 1.1\n---\n# about a\na: 1\n---\n# b: 2\n", Ok(&[(4, "a: 1")]));
         check("a: 1\n---b\n", Err("b"));
     }
 }

@@ -8,7 +8,10 @@
 mod error;
 mod load;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwap;
 use auth::reload::{Content as _, Directory, Followed, ReloadError, ReloadMetrics};
@@ -88,7 +91,11 @@ impl Manifests {
             return Ok(None);
         };
         let kinds = Arc::new(Kinds::of(plugin, &self.rows));
-        let load = move |files: &Directory| kinds.load(files).map(&make);
+        let path = directory.clone();
+        let load = move |files: &Directory| {
+            warn_of_skipped(&path, files);
+            kinds.load(files).map(&make)
+        };
         let files = Directory::read(directory).map_err(ManifestFault::Read);
         let loaded = files.and_then(|files| load(&files).map(|hooks| (files, hooks)));
         let (files, hooks) = loaded.map_err(|fault| ManifestError {
@@ -114,6 +121,16 @@ impl Manifests {
         let followed = Followed::new("admission manifests", directory.clone(), files);
         tokio::spawn(followed.follow(Some(metrics), self.cancel.clone(), reload));
         Ok(Some(found))
+    }
+}
+
+/// Warns of a directory's entries that are not among its manifests. Hidden ones belong to editors and volume mounts.
+fn warn_of_skipped(directory: &Path, files: &Directory) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        let path = entry.path();
+        if !entry.file_name().as_encoded_bytes().starts_with(b".") && files.files().all(|(read, _)| read != path) {
+            tracing::warn!("{}: ignored, as manifests are non-empty .yaml, .yml and .json files", path.display());
+        }
     }
 }
 
