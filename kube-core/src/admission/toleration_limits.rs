@@ -19,7 +19,10 @@ use super::{
     toleration_coverage::{Coverage, Others, merged},
     writes_pod,
 };
-use crate::groups::core::pods::qos_class;
+use crate::{
+    groups::core::pods::{qos_class, validation::tolerations as check_tolerations},
+    validation::{Errors, Field},
+};
 
 const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
@@ -44,7 +47,13 @@ impl TolerationSettings {
             None => Ok(Vec::new()),
             Some(list) => list.as_array().map(<[Value]>::to_vec).ok_or_else(|| wrong(member)),
         };
-        Ok(TolerationSettings { defaults: list("default")?, allowed: list("whitelist")? })
+        let settings = TolerationSettings { defaults: list("default")?, allowed: list("whitelist")? };
+        let mut errors = Errors::default();
+        for member in ["default", "whitelist"] {
+            check_tolerations(&Field::root(config).at(member), false, &mut errors);
+        }
+        let errors = errors.into_vec();
+        if errors.is_empty() { Ok(settings) } else { Err(PluginConfigError::Invalid(errors)) }
     }
 }
 

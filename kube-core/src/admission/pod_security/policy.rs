@@ -4,7 +4,7 @@ use std::fmt;
 
 use apimachinery::{
     Str, Value,
-    meta::{Meta, field_error::FieldError},
+    meta::{Meta, field_error::FieldError, names},
     value::Path,
 };
 
@@ -193,7 +193,14 @@ impl PodSecuritySettings {
         settings.users = texts("usernames");
         settings.namespaces = texts("namespaces");
         settings.runtime_classes = texts("runtimeClasses");
-        Ok(settings)
+        let named = |name: &str| Vec::from_iter(name.is_empty().then(|| "username must not be empty".to_owned()));
+        let errors = [
+            exemption_errors("namespaces", &settings.namespaces, names::dns1123_label),
+            exemption_errors("runtimeClasses", &settings.runtime_classes, names::dns1123_subdomain),
+            exemption_errors("usernames", &settings.users, named),
+        ]
+        .concat();
+        if errors.is_empty() { Ok(settings) } else { Err(PluginConfigError::Invalid(errors)) }
     }
 
     pub(super) fn spares_user(&self, name: &str) -> bool {
@@ -208,6 +215,18 @@ impl PodSecuritySettings {
     pub(super) fn spares_class(&self, spec: &Value) -> bool {
         spec.str_at(&["runtimeClassName"]).is_some_and(|name| self.runtime_classes.iter().any(|class| class == name))
     }
+}
+
+/// Validates a list of exempt names.
+fn exemption_errors(list: &str, exempt: &[Str], check: fn(&str) -> Vec<String>) -> Vec<FieldError> {
+    let error = |(i, name): (usize, &Str)| {
+        let (path, problems) = (format!("exemptions.{list}[{i}]"), check(name));
+        match problems.is_empty() {
+            true => exempt[..i].contains(name).then(|| FieldError::duplicate(path, name.as_str())),
+            false => Some(FieldError::invalid(path, name.as_str(), problems.join(", "))),
+        }
+    };
+    exempt.iter().enumerate().filter_map(error).collect()
 }
 
 #[cfg(test)]
