@@ -1,8 +1,12 @@
 //! Builds the auditor: reads the policy and opens the backends.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
+use apimachinery::{
+    Value,
+    config::{Untyped, Warning, nearest},
+};
 use async_trait::async_trait;
 use audit::{
     Auditor, Metrics, Policy,
@@ -14,7 +18,10 @@ use outbound::{
     egress::{Egress, Network},
 };
 
-use crate::config::Config;
+use crate::{
+    config::Config,
+    files::{self, BuiltIn},
+};
 
 /// The webhook timeout (same as upstream) and the maximum response size.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -58,20 +65,56 @@ pub(crate) fn auditor(config: &Config, egress: &Egress, metrics: &Metrics) -> Re
 
 fn read_policy(path: &Path) -> Result<Policy> {
     let shown = path.display();
-    let text = match fs::read(path) {
-        Ok(text) => text,
-        Err(error) => {
-            let why = crate::plain_io_error(&error);
-            bail!(
-                "--audit-policy-file: loading audit policy file: failed to read file path {:?}: open {shown}: {why}",
-                shown.to_string()
-            );
-        }
-    };
+    let text = files::read(path).map_err(|why| {
+        anyhow::anyhow!("--audit-policy-file: loading audit policy file: failed to read file path {path:?}: {why}")
+    })?;
     let read = Policy::read(&text)
         .map_err(|why| anyhow::anyhow!("--audit-policy-file: loading audit policy file: {why}: from file {shown}"))?;
-    if let Some(warning) = read.warning {
-        tracing::warn!(warning, "the audit policy is read leniently");
+    for warning in read.warning.iter().flat_map(|all| all.lines()) {
+        tracing::warn!("{shown}: {warning}");
     }
+    files::warn(path, Untyped::parse(&text).iter().flat_map(near_misses));
     Ok(read.policy)
+}
+
+/// Finds verbs and resources that match no request, so that a later rule decides in place of theirs.
+fn near_misses(policy: &Untyped) -> Vec<Warning> {
+    const VERBS: [&str; 13] = [
+        "get",
+        "list",
+        "watch",
+        "create",
+        "update",
+        "patch",
+        "delete",
+        "deletecollection",
+        "proxy",
+        "post",
+        "put",
+        "head",
+        "options",
+    ];
+    fn each<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = (usize, &'a Value)> + use<'a> {
+        value.get(key).and_then(Value::as_array).unwrap_or_default().iter().enumerate()
+    }
+    let (built_in, mut warnings) = (BuiltIn::new(), Vec::new());
+    for (i, rule) in each(&policy.document, "rules") {
+        for verb in each(rule, "verbs").filter_map(|(_, verb)| verb.as_str()).filter(|verb| !VERBS.contains(verb)) {
+            let hint = match nearest(verb, VERBS) {
+                Some(meant) => format!("did you mean {meant:?}?"),
+                None if verb == "*" => "omit verbs to match all".to_owned(),
+                None => continue,
+            };
+            warnings.push(
+                policy.warning(&format!("rules[{i}].verbs"), format!("no request has the verb {verb:?}; {hint}")),
+            );
+        }
+        for (j, entry) in each(rule, "resources") {
+            let group = entry.str_at(&["group"]).unwrap_or_default();
+            let named = each(entry, "resources").filter_map(|(_, name)| name.as_str()?.split('/').next());
+            let causes = named.filter_map(|resource| built_in.near_miss(group, resource));
+            warnings.extend(causes.map(|cause| policy.warning(&format!("rules[{i}].resources[{j}]"), cause)));
+        }
+    }
+    warnings
 }

@@ -1,6 +1,9 @@
 //! Builds the authorizers from the configuration.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use anyhow::{Context as _, Result};
 use auth::{
@@ -13,7 +16,7 @@ use outbound::egress::{Egress, Network};
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::{config::Config, files};
 
 /// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
 /// reloaded on change until `cancel`. `server` is this server's name in metrics.
@@ -29,7 +32,7 @@ pub(crate) fn authorizer(
     let authorizers = Authorizers {
         node: nodes.clone(),
         rbac: rbac.clone(),
-        abac: authorization.policies.as_ref().map(abac).transpose().context("--authorization-policy-file")?,
+        abac: authorization.policies.as_deref().map(abac).transpose().context("--authorization-policy-file")?,
         dial: egress.to(Network::ControlPlane).cloned(),
         metrics: AuthorizerMetrics::new(registry),
     };
@@ -42,17 +45,18 @@ pub(crate) fn authorizer(
     let reloadable = Arc::new(reloadable.map_err(invalid)?);
     let metrics = ReloadMetrics::new(registry, "authorization_config_controller", server, content);
     let followed = Followed::new("authorization configuration", path.clone(), content.clone());
-    tokio::spawn(follow(followed, reloadable.clone(), metrics, cancel.clone()));
+    tokio::spawn(follow((followed, path.clone()), reloadable.clone(), metrics, cancel.clone()));
     Ok(reloadable)
 }
 
 async fn follow(
-    followed: Followed,
+    (followed, path): (Followed, PathBuf),
     authorizer: Arc<ReloadableAuthorizer>,
     metrics: ReloadMetrics,
     cancel: CancellationToken,
 ) {
     let replace = |content: Vec<u8>| {
+        files::warn_of_skipped(&path, &content);
         let authorizer = authorizer.clone();
         async move {
             // Reloading reads other files, so it can block.
@@ -64,8 +68,8 @@ async fn follow(
     followed.follow(Some(metrics), cancel, replace).await;
 }
 
-fn abac(path: &PathBuf) -> Result<Arc<Abac>> {
-    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+fn abac(path: &Path) -> Result<Arc<Abac>> {
+    let text = files::read(path).map_err(anyhow::Error::msg)?;
     let policies = Abac::parse(&path.display().to_string(), &text);
     policies.map(Arc::new).map_err(|why| anyhow::anyhow!("invalid authorization config: {why}"))
 }

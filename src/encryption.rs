@@ -1,13 +1,22 @@
 //! Loads the encryption configuration at startup and reloads it when it changes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
+use apimachinery::{Value, config::Untyped};
 use auth::reload::{Followed, ReloadError, ReloadMetrics};
 use storage::encrypt::{Encryption, EncryptionError, EncryptionRules};
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
+use crate::{
+    config::Config,
+    files::{self, BuiltIn},
+};
 
 /// Loads the encryption configuration and, if requested, reloads it until `cancel`. KMS plugins that are not promptly
 /// available are awaited by readyz. `server` is this server's name in metrics.
@@ -22,21 +31,49 @@ pub(crate) async fn open(
     if let Err(error) = encryption.wait_until_well(Duration::from_secs(3)).await {
         tracing::warn!(%error, "starting without a KMS provider");
     }
-    let content = encryption.text().into_bytes();
+    let content = encryption.content();
+    warn_of_plaintext(&options.file, &content);
     let metrics = ReloadMetrics::new(registry, "encryption_config_controller", server, &content);
     if options.reload {
-        let current = encryption.clone();
-        let reload = move |content: Vec<u8>| replace(current.clone(), content);
+        let (current, file) = (encryption.clone(), options.file.clone());
+        let reload = move |content: Vec<u8>| replace(current.clone(), file.clone(), content);
         let followed = Followed::new("encryption configuration", options.file.clone(), content);
         tokio::spawn(followed.follow(Some(metrics), cancel.clone(), reload));
     }
     Ok(Some(encryption))
 }
 
-async fn replace(encryption: Arc<Encryption>, content: Vec<u8>) -> Result<(), ReloadError> {
-    let text = String::from_utf8(content).map_err(|error| ReloadError::Invalid(error.to_string()))?;
-    encryption.replace(text).await.map_err(|error| match error {
+async fn replace(encryption: Arc<Encryption>, file: PathBuf, content: Vec<u8>) -> Result<(), ReloadError> {
+    encryption.replace_content(content.clone()).await.map_err(|error| match error {
         EncryptionError::File { .. } => ReloadError::Invalid(error.to_string()),
         EncryptionError::Plugin(_) => ReloadError::NotYet(error.to_string()),
-    })
+    })?;
+    warn_of_plaintext(&file, &content);
+    Ok(())
+}
+
+/// Warns of what a valid file leaves unencrypted although it appears not to.
+fn warn_of_plaintext(path: &Path, content: &[u8]) {
+    fn items<'a>(value: &'a Value, key: &str) -> &'a [Value] {
+        value.get(key).and_then(Value::as_array).unwrap_or_default()
+    }
+    let Ok(file) = Untyped::parse(content) else { return };
+    let (built_in, mut warnings, mut seen) = (BuiltIn::new(), file.warnings(), HashSet::new());
+    for (i, entry) in items(&file.document, "resources").iter().enumerate() {
+        for (j, name) in items(entry, "resources").iter().filter_map(Value::as_str).enumerate() {
+            let (resource, group) = name.split_once('.').unwrap_or((name, ""));
+            let cause = match seen.insert(name) {
+                true => built_in.near_miss(group, resource).map(|cause| format!("nothing is encrypted here: {cause}")),
+                false => Some(format!("an earlier entry decides how {name:?} is written; this one only reads it")),
+            };
+            warnings.extend(cause.map(|cause| file.warning(&format!("resources[{i}].resources[{j}]"), cause)));
+        }
+        if let [first, _, ..] = items(entry, "providers")
+            && first.get("identity").is_some_and(|identity| !identity.is_null())
+        {
+            let cause = "identity is the first provider, so these resources are written unencrypted";
+            warnings.push(file.warning(&format!("resources[{i}].providers[0]"), cause));
+        }
+    }
+    files::warn(path, warnings);
 }

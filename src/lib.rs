@@ -8,6 +8,7 @@ pub mod chain;
 pub mod config;
 mod controllers;
 mod encryption;
+mod files;
 mod flags;
 mod health;
 mod identity;

@@ -3,17 +3,10 @@
 use std::path::Path;
 
 use admission::PluginConfig;
-use apimachinery::{
-    Value,
-    codec::yaml,
-    config::{list, object, pointer, root, text},
-    schema,
-    schema::{Schema, Shape},
-};
 use kube_core::admission::{PluginSettings, is_idle};
 use registry::features::GateState;
 
-use super::{Findings, manifests};
+use super::{Findings, admission_file, manifests, plugin_files};
 use crate::flags::Parsed;
 
 /// An admission plugin.
@@ -148,48 +141,19 @@ fn configure(
     (settings, configs): (&mut PluginSettings, &mut Vec<(&'static str, PluginConfig)>),
     findings: &mut Findings,
 ) -> Result<(), String> {
-    let config = read(file)?;
-    let kind = (config.str_at(&["apiVersion"]).unwrap_or_default(), config.str_at(&["kind"]).unwrap_or_default());
-    let known = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1"];
-    if !known.contains(&kind.0) || kind.1 != "AdmissionConfiguration" {
-        return Err(format!("{}: {} {} is no AdmissionConfiguration", file.display(), kind.0, kind.1));
-    }
-    // As upstream, unknown members are ignored.
-    let decoded = schema::decode_text(&shape(kind.0.rsplit('/').next().unwrap_or_default()), config, None);
-    let (config, _) = decoded.map_err(|why| format!("{}: {why}", file.display()))?;
-    for plugin in config.get("plugins").and_then(Value::as_array).unwrap_or_default() {
-        let name = plugin.str_at(&["name"]).unwrap_or_default();
-        if !is_known(name) {
-            return Err(format!("{}: unknown plugin {name:?}", file.display()));
-        }
-        let said = match (plugin.get("configuration").filter(|c| !c.is_null()), plugin.str_at(&["path"])) {
-            (Some(inline), _) => inline.clone(),
-            (None, Some(path)) if !path.is_empty() => read(&file.parent().unwrap_or(Path::new("")).join(path))?,
-            _ => continue,
-        };
-        let Some(plugin) = running.iter().copied().find(|running| *running == name) else {
-            findings.warn(format!("--admission-control-config-file: {name} is configured and does not run"));
+    for section in admission_file::read(file, &PLUGINS.each_ref().map(|plugin| plugin.name), running)? {
+        let (name, path) = (section.plugin, section.path.display());
+        if !manifests::is_for(name) {
+            plugin_files::configure(&section, settings).map_err(|why| format!("{path}: {name}: {why}"))?;
             continue;
-        };
-        settings.configure(name, &said).map_err(|why| format!("{name}: {why}"))?;
-        match manifests::read(name, &said, &settings.features) {
-            Ok(config) => configs.extend(config.map(|config| (plugin, config))),
-            Err(why) => findings.error(format!("couldn't init admission plugin {name:?}: {why}")),
+        }
+        let file = section.file.map_err(|why| why.to_string());
+        match file.and_then(|file| manifests::read(name, file, &settings.features)) {
+            Ok(config) => configs.extend(config.map(|config| (name, config))),
+            Err(why) => findings.error(format!("couldn't init admission plugin {name:?}: {why}: from file {path}")),
         }
     }
     Ok(())
-}
-
-/// Returns the file's schema for a version.
-fn shape(version: &str) -> Schema {
-    let plugin = [text("name"), text("path"), pointer("configuration", Schema::of(Shape::Any))];
-    let plugin = object(format!("{version}.AdmissionPluginConfiguration"), plugin);
-    root(format!("{version}.AdmissionConfiguration"), [list("plugins", plugin)])
-}
-
-fn read(file: &Path) -> Result<Value, String> {
-    let text = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    yaml::decode(&text).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 fn is_known(name: &str) -> bool {

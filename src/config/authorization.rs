@@ -67,6 +67,7 @@ impl Authorization {
             );
         }
         let content = std::fs::read(&path).unwrap_or_default(); // open errors are already reported
+        crate::files::warn_of_skipped(&path, &content);
         let rules = AuthorizationRules { selectors, ..AuthorizationRules::default() };
         let authorizers = config::read(&content, &rules).unwrap_or_else(|why| {
             findings.error(format!("--authorization-config: {}: {why}", path.display()));

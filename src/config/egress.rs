@@ -59,11 +59,12 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
         findings.error(format!("egress-selector-config-file {path} does not exist"));
         return None;
     }
-    let content = std::fs::read(&path).map_err(|error| {
-        let why = crate::plain_io_error(&error).to_lowercase();
-        format!("unable to read egress selector configuration from {path:?} [open {path}: {why}]")
+    let content = crate::files::read(Path::new(&path));
+    let read = content.inspect(|content| crate::files::warn_of_skipped(Path::new(&path), content)).map_err(|why| {
+        format!(
+            "failed to read egress selector config: unable to read egress selector configuration from {path:?} [{why}]"
+        )
     });
-    let read = content.map_err(|why| format!("failed to read egress selector config: {why}"));
     match read.and_then(|content| self::read(&content)) {
         Ok(selections) => selections,
         Err(why) => {
@@ -104,7 +105,10 @@ fn read(content: &[u8]) -> Result<Option<Selections>, String> {
 }
 
 fn name(service: &Value) -> String {
-    service.str_at(&["name"]).unwrap_or_default().to_lowercase()
+    match said(service, &["name"]) {
+        "master" => "controlplane".to_owned(), // its former name
+        name => name.to_lowercase(),
+    }
 }
 
 fn said<'a>(service: &'a Value, path: &[&str]) -> &'a str {
@@ -229,10 +233,7 @@ fn proxy(service: &Value) -> Result<Option<Proxy>, String> {
 }
 
 fn tls(tls: &Value) -> Result<ProxyTls, String> {
-    let read = |key: &str| {
-        let path = said(tls, &[key]);
-        std::fs::read(path).map_err(|error| format!("open {path}: {}", crate::plain_io_error(&error).to_lowercase()))
-    };
+    let read = |key: &str| crate::files::read(Path::new(said(tls, &[key])));
     let (certificate, key) = (said(tls, &["clientCert"]), said(tls, &["clientKey"]));
     let unread = |why: String| format!("failed to read key pair {certificate} & {key}, got {why}");
     let identity = Identity {
@@ -275,6 +276,8 @@ mod tests {
         assert_eq!(read_text(text), Ok(Some(expect)));
         let socket = of_connection("{proxyProtocol: HTTPConnect, transport: {uds: {udsName: /run/c.sock}}}");
         assert_eq!(socket, Ok(Some(vec![(Network::Cluster, Some(Proxy::ConnectSocket("/run/c.sock".into())))])));
+        let former = read_text("egressSelections: [{name: master, connection: {proxyProtocol: Direct}}]");
+        assert_eq!(former, Ok(Some(vec![(Network::ControlPlane, None)])));
         assert_eq!(read_text(""), Ok(None), "nothing is configured");
     }
 
@@ -326,14 +329,15 @@ mod tests {
                 names.iter().map(|name| format!("{{name: {name}, connection: {{proxyProtocol: Direct}}}}"));
             read_text(&format!("egressSelections: [{}]", selections.collect::<Vec<_>>().join(", ")))
         };
-        let why = of_names(&["cluster", "master", "Cluster"]).expect_err("two are wrong");
+        let why = of_names(&["cluster", "other", "Cluster"]).expect_err("two are wrong");
         assert_eq!(
             why,
-            "failed to validate egress selector configuration: [service.connection: Unsupported value: \"master\": supported \
+            "failed to validate egress selector configuration: [service.connection: Unsupported value: \"other\": supported \
              values: \"cluster\", \"controlplane\", \"etcd\", service.connection[2]: Duplicate value: \"cluster\"]"
         );
         assert!(
-            read_text("other: 1").is_err_and(|why| why.ends_with("strict decoding error: unknown field \"other\""))
+            read_text("other: 1")
+                .is_err_and(|why| why.ends_with("strict decoding error: unknown field \"other\" (line 3)"))
         );
     }
 }

@@ -112,8 +112,7 @@ fn in_file(path: &std::path::Path, why: &str) -> String {
 }
 
 fn of_file(path: PathBuf, findings: &mut Findings) -> IdentityProviders {
-    let content = std::fs::read(&path)
-        .map_err(|error| format!("open {}: {}", path.display(), crate::plain_io_error(&error).to_lowercase()));
+    let content = crate::files::read(&path).inspect(|content| crate::files::warn_of_skipped(&path, content));
     let read = content.and_then(|content| match AuthenticationConfiguration::read(&content) {
         Ok(config) => Ok((content, config)),
         Err(why) => Err(why.to_string()),
@@ -317,7 +316,7 @@ mod tests {
             let arguments: Vec<&str> = [flag.as_str()].into_iter().chain(more.iter().copied()).collect();
             assert_eq!(configure(&arguments).1, [expect], "{body}");
         };
-        check("foo: 1\n", &[], &said("strict decoding error: unknown field \"foo\""));
+        check("foo: 1\n", &[], &said("strict decoding error: unknown field \"foo\" (line 3)"));
         check(
             "jwt: [{}]\n",
             &[],

@@ -4,8 +4,6 @@ use std::{path::Path, sync::Arc};
 
 use admission::PluginConfig;
 use apimachinery::{
-    Value,
-    codec::json,
     config::{Untyped, root, text},
     meta::FieldError,
 };
@@ -52,13 +50,23 @@ const KINDS: [Kind; 4] = [
     },
 ];
 
+/// Returns whether a plugin is a policy or webhook plugin.
+pub(super) fn is_for(plugin: &str) -> bool {
+    KINDS.iter().any(|kind| kind.plugin == plugin)
+}
+
 /// Parses a plugin's configuration; `None` if it is not a policy or webhook plugin.
 ///
 /// # Errors
 /// The configuration is invalid.
-pub(super) fn read(plugin: &str, said: &Value, features: &Features) -> Result<Option<PluginConfig>, String> {
+pub(super) fn read(plugin: &str, file: Untyped, features: &Features) -> Result<Option<PluginConfig>, String> {
     let Some(kind) = KINDS.iter().find(|kind| kind.plugin == plugin) else { return Ok(None) };
-    let untyped = Untyped::read(&json::encode(said)).map_err(|why| why.to_string())?;
+    let mut untyped = file.typed().map_err(|why| why.to_string())?;
+    // The type's earlier name, which Kubernetes 1.34 still reads.
+    if untyped.api_version == "apiserver.config.k8s.io/v1alpha1" && untyped.kind == "WebhookAdmission" {
+        untyped.api_version = "apiserver.config.k8s.io/v1".to_owned();
+        untyped.kind = "WebhookAdmissionConfiguration".to_owned();
+    }
     if untyped.api_version != "apiserver.config.k8s.io/v1" || KINDS.iter().all(|known| known.kind != untyped.kind) {
         return Err(untyped.unregistered(kind.registry).to_string());
     }
@@ -114,7 +122,7 @@ fn check(directory: &str, features: &Features) -> Result<(), FieldError> {
 mod tests {
     use std::path::PathBuf;
 
-    use apimachinery::object;
+    use apimachinery::{Value, codec::json, object};
 
     use super::*;
 
@@ -126,7 +134,8 @@ mod tests {
 
     /// Returns the directory that a plugin is configured to read.
     fn directory(plugin: &str, said: &Value, features: &Features) -> Result<Option<PathBuf>, String> {
-        read(plugin, said, features).map(|config| config.unwrap_or_default().directory)
+        let file = Untyped::parse(&json::encode(said)).expect("an object");
+        read(plugin, file, features).map(|config| config.unwrap_or_default().directory)
     }
 
     #[test]
@@ -181,6 +190,6 @@ mod tests {
         check(webhook, users, "kubeConfigFile: Invalid value: \"x\": must be an absolute file path");
         let mut unknown = said(kind, "");
         unknown.set(&["other"], 1);
-        check(policy, unknown, "strict decoding error: unknown field \"other\"");
+        check(policy, unknown, "strict decoding error: unknown field \"other\" (line 1)");
     }
 }

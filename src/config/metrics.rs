@@ -1,8 +1,11 @@
 //! Configuration of the exposed metrics.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use apimachinery::codec::yaml;
+use apimachinery::{
+    config::Untyped,
+    schema::{Schema, Shape},
+};
 use generic_server::metrics::MetricsFilter;
 
 use super::Findings;
@@ -14,7 +17,7 @@ pub(super) fn shown(flags: &Parsed, findings: &mut Findings) -> MetricsFilter {
         MetricsFilter { disabled: flags.list("disabled-metrics").into_iter().collect(), ..Default::default() };
     let manifest = flags.text("allow-metric-labels-manifest");
     if !manifest.is_empty() {
-        match read(&manifest) {
+        match read(Path::new(&manifest)) {
             Ok(pairs) => pairs.into_iter().for_each(|(key, values)| allow(&mut shown, &key, &values, findings)),
             Err(why) => findings.error(format!("--allow-metric-labels-manifest: {manifest}: {why}")),
         }
@@ -51,15 +54,13 @@ fn allow(shown: &mut MetricsFilter, key: &str, values: &str, findings: &mut Find
 }
 
 /// Reads a manifest's key-value pairs.
-fn read(path: &str) -> Result<Vec<(String, String)>, String> {
-    let text = std::fs::read(path).map_err(|error| error.to_string())?;
-    let document = yaml::decode(&text).map_err(|error| error.to_string())?;
-    let members = document.as_object().ok_or("is no map of texts")?;
-    let pair = |(key, value): &(apimachinery::Str, apimachinery::Value)| {
-        let value = value.as_str().ok_or_else(|| format!("the value of {key:?} is no text"))?;
-        Ok((key.to_string(), value.to_owned()))
-    };
-    members.iter().map(pair).collect()
+fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
+    let shape = Schema::of(Shape::Map(Arc::new(Schema::of(Shape::String(Default::default())))));
+    let file = Untyped::parse_yaml(&crate::files::read(path)?).map_err(|why| why.to_string())?.folded(&shape);
+    crate::files::warn(path, file.ignored(&shape));
+    let document = file.decoded(&shape).map_err(|why| why.to_string())?;
+    let members = document.as_object().into_iter().flatten();
+    Ok(members.map(|(key, value)| (key.to_string(), value.as_str().unwrap_or_default().to_owned())).collect())
 }
 
 #[cfg(test)]

@@ -2,12 +2,14 @@
 //! together.
 
 mod admission;
+mod admission_file;
 mod audit;
 mod authentication;
 mod authorization;
 mod cidr;
 mod compatibility;
 mod controllers;
+mod early_log;
 mod egress;
 mod features;
 mod identity_providers;
@@ -16,6 +18,7 @@ mod manifests;
 mod metrics;
 mod network;
 mod peers;
+mod plugin_files;
 mod requests;
 mod serving;
 mod storage;
@@ -24,6 +27,7 @@ mod tracer;
 use std::{collections::BTreeMap, path::PathBuf};
 
 pub use admission::Admission;
+use apimachinery::config::redact_urls;
 pub use audit::{Audit, AuditLog, AuditWebhook};
 pub use authentication::{Authentication, RequestHeader, ServiceAccounts, TokenWebhook};
 pub use authorization::Authorization;
@@ -123,11 +127,11 @@ struct Findings {
 
 impl Findings {
     fn error(&mut self, message: impl Into<String>) {
-        self.errors.push(message.into());
+        self.errors.push(redact_urls(&message.into()));
     }
 
     fn warn(&mut self, message: impl Into<String>) {
-        self.warnings.push(message.into());
+        self.warnings.push(redact_urls(&message.into()));
     }
 
     /// Reads a non-negative duration.
@@ -194,6 +198,14 @@ impl Config {
     /// # Errors
     /// Returns all errors found.
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self, ConfigError> {
+        let (config, logged) = early_log::collect(|| Self::read(flags));
+        config.map(|mut config| {
+            config.warnings.extend(logged);
+            config
+        })
+    }
+
+    fn read(flags: &Parsed) -> Result<Self, ConfigError> {
         let mut findings = Findings::default();
         let data_dir = data_dir(flags);
         if data_dir.as_os_str().is_empty() {

@@ -56,10 +56,7 @@ fn a_file_tells_plugins_what_to_do() {
     );
     let file = write("odd.yaml", &format!("{head}- name: PodSecurity\n  configuration: {{kind: Odd}}\n"));
     let why = configure(&[&file]).expect_err("a configuration of another kind");
-    assert_eq!(
-        why,
-        "--admission-control-config-file: failed to read plugin config: PodSecurity:  Odd is no PodSecurityConfiguration"
-    );
+    assert!(why.ends_with("odd.yaml: PodSecurity: Object 'apiVersion' is missing in 'kind: Odd'"), "{why}");
 }
 
 /// Returns the authorizer types.

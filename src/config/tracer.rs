@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use apimachinery::{
-    config::{APISERVER_CONFIG_SIBLINGS, ConfigKind, pointer, root},
+    config::{APISERVER_CONFIG_SIBLINGS, Config, ConfigError, ConfigKind, Untyped, pointer, root},
     meta::{
         field_error::{FieldError, aggregate},
         go_text,
@@ -59,25 +59,31 @@ impl Tracing {
             findings.error(format!("tracing-config-file {path} does not exist"));
             return None;
         }
-        let content = std::fs::read(&path).map_err(|error| {
-            let why = crate::plain_io_error(&error).to_lowercase();
-            format!(
-                "failed to read tracing config: unable to read tracing configuration from {path:?}: open {path}: {why}"
-            )
+        let content = crate::files::read(Path::new(&path)).map_err(|why| {
+            format!("failed to read tracing config: unable to read tracing configuration from {path:?}: {why}")
         });
         content
+            .inspect(|content| crate::files::warn_of_skipped(Path::new(&path), content))
             .and_then(|content| read(&content))
             .map_err(|why| findings.error(format!("--tracing-config-file: {path}: {why}")))
             .ok()
     }
 }
 
-fn read(content: &[u8]) -> Result<Tracing, String> {
-    if content.is_empty() {
-        return Ok(Tracing { per_million: 0, destination: Destination::Tcp(USUAL.to_owned()) }); // same as upstream
+/// Decodes the file. As upstream, it need not declare its type.
+fn decode(content: &[u8]) -> Result<Config, ConfigError> {
+    let mut file = Untyped::parse(content)?;
+    if file.kind.is_empty() {
+        file.kind = KIND.kind.to_owned();
     }
-    let config = KIND
-        .read(content)
+    if file.api_version.is_empty() {
+        file.api_version = format!("{}/v1", KIND.group);
+    }
+    KIND.decode(file)
+}
+
+fn read(content: &[u8]) -> Result<Tracing, String> {
+    let config = decode(content)
         .map_err(|why| format!("failed to read tracing config: unable to decode tracing configuration data: {why}"))?;
     let rate = config.document.get("samplingRatePerMillion").and_then(|rate| rate.as_i64()).unwrap_or(0);
     let mut errors = Vec::new();
@@ -135,6 +141,7 @@ mod tests {
         };
         let tcp = |address: &str| Destination::Tcp(address.to_owned());
         check("", 0, tcp("localhost:4317"));
+        assert_eq!(read(b"samplingRatePerMillion: 1e3").map(|tracing| tracing.per_million), Ok(1000));
         check("samplingRatePerMillion: 100\nendpoint: collector:4317", 100, tcp("collector:4317"));
         check("endpoint: dns:///collector:4317\nsamplingRatePerMillion: 1000000", 1_000_000, tcp("collector:4317"));
         check("endpoint: unix:///run/otel.sock", 0, Destination::Unix("/run/otel.sock".into()));
@@ -165,7 +172,10 @@ mod tests {
         );
         let undecoded = |version: &str, text: &str| read_text(version, text).expect_err("it is no configuration");
         let before = "failed to read tracing config: unable to decode tracing configuration data: ";
-        assert_eq!(undecoded("v1", "other: 1"), format!("{before}strict decoding error: unknown field \"other\""));
+        assert_eq!(
+            undecoded("v1", "other: 1"),
+            format!("{before}strict decoding error: unknown field \"other\" (line 3)")
+        );
         assert_eq!(
             undecoded("v2", ""),
             format!(

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, ffi::OsString, net::IpAddr};
 
-use apimachinery::meta::GoDuration;
+use apimachinery::{config::redact_urls, meta::GoDuration};
 use lexopt::Arg;
 
 use super::{
@@ -40,13 +40,13 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Par
     let mut given: BTreeMap<&'static str, Value> = BTreeMap::new();
     while let Some(argument) = parser.next().map_err(|error| FlagError::Syntax(error.to_string()))? {
         let flag = match argument {
-            Arg::Long(name) => table::find(name).ok_or_else(|| FlagError::Unknown(name.to_owned()))?,
+            Arg::Long(name) => table::find(name).ok_or_else(|| FlagError::Unknown(redact_urls(name)))?,
             Arg::Short('h') => find("help"),
             Arg::Short('v') => find("v"),
             Arg::Short(other) => return Err(FlagError::UnknownShort(other)),
             // Upstream ignores empty arguments.
             Arg::Value(value) if value.is_empty() => continue,
-            Arg::Value(value) => return Err(FlagError::Leftover(value.to_string_lossy().into_owned())),
+            Arg::Value(value) => return Err(FlagError::Leftover(redact_urls(&value.to_string_lossy()))),
         };
         let text = match (parser.optional_value(), flag.kind.bare()) {
             (Some(text), _) => text,
@@ -70,7 +70,11 @@ fn next_argument(parser: &mut lexopt::Parser) -> Option<OsString> {
 }
 
 fn read(flag: &Flag, text: OsString) -> Result<Value, FlagError> {
-    let invalid = |value: String, reason: String| FlagError::Invalid { flag: flag.name, value, reason };
+    let invalid = |value: String, reason: String| FlagError::Invalid {
+        flag: flag.name,
+        value: redact_urls(&value),
+        reason: redact_urls(&reason),
+    };
     let text = text
         .into_string()
         .map_err(|text| invalid(text.to_string_lossy().into_owned(), "not valid UTF-8".to_owned()))?;
@@ -122,9 +126,9 @@ impl Parsed {
         flag.kind.default_value(flag.default).expect("a test reads every default")
     }
 
-    /// Returns all flags with their values as strings.
+    /// Returns all flags with their values as strings, without the passwords of URLs.
     pub(crate) fn all(&self) -> BTreeMap<&'static str, String> {
-        FLAGS.iter().map(|flag| (flag.name, self.value(flag.name).to_string())).collect()
+        FLAGS.iter().map(|flag| (flag.name, redact_urls(&self.value(flag.name).to_string()))).collect()
     }
 
     fn value(&self, name: &str) -> Value {

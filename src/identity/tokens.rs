@@ -57,13 +57,17 @@ fn static_tokens(config: &Config, cancel: &CancellationToken) -> Result<Option<A
     let Some(path) = &config.authentication.token_file else { return Ok(None) };
     let file = path.display().to_string();
     let content = read(path)?;
-    let text = String::from_utf8(content.clone()).with_context(|| file.clone())?;
+    let named = path.clone();
+    let decode = move |content: &[u8]| {
+        let (text, malformed) = apimachinery::codec::text::decode(content);
+        crate::files::warn(&named, malformed);
+        text
+    };
     let audiences = texts(&config.authentication.service_accounts.audiences).into();
-    let tokens = Arc::new(StaticTokens::parse(&file, &text, audiences)?);
+    let tokens = Arc::new(StaticTokens::parse(&file, &decode(&content), audiences)?);
     let current = tokens.clone();
     let reload = move |content: Vec<u8>| {
-        let text = String::from_utf8(content).map_err(|error| error.to_string());
-        let replaced = text.and_then(|text| current.replace(&file, &text).map_err(|why| why.to_string()));
+        let replaced = current.replace(&file, &decode(&content)).map_err(|why| why.to_string());
         std::future::ready(replaced.map_err(ReloadError::Invalid))
     };
     tokio::spawn(Followed::new("token file", path.clone(), content).follow(None, cancel.clone(), reload));
@@ -97,7 +101,11 @@ fn issuers(
         let controller = "authentication_config_controller";
         let metrics = ReloadMetrics::new(metrics.registry(), controller, server, content);
         let (current, first) = (issuers.clone(), providers.config.clone());
-        let reload = move |content: Vec<u8>| replace(current.clone(), first.clone(), rules.clone(), content);
+        let file = path.clone();
+        let reload = move |content: Vec<u8>| {
+            crate::files::warn_of_skipped(&file, &content);
+            replace(current.clone(), first.clone(), rules.clone(), content)
+        };
         let followed = Followed::new("authentication configuration", path.clone(), content.clone());
         tokio::spawn(followed.follow(Some(metrics), cancel.clone(), reload));
     }
@@ -120,7 +128,7 @@ async fn replace(
         errors.push(FieldError::forbidden("anonymous", "changed from initial configuration file"));
     }
     if !errors.is_empty() {
-        return Err(ReloadError::Invalid(all_of(&errors)));
+        return Err(ReloadError::Invalid(apimachinery::config::redact_urls(&all_of(&errors))));
     }
     issuers.replace(config.jwt, compiled).await.map_err(|why| ReloadError::NotYet(why.to_string()))
 }

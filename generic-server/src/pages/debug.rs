@@ -76,7 +76,8 @@ impl Endpoint for Profiles {
                 response::bytes(StatusCode::OK, "text/html; charset=utf-8", Body::full(page))
             }
             "/debug/pprof/cmdline" => {
-                let words: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+                let shown = |word: std::ffi::OsString| apimachinery::config::redact_urls(&word.to_string_lossy());
+                let words: Vec<String> = std::env::args_os().map(shown).collect();
                 response::text(StatusCode::OK, words.join("\0"))
             }
             "/debug/pprof/heap" => super::pprof::heap().await,

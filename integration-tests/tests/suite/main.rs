@@ -6,6 +6,7 @@ mod audit;
 mod bad_input;
 mod builtin_startup;
 mod cbor;
+mod config_files;
 mod connections;
 mod controllers;
 mod conversion;
