@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{codec::pem, meta::go_url::GoUrl};
+use apimachinery::meta::go_url::GoUrl;
 use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
@@ -182,8 +182,7 @@ fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
 fn overlap(one: &Path, other: &Path) -> bool {
     let certificates = |path: &Path| -> HashSet<Vec<u8>> {
         let text = std::fs::read(path).unwrap_or_default(); // read errors are reported elsewhere
-        let certificates = pem::blocks(&text).filter(|block| block.label == b"CERTIFICATE");
-        certificates.map(|block| block.der).collect()
+        x509::pem::Pem::parse(&text).certificates().map(<[u8]>::to_vec).collect()
     };
     !certificates(one).is_disjoint(&certificates(other))
 }

@@ -406,6 +406,7 @@ fn authorities_of_clients_are_those_of_proxies_only_where_proxies_are_named() {
     check(one.clone(), two.clone(), &[], false);
     check(format!("{two}{one}"), one.clone(), &[], true);
     check(one.clone(), one.clone(), &["--requestheader-allowed-names=front-proxy"], false);
+    check(format!("\u{feff}{one}"), one.replace('\n', "\r"), &[], true);
     check(other, one, &[], false);
 }
 

@@ -10,12 +10,14 @@ use std::{
 use generic_server::transport::CertificateFiles;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_RSA_SHA256, PublicKeyData as _, RsaKeySize, SanType, date_time_ymd,
+    KeyUsagePurpose, PKCS_RSA_SHA256, RsaKeySize, SanType, date_time_ymd,
 };
+use rustls::pki_types::CertificateDer;
+use x509::pem::Pem;
 use x509_parser::{
     certificate::X509Certificate,
     extensions::{GeneralName, ParsedExtension},
-    pem::Pem,
+    parse_x509_certificate,
 };
 
 use super::store::{Folder, PkiError};
@@ -69,17 +71,11 @@ impl Authority {
         let (certificate, key) = (format!("{file}.crt"), format!("{file}.key"));
         if let (Some(pem), Some(key_pem)) = (folder.read(&certificate)?, folder.read(&key)?) {
             let wrong = |what: String| PkiError::new(&folder.path(&certificate), what);
-            let parsed = Pem::iter_from_buffer(pem.as_bytes()).next();
-            let parsed = parsed.ok_or_else(|| wrong("no certificate in it".to_owned()))?;
-            let parsed = parsed.map_err(|error| wrong(error.to_string()))?;
-            let x509 = parsed.parse_x509().map_err(|error| wrong(error.to_string()))?;
-            let key = KeyPair::from_pem(&key_pem).map_err(|error| PkiError::new(&folder.path(&key), error))?;
-            if x509.public_key().subject_public_key.data.as_ref() != key.der_bytes() {
-                return Err(wrong("the key beside it is another's".to_owned()));
-            }
+            let (der, key) = pair(&pem, &key_pem).map_err(|error| wrong(error.to_string()))?;
+            let (_, x509) = parse_x509_certificate(&der).map_err(|error| wrong(error.to_string()))?;
             if time_left(&x509) > DAY {
                 let key_identifier = subject_key_identifier(&x509).unwrap_or_default();
-                let issuer = Issuer::from_ca_cert_pem(&pem, key).map_err(|error| wrong(error.to_string()))?;
+                let issuer = Issuer::from_ca_cert_der(&der, key).map_err(|error| wrong(error.to_string()))?;
                 return Ok(Self { certificate: folder.path(&certificate), key_identifier, issuer });
             }
             tracing::warn!(certificate = %folder.path(&certificate).display(), "the authority has expired: making a new one");
@@ -143,13 +139,20 @@ impl Authority {
     }
 
     fn is_good(&self, certificate: &str, key: &str, leaf: &Leaf) -> bool {
-        let Some(Ok(pem)) = Pem::iter_from_buffer(certificate.as_bytes()).next() else { return false };
-        let (Ok(x509), Ok(key)) = (pem.parse_x509(), KeyPair::from_pem(key)) else { return false };
-        x509.public_key().subject_public_key.data.as_ref() == key.der_bytes()
-            && time_left(&x509) > RENEW_BEFORE
+        let Ok((der, _)) = pair(certificate, key) else { return false };
+        let Ok((_, x509)) = parse_x509_certificate(&der) else { return false };
+        time_left(&x509) > RENEW_BEFORE
             && authority_key_identifier(&x509).is_some_and(|issuer| issuer == self.key_identifier)
             && has_names(&x509, leaf)
     }
+}
+
+/// Parses a certificate and its key.
+fn pair(certificate: &str, key: &str) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
+    let (mut chain, leaf) = Pem::parse(certificate.as_bytes()).chain()?;
+    let key = Pem::parse(key.as_bytes()).key_for(&leaf, &x509::provider());
+    let key = key.map_err(|error| anyhow::anyhow!("the key beside it: {error}"))?;
+    Ok((chain.swap_remove(0), KeyPair::try_from(&key.der)?))
 }
 
 /// Returns the path of the service account signing key. It is generated once and never renewed, because tokens outlive
@@ -169,11 +172,8 @@ pub(super) const SERVICE_ACCOUNT_KEY: &str = "sa.key";
 
 /// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.
 pub(super) fn common_name(file: &std::path::Path) -> Option<String> {
-    let pem = std::fs::read(file).ok()?;
-    let pem = Pem::iter_from_buffer(&pem).next()?.ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    let name = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-    Some(name.unwrap_or_default().to_owned())
+    let (_, certificate) = Pem::parse(&std::fs::read(file).ok()?).chain().ok()?;
+    Some(certificate.subject().common_name.clone())
 }
 
 fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {

@@ -60,7 +60,7 @@ pub(crate) fn tls_config(
     identity: Option<&Identity>,
     certificates: Option<&ServerCertificates>,
 ) -> Result<ClientConfig, ClientError> {
-    let provider = Arc::new(provider());
+    let provider = Arc::new(x509::provider());
     let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let verifier = match trust {
         Trust::Anybody => ServerVerifier::insecure(&provider),
@@ -85,7 +85,3 @@ pub(crate) fn tls_config(
 /// The system roots, loaded on first use.
 static SYSTEM: LazyLock<Arc<Roots>> =
     LazyLock::new(|| Arc::new(Roots::from_der(&rustls_native_certs::load_native_certs().certs)));
-
-fn provider() -> rustls::crypto::CryptoProvider {
-    rustls::crypto::aws_lc_rs::default_provider()
-}

@@ -2,12 +2,13 @@
 
 use std::collections::HashMap;
 
-use rustls_pki_types::{
-    CertificateDer,
-    pem::{self, PemObject},
-};
+use rustls_pki_types::CertificateDer;
 
-use super::{Certificate, X509Error, signature};
+use super::{
+    Certificate, X509Error,
+    pem::{self, Bundle, Pem, PemError},
+    signature,
+};
 
 /// Maximum number of signature checks per certificate, since its sender chooses the intermediates.
 const MAX_SIGNATURES: u32 = 100;
@@ -25,14 +26,25 @@ pub enum Purpose<'a> {
 #[derive(Debug, thiserror::Error)]
 pub enum RootsError {
     /// The input is not valid PEM.
-    #[error("{0}")]
-    Pem(pem::Error),
+    #[error("{}", pem::explain(.0))]
+    Pem(rustls_pki_types::pem::Error),
     /// A certificate cannot be parsed.
     #[error(transparent)]
     Certificate(#[from] X509Error),
     /// The input contains no certificate.
     #[error("no certificate in it")]
     NoCertificate,
+}
+
+impl RootsError {
+    /// Converts the error of a file in which certificates were sought.
+    pub(crate) fn of(error: PemError, file: &Pem) -> Self {
+        match error {
+            PemError::Certificate { why, .. } => RootsError::Certificate(why),
+            _ if file.skipped().next().is_none() => RootsError::NoCertificate,
+            other => RootsError::Pem(other.into_rustls()),
+        }
+    }
 }
 
 /// An error loading trusted certificates from a bundle. Messages match those of Go clients.
@@ -80,9 +92,8 @@ impl Roots {
     /// # Errors
     /// The input is invalid or contains no certificates.
     pub fn from_pem(pem: &[u8]) -> Result<Self, RootsError> {
-        let read = |der: Result<CertificateDer<'static>, _>| Ok(Certificate::parse(&der.map_err(RootsError::Pem)?)?);
-        let all = CertificateDer::pem_slice_iter(pem).map(read).collect::<Result<Vec<_>, RootsError>>()?;
-        if all.is_empty() { Err(RootsError::NoCertificate) } else { Ok(Self::new(all)) }
+        let mut pem = Pem::parse(pem);
+        pem.authorities(Bundle::Clients).map(Self::of_found).map_err(|error| RootsError::of(error, &pem))
     }
 
     /// Parses a CA bundle from a user's object, skipping malformed entries.
@@ -90,18 +101,25 @@ impl Roots {
     /// # Errors
     /// The bundle contains no parsable certificate.
     pub fn from_bundle(pem: &[u8]) -> Result<Self, BundleError> {
-        let read = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).map(|der| Certificate::parse(&der));
-        let (good, bad): (Vec<_>, Vec<_>) = read.partition(Result::is_ok);
-        if good.is_empty() {
-            let why = bad.into_iter().find_map(Result::err);
-            return Err(why.map_or(BundleError::NoCertificate, BundleError::Certificate));
-        }
-        Ok(Self::new(good.into_iter().filter_map(Result::ok).collect()))
+        Pem::parse(pem).authorities(Bundle::Servers).map(Self::of_found).map_err(|error| match error {
+            PemError::Certificate { why, .. } => BundleError::Certificate(why),
+            _ => BundleError::NoCertificate,
+        })
     }
 
     /// Parses roots from DER certificates, skipping malformed ones.
     pub fn from_der(ders: &[CertificateDer<'_>]) -> Self {
         Self::new(ders.iter().filter_map(|der| Certificate::parse(der).ok()).collect())
+    }
+
+    /// Returns the encoded subjects of the roots, in order.
+    pub fn subjects(&self) -> impl Iterator<Item = &[u8]> {
+        self.all.iter().map(Certificate::raw_subject)
+    }
+
+    /// Trusts the result of [`Pem::authorities`].
+    pub(crate) fn of_found(found: Vec<(CertificateDer<'_>, Certificate)>) -> Self {
+        Self::new(found.into_iter().map(|(_, certificate)| certificate).collect())
     }
 
     fn new(all: Vec<Certificate>) -> Self {

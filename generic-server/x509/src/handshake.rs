@@ -8,15 +8,15 @@ use rustls::{
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key},
     server::danger::{ClientCertVerified, ClientCertVerifier},
-    sign::{CertifiedKey, SigningKey},
+    sign::CertifiedKey,
 };
-use rustls_pki_types::{
-    CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
-    pem::{self, PemObject},
-};
+use rustls_pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use webpki::RawPublicKeyEntity;
 
-use super::{Certificate, Flaws, Purpose, Roots, RootsError, X509Error};
+use super::{
+    Certificate, Flaws, Purpose, Roots, RootsError, X509Error,
+    pem::{self, Pem, PemError},
+};
 
 /// Handshake signature checks shared by both verifiers. They use the certificate's key, whatever its X.509 version.
 macro_rules! handshake_signatures {
@@ -219,8 +219,8 @@ pub enum CertifiedKeyError {
 #[derive(Debug, thiserror::Error)]
 pub enum PrivateKeyError {
     /// No key was found in the PEM data.
-    #[error("no private key: {0}")]
-    Pem(pem::Error),
+    #[error("{}", pem::explain(.0))]
+    Pem(rustls_pki_types::pem::Error),
     /// The crypto provider rejects the key.
     #[error(transparent)]
     Unusable(Error),
@@ -238,29 +238,13 @@ pub fn certified_key(
     key: &[u8],
     provider: &CryptoProvider,
 ) -> Result<Arc<CertifiedKey>, CertifiedKeyError> {
-    let chain = certificates(chain).map_err(CertifiedKeyError::Certificate)?;
-    let leaf = Certificate::parse(&chain[0]).map_err(|why| CertifiedKeyError::Certificate(why.into()))?;
-    let key = private_key(key, &leaf, provider).map_err(CertifiedKeyError::Key)?;
-    Ok(Arc::new(CertifiedKey::new(chain, key)))
-}
-
-/// Parses the certificates in PEM data, requiring at least one.
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, RootsError> {
-    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>().map_err(RootsError::Pem)?;
-    if chain.is_empty() { Err(RootsError::NoCertificate) } else { Ok(chain) }
-}
-
-/// Loads the private key for a certificate.
-fn private_key(
-    pem: &[u8],
-    certificate: &Certificate,
-    provider: &CryptoProvider,
-) -> Result<Arc<dyn SigningKey>, PrivateKeyError> {
-    let key = PrivateKeyDer::from_pem_slice(pem).map_err(PrivateKeyError::Pem)?;
-    let key = provider.key_provider.load_private_key(key).map_err(PrivateKeyError::Unusable)?;
-    // If the key does not expose its public key, a mismatch surfaces in the first handshake.
-    if key.public_key().is_some_and(|public| *public != *certificate.raw_key) {
-        return Err(PrivateKeyError::NoMatch);
-    }
-    Ok(key)
+    let mut certificates = Pem::parse(chain);
+    let chain =
+        certificates.chain().map_err(|why| CertifiedKeyError::Certificate(RootsError::of(why, &certificates)))?;
+    Pem::parse(key).certified(chain, provider).map(Arc::new).map_err(|error| {
+        CertifiedKeyError::Key(match error {
+            PemError::NoMatch => PrivateKeyError::NoMatch,
+            other => PrivateKeyError::Pem(other.into_rustls()),
+        })
+    })
 }

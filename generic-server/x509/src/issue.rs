@@ -4,9 +4,11 @@
 use std::{net::IpAddr, sync::Arc};
 
 use rustls::{SignatureScheme, sign::SigningKey};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-use super::{Certificate, CertificateRequest, X509Error, der};
+use super::{
+    Certificate, CertificateRequest, X509Error, der,
+    pem::{Pem, PemError},
+};
 
 /// A certificate authority with its signing key.
 #[derive(Debug)]
@@ -54,21 +56,15 @@ impl Issuer {
     /// # Errors
     /// Reports whether the certificate or the key is invalid, and why.
     pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, IssuerError> {
-        let wrong = IssuerError::Certificate;
-        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
-        let chain = chain.map_err(|error| wrong(error.to_string()))?;
-        let [only] = chain.as_slice() else {
-            return Err(wrong(format!("expected 1 certificate, found {}", chain.len())));
+        let miscounted = |count| IssuerError::Certificate(format!("expected 1 certificate, found {count}"));
+        let certificate = match Pem::parse(certificate).chain() {
+            Ok((chain, only)) if chain.len() == 1 => only,
+            Ok((chain, _)) => return Err(miscounted(chain.len())),
+            Err(PemError::Missing(_)) => return Err(miscounted(0)),
+            Err(error) => return Err(IssuerError::Certificate(error.to_string())),
         };
-        let certificate = Certificate::parse(only).map_err(|error| wrong(error.to_string()))?;
-        let key =
-            PrivateKeyDer::from_pem_slice(key).map_err(|error| IssuerError::Key(format!("no private key: {error}")))?;
-        let provider = rustls::crypto::aws_lc_rs::default_provider();
-        let key = provider.key_provider.load_private_key(key).map_err(|error| IssuerError::Key(error.to_string()))?;
-        if key.public_key().is_some_and(|public| *public != *certificate.raw_key) {
-            return Err(IssuerError::Key("private key does not match public key".to_owned()));
-        }
-        Ok(Issuer { certificate, key })
+        let key = Pem::parse(key).key_for(&certificate, &crate::provider());
+        Ok(Issuer { certificate, key: key.map_err(|error| IssuerError::Key(error.to_string()))?.signing })
     }
 
     /// Returns the last second of the CA's own validity, in Unix seconds.

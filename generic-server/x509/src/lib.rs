@@ -2,7 +2,7 @@
 //! verifiers reject: version 1 certificates, self-signed ones marked as CAs, and CA certificates presented as leaves.
 //!
 //! [`Certificate`] is a parsed certificate, [`Roots`] are the trusted ones, and [`Roots::verify`] finds a chain between
-//! them. `handshake` adapts this to rustls, for both client and server.
+//! them. `handshake` adapts this to rustls, for both client and server. [`pem`] reads certificates and keys from files.
 //!
 //! ```
 //! use x509::{Certificate, Purpose, Roots};
@@ -27,7 +27,9 @@ mod flaws;
 mod handshake;
 mod issue;
 mod key;
+mod key_exchange;
 mod names;
+pub mod pem;
 mod request;
 mod signature;
 
@@ -39,6 +41,7 @@ pub use flaws::Flaws;
 pub use handshake::{CertifiedKeyError, ClientVerifier, PrivateKeyError, ServerVerifier, certified_key};
 pub use issue::{Issuer, IssuerError, Terms};
 pub use key::{KeyKind, SubjectKey};
+pub use key_exchange::provider;
 pub use names::AlternativeNames;
 pub use request::CertificateRequest;
 

@@ -14,8 +14,8 @@ use aws_lc_rs::{
     signature::{self, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair as _, RsaKeyPair},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use rustls_pki_types::pem::{self, PemObject as _, SectionKind};
-use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
+use rustls_pki_types::{PrivateKeyDer, pem};
+use x509::pem::Pem;
 
 /// An error loading a key file.
 #[derive(Debug, thiserror::Error)]
@@ -78,11 +78,9 @@ impl Keys {
         };
         let mut keys = Keys { signing, checking: Vec::new() };
         for file in checking.iter().map(AsRef::as_ref) {
-            let found = public_keys(&text(file)?).map_err(|fault| fault.of(file))?;
-            if found.is_empty() {
-                return Err(KeyFault::NoPublicKeys.of(file));
-            }
-            for key in found {
+            let found = Pem::parse(&text(file)?).token_public_keys().map_err(|_| KeyFault::NoPublicKeys.of(file))?;
+            for info in found {
+                let key = VerifyingKey::of_spki(key_id(&info), &info).map_err(|why| KeyFault::from(why).of(file))?;
                 if keys.checking.iter().all(|known| known.id != key.id) {
                     keys.checking.push(key);
                 }
@@ -144,8 +142,8 @@ enum PrivateKey {
 
 impl Signer {
     fn of_pem(pem: &[u8]) -> Result<Self, KeyFault> {
-        let section = sections(pem)?.into_iter().find_map(|(kind, der)| private_key(kind, &der));
-        let (key, algorithm) = section.ok_or(KeyFault::NoPrivateKey)?;
+        let found = Pem::parse(pem).token_signing_key().ok();
+        let (key, algorithm) = found.and_then(|key| private_key(&key.der)).ok_or(KeyFault::NoPrivateKey)?;
         let id = key_id(&key.public_der()?);
         Ok(Signer { id, algorithm: algorithm.name(), key })
     }
@@ -185,10 +183,6 @@ impl PrivateKey {
     }
 }
 
-fn sections(pem: &[u8]) -> Result<Vec<(SectionKind, Vec<u8>)>, KeyFault> {
-    <(SectionKind, Vec<u8>)>::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(KeyFault::Pem)
-}
-
 /// The signing algorithm for each curve.
 const CURVES: [(Algorithm, &EcdsaSigningAlgorithm); 3] = [
     (Algorithm::Es256, &signature::ECDSA_P256_SHA256_FIXED_SIGNING),
@@ -196,43 +190,14 @@ const CURVES: [(Algorithm, &EcdsaSigningAlgorithm); 3] = [
     (Algorithm::Es512, &signature::ECDSA_P521_SHA512_FIXED_SIGNING),
 ];
 
-fn private_key(kind: SectionKind, der: &[u8]) -> Option<(PrivateKey, Algorithm)> {
-    let rsa = match kind {
-        SectionKind::RsaPrivateKey => RsaKeyPair::from_der(der).ok(),
-        SectionKind::PrivateKey => RsaKeyPair::from_pkcs8(der).ok(),
-        _ => None,
-    };
-    if let Some(key) = rsa {
+fn private_key(key: &PrivateKeyDer<'_>) -> Option<(PrivateKey, Algorithm)> {
+    let der = key.secret_der();
+    if let Ok(key) = RsaKeyPair::from_der(der).or_else(|_| RsaKeyPair::from_pkcs8(der)) {
         return Some((PrivateKey::Rsa(key), Algorithm::Rs256));
     }
     CURVES.into_iter().find_map(|(algorithm, signing)| {
-        let key = match kind {
-            SectionKind::PrivateKey => EcdsaKeyPair::from_pkcs8(signing, der).ok(),
-            SectionKind::EcPrivateKey => EcdsaKeyPair::from_private_key_der(signing, der).ok(),
-            _ => None,
-        };
-        key.map(|key| (PrivateKey::Ecdsa(key), algorithm))
+        EcdsaKeyPair::from_private_key_der(signing, der).ok().map(|key| (PrivateKey::Ecdsa(key), algorithm))
     })
-}
-
-/// Returns the public keys in a file, including those of its certificates and private keys.
-fn public_keys(pem: &[u8]) -> Result<Vec<VerifyingKey>, KeyFault> {
-    let mut keys = Vec::new();
-    for (kind, der) in sections(pem)? {
-        let info = match kind {
-            SectionKind::PublicKey => Some(der),
-            SectionKind::Certificate => {
-                let (_, certificate) =
-                    X509Certificate::from_der(&der).map_err(|e| KeyFault::Certificate(e.to_string()))?;
-                Some(certificate.public_key().raw.to_vec())
-            }
-            kind => private_key(kind, &der).map(|(key, _)| key.public_der()).transpose()?,
-        };
-        if let Some(info) = info {
-            keys.push(VerifyingKey::of_spki(key_id(&info), &info)?);
-        }
-    }
-    Ok(keys)
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Checks that a PEM certificate and private key match, with Go's error messages.
 
+use apimachinery::codec::pem;
 use aws_lc_rs::{
     rsa,
     signature::{
@@ -7,7 +8,7 @@ use aws_lc_rs::{
         Ed25519KeyPair, KeyPair,
     },
 };
-use x509_parser::{pem::Pem, public_key::PublicKey};
+use x509_parser::public_key::PublicKey;
 
 /// The identifying data of a public key.
 #[derive(Debug, PartialEq)]
@@ -22,9 +23,16 @@ enum Public {
 
 const ED25519: &str = "1.3.101.112";
 
+/// A PEM block.
+struct Pem {
+    label: String,
+    contents: Vec<u8>,
+}
+
 /// Returns the input's PEM blocks in order, with their labels and contents.
 fn blocks(text: &[u8]) -> Vec<Pem> {
-    Pem::iter_from_buffer(text).map_while(Result::ok).collect()
+    let owned = |block: pem::Block<'_>| Pem { label: String::from_utf8_lossy(block.label).into(), contents: block.der };
+    pem::blocks(text).map(owned).collect()
 }
 
 fn is_private_key(label: &str) -> bool {
