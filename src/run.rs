@@ -10,13 +10,13 @@ use generic_server::{
 };
 use registry::features::Versions;
 
-use crate::{VERSION, chain, config::Config, flags, pki::Pki, plain_io_error, version};
+use crate::{VERSION, chain, config::Config, flags, pem_files::PemFiles, pki::Pki, plain_io_error, version};
 
 /// Interval between checks of generated certificates, so they are renewed well before expiry.
 const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
-/// Idle timeout for blocking threads. They take turns polling files every second, so with tokio's ten seconds the
-/// thirty startup threads would never exit.
+/// Idle timeout for blocking threads. They take turns, so with tokio's ten seconds even a little work would keep the
+/// thirty startup threads alive.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 
 /// Runs the server until a signal ends it.
@@ -45,9 +45,10 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
             return ExitCode::SUCCESS;
         }
     }
-    if let Err(error) = crate::pem_files::check(&flags) {
-        return failed(&error);
-    }
+    let pem_files = match PemFiles::check(&flags) {
+        Ok(files) => files,
+        Err(error) => return failed(&error),
+    };
     let config = match Config::from_flags(&flags) {
         Ok(config) => config,
         Err(error) => return failed(&error),
@@ -59,6 +60,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
+    pem_files.warn();
     apimachinery::json::allow_upstream_depth();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK);
@@ -96,11 +98,11 @@ async fn run(config: Config) -> Result<()> {
     let request_timeout = chain.pipeline.request_timeout;
     let connection = ConnectionOptions { request_timeout, ..config.serving.connection.clone() };
     let serving = tokio::spawn(serve(chain.listener, Arc::clone(&tls), connection, service, lifecycle.clone()));
-    tokio::spawn(Arc::clone(&tls).watch_files(lifecycle.stopped_listening().clone()));
+    tokio::spawn(tls.watch_files(lifecycle.stopped_listening().clone()));
     if let Some(socket) = socket {
         tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));
     }
-    tokio::spawn(renew_certificates(config, tls, lifecycle.clone()));
+    tokio::spawn(renew_certificates(config, lifecycle.clone()));
     tracing::info!(version = reported, port, "serving");
     // A signal must also stop a server that never becomes ready, and so must a fatal store error.
     let failed = tokio::select! {
@@ -139,8 +141,8 @@ fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Renews generated certificates and serves the new ones immediately.
-async fn renew_certificates(config: Config, tls: Arc<Tls>, lifecycle: Lifecycle) {
+/// Renews generated certificates. They are reloaded like any others.
+async fn renew_certificates(config: Config, lifecycle: Lifecycle) {
     let config = Arc::new(config);
     while lifecycle.requested().run_until_cancelled(tokio::time::sleep(RENEW_INTERVAL)).await.is_some() {
         let config = Arc::clone(&config);
@@ -148,9 +150,6 @@ async fn renew_certificates(config: Config, tls: Arc<Tls>, lifecycle: Lifecycle)
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(%error, "cannot renew certificates"),
             Err(error) => tracing::warn!(%error, "cannot renew certificates"),
-        }
-        if let Err(error) = tls.reload() {
-            tracing::warn!(%error, "cannot use the renewed certificates");
         }
     }
 }
