@@ -4,23 +4,19 @@
 mod directory;
 
 use std::{
-    fs::Metadata,
     future::Future,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
 use aws_lc_rs::digest::{SHA256, digest};
 pub use directory::Directory;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
+pub use reload::Stamp;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-
-/// The interval between checks for a replaced or modified file.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of polls after which a file is reread even if it appears unchanged.
-const READ_INTERVAL: u32 = 60;
 
 /// The reason new content was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,23 +50,11 @@ impl Content for Vec<u8> {
     }
 
     fn stamp(path: &Path) -> Stamp {
-        Stamp::of([std::fs::metadata(path).ok()])
+        Stamp::of([path])
     }
 
     fn hash(&self) -> String {
         hash(self)
-    }
-}
-
-/// The file metadata used to detect replaced or modified files.
-#[derive(PartialEq)]
-pub struct Stamp(Vec<Option<(u64, u64, Option<SystemTime>)>>);
-
-impl Stamp {
-    fn of(files: impl IntoIterator<Item = Option<Metadata>>) -> Self {
-        use std::os::unix::fs::MetadataExt as _;
-        let one = |meta: Metadata| (meta.ino(), meta.len(), meta.modified().ok());
-        Stamp(files.into_iter().map(|meta| meta.map(one)).collect())
     }
 }
 
@@ -95,24 +79,12 @@ impl<C: Content> Followed<C> {
         F: Fn(C) -> Fut,
         Fut: Future<Output = Result<(), ReloadError>>,
     {
-        let (mut stamp, mut looks) = (self.at_path(C::stamp).await, 0_u32);
-        // The stamp would not reveal changes made between the initial read and now.
-        self.look(metrics.as_ref(), &reload).await;
-        while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            looks += 1;
-            let now = self.at_path(C::stamp).await;
-            if now == stamp && looks < READ_INTERVAL {
-                continue;
-            }
-            (stamp, looks) = (now, 0);
+        let changed = Arc::new(Notify::new());
+        let (path, notify) = (self.path.clone(), changed.clone());
+        let _subscription = reload::on_change(move || C::stamp(&path), move || notify.notify_one());
+        while cancel.run_until_cancelled(changed.notified()).await.is_some() {
             self.look(metrics.as_ref(), &reload).await;
         }
-    }
-
-    /// Runs a blocking function on the path. Returns `None` on shutdown.
-    async fn at_path<T: Send + 'static>(&self, find: fn(&Path) -> T) -> Option<T> {
-        let path = self.path.clone();
-        tokio::task::spawn_blocking(move || find(&path)).await.ok()
     }
 
     async fn look<F, Fut>(&mut self, metrics: Option<&ReloadMetrics>, reload: &F)
@@ -120,7 +92,9 @@ impl<C: Content> Followed<C> {
         F: Fn(C) -> Fut,
         Fut: Future<Output = Result<(), ReloadError>>,
     {
-        let Some(read) = self.at_path(C::read).await else { return };
+        let path = self.path.clone();
+        let read = tokio::task::spawn_blocking(move || reload::is_rereadable(&path).then(|| C::read(&path)));
+        let Ok(Some(read)) = read.await else { return };
         let (what, path) = (self.what, self.path.display());
         let content = match read {
             Ok(content) if content == self.content => return,

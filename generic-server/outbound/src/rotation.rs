@@ -2,22 +2,27 @@
 //! keep the old certificate past its expiry. Requests in flight finish on the old connections.
 
 use std::{
-    error::Error,
+    collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
+    sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use rustls::{ClientConfig, client::Resumption, sign::SingleCertAndKey};
+use reload::Watched;
+use rustls::{
+    ClientConfig,
+    client::Resumption,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
 
 use crate::tls::Identity;
 
-/// The minimum time between two reads of the files. They are read only when there are requests.
-const READ_INTERVAL: Duration = Duration::from_secs(1);
+/// The paths of a certificate and its key.
+type Files = (PathBuf, PathBuf);
 
 /// A connection pool that is rebuilt when the client certificate's files change.
 pub(crate) struct Rotating<P> {
-    files: (PathBuf, PathBuf),
+    /// `None` if the certificate is unusable.
+    key: Option<Arc<Watched<CertifiedKey>>>,
     config: ClientConfig,
     build: Box<dyn Fn(ClientConfig) -> P + Send + Sync>,
     state: Mutex<State<P>>,
@@ -25,49 +30,61 @@ pub(crate) struct Rotating<P> {
 
 struct State<P> {
     pool: P,
-    /// The certificate and key that were read last, whether usable or not.
-    pem: (Vec<u8>, Vec<u8>),
-    next_read: Instant,
+    /// The certificate that the pool presents; `None` for that of the initial configuration.
+    key: Option<Arc<CertifiedKey>>,
 }
 
 impl<P: Clone> Rotating<P> {
     /// Starts with `config`, which presents `identity`.
     pub(crate) fn new(
         identity: &Identity,
-        files: (PathBuf, PathBuf),
+        files: Files,
         config: ClientConfig,
         build: impl Fn(ClientConfig) -> P + Send + Sync + 'static,
     ) -> Self {
-        let pem = (identity.certificate.clone(), identity.key.clone());
-        let state = Mutex::new(State { pool: build(config.clone()), pem, next_read: Instant::now() });
-        Self { files, config, build: Box::new(build), state }
+        let state = Mutex::new(State { pool: build(config.clone()), key: None });
+        Self { key: shared(identity, files), config, build: Box::new(build), state }
     }
 
     /// Returns the pool for the latest usable certificate.
     pub(crate) fn current(&self) -> P {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let now = Instant::now();
-        if now >= state.next_read {
-            state.next_read = now + READ_INTERVAL;
-            if let Err(error) = self.reload(&mut state) {
-                tracing::warn!(file = %self.files.0.display(), %error, "cannot reload the client certificate");
-            }
+        let key = self.key.as_ref().map(|key| key.current());
+        if let Some(key) = key.filter(|key| !state.key.as_ref().is_some_and(|used| Arc::ptr_eq(used, key))) {
+            let mut config = self.config.clone();
+            config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key.clone()));
+            // A resumed session would keep the old certificate.
+            config.resumption = Resumption::default();
+            *state = State { pool: (self.build)(config), key: Some(key) };
         }
         state.pool.clone()
     }
+}
 
-    fn reload(&self, state: &mut State<P>) -> Result<(), Box<dyn Error>> {
-        let pem = (std::fs::read(&self.files.0)?, std::fs::read(&self.files.1)?);
-        if pem == state.pem {
-            return Ok(());
-        }
-        state.pem = pem;
-        let key = x509::certified_key(&state.pem.0, &state.pem.1, self.config.crypto_provider())?;
-        let mut config = self.config.clone();
-        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
-        // A resumed session would keep the old certificate.
-        config.resumption = Resumption::default();
-        state.pool = (self.build)(config);
-        Ok(())
+/// Returns the certificate of these files. All clients that present it share one subscription.
+fn shared(identity: &Identity, files: Files) -> Option<Arc<Watched<CertifiedKey>>> {
+    static SHARED: Mutex<BTreeMap<Files, Weak<Watched<CertifiedKey>>>> = Mutex::new(BTreeMap::new());
+    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    shared.retain(|_, key| key.strong_count() > 0);
+    if let Some(key) = shared.get(&files).and_then(Weak::upgrade) {
+        return Some(key);
     }
+    let key = Arc::new(watch(identity, files.clone())?);
+    shared.insert(files, Arc::downgrade(&key));
+    Some(key)
+}
+
+/// Starts from the files, since `identity` may have been read long ago, or from `identity` while they are unusable.
+fn watch(identity: &Identity, (certificate, key): Files) -> Option<Watched<CertifiedKey>> {
+    const WHAT: &str = "client certificate";
+    let paths = vec![certificate.clone(), key.clone()];
+    let parse = move |files: &[Vec<u8>]| x509::pem::key_pair_of((&certificate, &files[0]), (&key, &files[1]));
+    if paths.iter().all(|path| reload::is_rereadable(path))
+        && let Ok(watched) = Watched::load(WHAT, paths.clone(), parse.clone())
+    {
+        return Some(watched);
+    }
+    let contents = [identity.certificate.clone(), identity.key.clone()];
+    let initial = parse(&contents).ok()?;
+    Some(Watched::new(WHAT, paths.into_iter().zip(contents).collect(), initial, parse))
 }

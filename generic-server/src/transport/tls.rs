@@ -4,26 +4,26 @@
 //! that a bad certificate gets a 401 instead of a broken connection.
 
 use std::{
+    collections::HashSet,
     fmt,
     net::IpAddr,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
+    path::PathBuf,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use arc_swap::ArcSwap;
+use reload::Stamp;
 use rustls::{
     CipherSuite, DistinguishedName, ServerConfig, SupportedCipherSuite,
     crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs},
     server::{ClientHello, ProducesTickets, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use tokio_util::sync::CancellationToken;
-use x509::{Certificate, CertifiedKeyError};
-
-/// The file polling interval. New connections get a replaced certificate within this time.
-const POLL_INTERVAL: Duration = Duration::from_secs(20);
+use x509::{
+    Certificate,
+    pem::{Bundle, FileError, authorities_of, key_pair_of},
+};
 
 /// An error setting up TLS.
 #[derive(Debug, thiserror::Error)]
@@ -96,13 +96,27 @@ pub struct TlsOptions {
 pub struct Tls {
     options: TlsOptions,
     tickets: Arc<dyn ProducesTickets>,
-    current: ArcSwap<Loaded>,
+    files: Mutex<Files>,
+    current: ArcSwap<Configs>,
 }
 
-struct Loaded {
-    files: Vec<(PathBuf, Vec<u8>)>,
-    config: Configs,
+/// What the files last held in usable form.
+struct Files {
+    /// The default certificate, then those for SNI.
+    pairs: Vec<Parsed<Arc<CertifiedKey>>>,
+    /// The subjects in each CA file.
+    authorities: Vec<Parsed<Vec<Vec<u8>>>>,
 }
+
+/// A value and the files that it was parsed from.
+struct Parsed<T> {
+    files: Vec<File>,
+    parse: fn(&[File]) -> Result<T, FileError>,
+    value: T,
+}
+
+/// A path and its content.
+type File = (PathBuf, Vec<u8>);
 
 struct Configs {
     default: Arc<ServerConfig>,
@@ -123,84 +137,113 @@ impl Tls {
     /// A file is missing or invalid, a key does not match its certificate, or a name is unknown.
     pub fn load(options: TlsOptions) -> Result<Arc<Self>, TlsError> {
         let tickets = aws_lc_rs::Ticketer::new().map_err(|error| TlsError::Options(error.to_string()))?;
-        let files = read_files(&options)?;
-        let config = configure(&options, &files, Arc::clone(&tickets))?;
-        Ok(Arc::new(Self { options, tickets, current: ArcSwap::from_pointee(Loaded { files, config }) }))
+        let pairs = pairs(&options).map(|pair| Parsed::load(&[&pair.certificate, &pair.key], key_pair));
+        let authorities = options.client_ca_files.iter().map(|path| Parsed::load(&[path], subjects));
+        let files =
+            Files { pairs: pairs.collect::<Result<_, _>>()?, authorities: authorities.collect::<Result<_, _>>()? };
+        let current = ArcSwap::from_pointee(configure(&options, &files, Arc::clone(&tickets))?);
+        Ok(Arc::new(Self { options, tickets, files: Mutex::new(files), current }))
     }
 
     /// Returns the configuration for a new connection.
     pub fn config(&self, local: Option<IpAddr>) -> Arc<ServerConfig> {
         let loaded = self.current.load();
-        let named = loaded.config.by_address.iter().find(|(address, _)| Some(*address) == local);
-        Arc::clone(named.map_or(&loaded.config.default, |(_, config)| config))
+        let named = loaded.by_address.iter().find(|(address, _)| Some(*address) == local);
+        Arc::clone(named.map_or(&loaded.default, |(_, config)| config))
     }
 
-    /// Rereads the files and returns whether changed ones were loaded. If they are invalid, returns an error and keeps
-    /// the old ones.
+    /// Rereads the files and returns whether changed ones were loaded. A certificate or CA bundle that is invalid keeps
+    /// its old content, and does not hold up the others. Blocks.
     ///
     /// # Errors
-    /// See [`Self::load`].
+    /// The first invalid one; see [`Self::load`].
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let files = read_files(&self.options)?;
-        if files == self.current.load().files {
-            return Ok(false);
+        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut results: Vec<_> = files.pairs.iter_mut().map(Parsed::reload).collect();
+        results.extend(files.authorities.iter_mut().map(Parsed::reload));
+        let has_changed = results.iter().any(|result| matches!(result, Ok(true)));
+        if has_changed {
+            self.current.store(Arc::new(configure(&self.options, &files, Arc::clone(&self.tickets))?));
+            tracing::info!("reloaded the TLS configuration");
         }
-        let config = configure(&self.options, &files, Arc::clone(&self.tickets))?;
-        self.current.store(Arc::new(Loaded { files, config }));
-        Ok(true)
+        results.into_iter().find(Result::is_err).unwrap_or(Ok(has_changed))
     }
 
     /// Reloads changed files until canceled.
     pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
-        let mut said = String::new();
-        while cancel.run_until_cancelled(tokio::time::sleep(POLL_INTERVAL)).await.is_some() {
-            match self.reload() {
-                Ok(true) => tracing::info!("the serving certificates were replaced"),
-                Ok(false) => said.clear(),
-                Err(error) if error.to_string() != said => {
-                    said = error.to_string();
-                    tracing::warn!(%error, "cannot use the new serving certificates, keeping the old ones");
-                }
-                Err(_) => {}
+        let paths = pairs(&self.options).flat_map(|pair| [&pair.certificate, &pair.key]);
+        let paths: Vec<_> = paths.chain(&self.options.client_ca_files).cloned().collect();
+        let reload = move || {
+            if let Err(error) = self.reload() {
+                tracing::warn!(%error, "cannot reload a TLS file, the old one stays in use");
             }
-        }
+        };
+        let _subscription = reload::on_change(move || Stamp::of(&paths), reload);
+        cancel.cancelled().await;
     }
 }
 
-fn read_files(options: &TlsOptions) -> Result<Vec<(PathBuf, Vec<u8>)>, TlsError> {
-    let pairs = std::iter::once(&options.default).chain(options.sni.iter().map(|sni| &sni.files));
-    let paths = pairs.flat_map(|pair| [&pair.certificate, &pair.key]).chain(&options.client_ca_files);
-    let read = |path: &PathBuf| match std::fs::read(path) {
-        Ok(content) => Ok((path.clone(), content)),
-        Err(source) => Err(TlsError::Read { path: path.clone(), source }),
-    };
-    paths.map(read).collect()
+impl<T> Parsed<T> {
+    fn load(paths: &[&PathBuf], parse: fn(&[File]) -> Result<T, FileError>) -> Result<Self, TlsError> {
+        let files = paths.iter().map(|path| read((*path).clone())).collect::<Result<Vec<_>, _>>()?;
+        Ok(Parsed { value: parse(&files).map_err(invalid)?, files, parse })
+    }
+
+    /// Rereads the files, and returns whether the value has changed.
+    fn reload(&mut self) -> Result<bool, TlsError> {
+        let again = |old: &File| if reload::is_rereadable(&old.0) { read(old.0.clone()) } else { Ok(old.clone()) };
+        let files = self.files.iter().map(again).collect::<Result<Vec<_>, _>>()?;
+        if files == self.files {
+            return Ok(false);
+        }
+        self.value = (self.parse)(&files).map_err(invalid)?;
+        self.files = files;
+        Ok(true)
+    }
 }
 
-fn configure(
-    options: &TlsOptions,
-    files: &[(PathBuf, Vec<u8>)],
-    tickets: Arc<dyn ProducesTickets>,
-) -> Result<Configs, TlsError> {
+fn read(path: PathBuf) -> Result<File, TlsError> {
+    match std::fs::read(&path) {
+        Ok(content) => Ok((path, content)),
+        Err(source) => Err(TlsError::Read { path, source }),
+    }
+}
+
+fn invalid(FileError { path, why }: FileError) -> TlsError {
+    TlsError::Invalid { path, message: why.to_string() }
+}
+
+/// Returns the files of the default certificate, then those for SNI.
+fn pairs(options: &TlsOptions) -> impl Iterator<Item = &CertificateFiles> {
+    std::iter::once(&options.default).chain(options.sni.iter().map(|sni| &sni.files))
+}
+
+fn key_pair(files: &[File]) -> Result<Arc<CertifiedKey>, FileError> {
+    key_pair_of((&files[0].0, &files[0].1), (&files[1].0, &files[1].1)).map(Arc::new)
+}
+
+fn subjects(files: &[File]) -> Result<Vec<Vec<u8>>, FileError> {
+    Ok(authorities_of(&files[0].0, &files[0].1, Bundle::Clients)?.subjects().map(<[u8]>::to_vec).collect())
+}
+
+fn configure(options: &TlsOptions, files: &Files, tickets: Arc<dyn ProducesTickets>) -> Result<Configs, TlsError> {
     let provider = Arc::new(provider(options)?);
-    let default = certified_key(&options.default, files, &provider)?;
+    let default = Arc::clone(&files.pairs[0].value);
     let (mut explicit, mut implicit) = (Vec::new(), Vec::new());
     let mut covered = entries(own_names(&default), &default);
-    for sni in &options.sni {
-        let key = certified_key(&sni.files, files, &provider)?;
+    for (sni, Parsed { value: key, .. }) in options.sni.iter().zip(&files.pairs[1..]) {
         if sni.names.is_empty() {
-            implicit.extend(entries(own_names(&key).into_iter().chain(common_name(&key)), &key));
+            implicit.extend(entries(own_names(key).into_iter().chain(common_name(key)), key));
         } else {
-            explicit.extend(entries(sni.names.clone(), &key));
-            covered.extend(entries(own_names(&key), &key));
+            explicit.extend(entries(sni.names.clone(), key));
+            covered.extend(entries(own_names(key), key));
         }
     }
     let by_name = explicit.iter().cloned().chain(implicit).collect();
     let resolver = ByName { unnamed: Arc::clone(&default), default, by_name, covered };
-    let mut hints = Vec::new();
-    for path in &options.client_ca_files {
-        hints.extend(subjects(path, content(files, path))?);
-    }
+    let mut seen = HashSet::new();
+    let subjects = files.authorities.iter().flat_map(|file| &file.value).filter(|subject| seen.insert(*subject));
+    let hints = subjects.cloned().map(DistinguishedName::from).collect();
     let versions: &[_] = if options.only_tls13 {
         &[&rustls::version::TLS13]
     } else {
@@ -245,12 +288,8 @@ fn common_name(key: &CertifiedKey) -> Option<String> {
     Some(certificate.subject().common_name.clone())
 }
 
-fn content<'a>(files: &'a [(PathBuf, Vec<u8>)], path: &Path) -> &'a [u8] {
-    files.iter().find(|(read, _)| read == path).map_or(&[], |(_, content)| content)
-}
-
 fn provider(options: &TlsOptions) -> Result<CryptoProvider, TlsError> {
-    let mut provider = aws_lc_rs::default_provider();
+    let mut provider = x509::provider();
     if !options.cipher_suites.is_empty() {
         let wanted = |suite: &SupportedCipherSuite| {
             suite.tls13().is_some() || options.cipher_suites.iter().any(|name| *name == iana_name(suite.suite()))
@@ -284,33 +323,6 @@ fn iana_name(suite: CipherSuite) -> String {
 /// Returns the names of the supported cipher suites, including those of TLS 1.3.
 pub fn known_cipher_suites() -> Vec<String> {
     aws_lc_rs::ALL_CIPHER_SUITES.iter().map(|suite| iana_name(suite.suite())).collect()
-}
-
-fn certified_key(
-    pair: &CertificateFiles,
-    files: &[(PathBuf, Vec<u8>)],
-    provider: &CryptoProvider,
-) -> Result<Arc<CertifiedKey>, TlsError> {
-    let (certificate, key) = (content(files, &pair.certificate), content(files, &pair.key));
-    x509::certified_key(certificate, key, provider).map_err(|error| {
-        let path = match error {
-            CertifiedKeyError::Certificate(_) => &pair.certificate,
-            CertifiedKeyError::Key(_) => &pair.key,
-        };
-        TlsError::Invalid { path: path.clone(), message: error.to_string() }
-    })
-}
-
-/// Returns the subjects of the certificates in a file.
-fn subjects(path: &Path, pem: &[u8]) -> Result<Vec<DistinguishedName>, TlsError> {
-    let invalid = |message: String| TlsError::Invalid { path: path.to_path_buf(), message };
-    let mut subjects = Vec::new();
-    for der in CertificateDer::pem_slice_iter(pem) {
-        let certificate = Certificate::parse(&der.map_err(|error| invalid(error.to_string()))?);
-        let certificate = certificate.map_err(|error| invalid(error.to_string()))?;
-        subjects.push(DistinguishedName::from(certificate.raw_subject().to_vec()));
-    }
-    if subjects.is_empty() { Err(invalid("no certificate in it".to_owned())) } else { Ok(subjects) }
 }
 
 /// Returns a certificate's DNS names, or its common name if it has none.

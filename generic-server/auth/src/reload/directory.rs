@@ -56,8 +56,7 @@ impl Content for Directory {
     }
 
     fn stamp(path: &Path) -> Stamp {
-        let paths = Directory::paths(path).unwrap_or_default();
-        Stamp::of(paths.into_iter().map(|path| std::fs::metadata(path).ok()))
+        Stamp::of(Directory::paths(path).unwrap_or_default())
     }
 
     fn hash(&self) -> String {

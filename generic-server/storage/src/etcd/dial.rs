@@ -94,7 +94,7 @@ impl Dialer {
         Ok(Connection { client, closed, tls })
     }
 
-    /// Returns whether the client certificate has changed since a connection was opened.
+    /// Returns whether the client certificate or the CA has changed since a connection was opened.
     pub(super) fn has_rotated(&self, connection: &Connection) -> bool {
         self.tls.as_ref().zip(connection.tls.as_ref()).is_some_and(|(tls, used)| !Arc::ptr_eq(&tls.config(), used))
     }

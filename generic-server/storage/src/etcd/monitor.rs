@@ -168,7 +168,11 @@ impl Monitor {
         let is_out = || self.members.fault(self.member).is_some();
         loop {
             let was_out = is_out();
-            sleep(REVIEW_INTERVAL).await;
+            // Certificates are checked twice as often, so that a rotation takes effect within one interval.
+            sleep(REVIEW_INTERVAL / 2).await;
+            if !self.dialer.has_rotated(&link.connection) {
+                sleep(REVIEW_INTERVAL / 2).await;
+            }
             let has_rotated = self.dialer.has_rotated(&link.connection);
             if has_rotated || was_out && is_out() {
                 match timeout(OPEN_TIMEOUT.0, self.open()).await {

@@ -1,85 +1,117 @@
-//! TLS settings for connections to etcd. The client certificate follows its files; the CA is read once, as upstream.
+//! TLS settings for connections to etcd. The client certificate and the CA follow their files.
 
 use std::{
+    fmt,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
 };
 
-use rustls::{ClientConfig, client::Resumption, sign::SingleCertAndKey};
-use x509::{Roots, ServerVerifier};
+use reload::Watched;
+use rustls::{
+    ClientConfig,
+    client::Resumption,
+    sign::{CertifiedKey, SingleCertAndKey},
+};
+use x509::{
+    Roots, ServerVerifier,
+    pem::{Bundle, authorities_of, key_pair_of},
+};
 
 use crate::Error;
 
 /// The source of client configurations.
 pub(super) struct Tls {
-    /// The client's certificate and key files.
-    identity: Option<(PathBuf, PathBuf)>,
+    roots: Watched<Roots>,
+    identity: Option<Watched<CertifiedKey>>,
     current: Mutex<Current>,
 }
 
+/// A configuration and what it was built from.
 struct Current {
+    roots: Arc<Roots>,
+    identity: Option<Arc<CertifiedKey>>,
     config: Arc<ClientConfig>,
-    /// The certificate and key that were read last, whether usable or not.
-    pem: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Tls {
     /// Reads the files. Without a CA, the system's roots are trusted.
     pub(super) fn read(ca: Option<&Path>, identity: Option<(PathBuf, PathBuf)>) -> Result<Self, Error> {
-        let roots = match ca {
-            Some(ca) => Roots::from_bundle(&read(ca)?).map_err(|error| unusable(ca, error))?,
-            None => Roots::from_der(&rustls_native_certs::load_native_certs().certs),
+        let roots = match ca.map(Path::to_owned) {
+            Some(ca) => {
+                let paths = vec![ca.clone()];
+                Watched::load("CA bundle for etcd", paths, move |files| authorities_of(&ca, &files[0], Bundle::Etcd))
+            }
+            None => Ok(Watched::fixed(Roots::from_der(&rustls_native_certs::load_native_certs().certs))),
         };
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let verifier = Arc::new(ServerVerifier::new(Arc::new(roots), &provider));
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|error| Error::Unavailable(error.to_string()))?
-            .dangerous()
-            .with_custom_certificate_verifier(verifier)
-            .with_no_client_auth();
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        // A resumed session would keep a replaced certificate.
-        config.resumption = Resumption::disabled();
-        let mut current = Current { config: Arc::new(config), pem: None };
-        if let Some((certificate, key)) = &identity {
-            current.present((read(certificate)?, read(key)?), certificate)?;
-        }
-        Ok(Tls { identity, current: Mutex::new(current) })
+        let identity = identity.map(|(certificate, key)| {
+            let paths = vec![certificate.clone(), key.clone()];
+            let parse = move |files: &[Vec<u8>]| key_pair_of((&certificate, &files[0]), (&key, &files[1]));
+            Watched::load("client certificate for etcd", paths, parse)
+        });
+        let (roots, identity) = (roots.map_err(unusable)?, identity.transpose().map_err(unusable)?);
+        let current = Mutex::new(Current::new(roots.current(), identity.as_ref().map(Watched::current)));
+        Ok(Tls { roots, identity, current })
     }
 
-    /// Returns the configuration with the latest usable certificate. It is the same pointer until that changes.
+    /// Returns the configuration with the latest usable files. It is the same pointer until they change.
     pub(super) fn config(&self) -> Arc<ClientConfig> {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((certificate, key)) = &self.identity {
-            // A file that is missing counts as empty, so that it is reported once.
-            let pem = (read(certificate).unwrap_or_default(), read(key).unwrap_or_default());
-            if current.pem.as_ref() != Some(&pem)
-                && let Err(error) = current.present(pem, certificate)
-            {
-                tracing::warn!(%error, "cannot reload the client certificate for etcd");
-            }
+        let (roots, identity) = (self.roots.current(), self.identity.as_ref().map(Watched::current));
+        let is_same_identity = identity.as_ref().map(Arc::as_ptr) == current.identity.as_ref().map(Arc::as_ptr);
+        if !(is_same_identity && Arc::ptr_eq(&roots, &current.roots)) {
+            *current = Current::new(roots, identity);
         }
         current.config.clone()
     }
 }
 
 impl Current {
-    fn present(&mut self, pem: (Vec<u8>, Vec<u8>), file: &Path) -> Result<(), Error> {
-        let (certificate, key) = self.pem.insert(pem);
-        let key = x509::certified_key(certificate, key, self.config.crypto_provider());
-        let key = key.map_err(|error| unusable(file, error))?;
-        let mut config = ClientConfig::clone(&self.config);
-        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
-        self.config = Arc::new(config);
-        Ok(())
+    fn new(roots: Arc<Roots>, identity: Option<Arc<CertifiedKey>>) -> Self {
+        let provider = Arc::new(x509::provider());
+        let verifier = Arc::new(ServerVerifier::new(roots.clone(), &provider));
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports the default versions")
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut config = match identity.clone() {
+            Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+            None => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        // A resumed session would keep a replaced certificate.
+        config.resumption = Resumption::disabled();
+        Current { roots, identity, config: Arc::new(config) }
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    std::fs::read(path).map_err(|error| unusable(path, error))
+fn unusable(error: impl fmt::Display) -> Error {
+    Error::Unavailable(format!("cannot read {error}"))
 }
 
-fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
-    Error::Unavailable(format!("cannot read {}: {why}", path.display()))
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn new_ca_gives_new_config() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let write = |count: usize| {
+            let ca = rcgen::generate_simple_self_signed(Vec::new()).expect("a certificate").cert.pem();
+            std::fs::write(&file, ca.repeat(count)).expect("written");
+        };
+        write(1);
+        let tls = Tls::read(Some(file.path()), None).expect("usable");
+        let first = tls.config();
+        assert!(Arc::ptr_eq(&first, &tls.config()));
+        write(2);
+        let has_changed = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            !Arc::ptr_eq(&first, &tls.config())
+        };
+        assert!((0..6000).any(has_changed));
+        assert_eq!(tls.current.lock().expect("no panic").roots.subjects().count(), 2);
+    }
 }
