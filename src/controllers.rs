@@ -28,7 +28,6 @@ pub(crate) fn controllers(
     let root_ca = settings.root_ca.as_ref().unwrap_or(&pki.server_ca);
     let root_ca = std::fs::read_to_string(root_ca).with_context(|| format!("cannot read {}", root_ca.display()))?;
     let authorities = authorities(config, pki)?;
-    let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
     let options = ControllerOptions {
         selection: &settings.selection,
         pipeline_slot: pipeline_slot.clone(),
@@ -37,7 +36,7 @@ pub(crate) fn controllers(
         definitions: definitions.clone(),
         metrics,
         single: config.storage.etcd.is_none(),
-        identity: identity(&host),
+        identity: identity(crate::host::name()),
         root_ca: root_ca.into(),
         authorities,
     };

@@ -11,6 +11,7 @@ mod encryption;
 mod files;
 mod flags;
 mod health;
+mod host;
 mod identity;
 mod logging;
 mod pages;
