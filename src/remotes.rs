@@ -79,6 +79,9 @@ pub(crate) fn proxy_client(pki: &Pki) -> Result<outbound::Identity> {
 
 /// Reads a client certificate that is reloaded when its files change.
 fn reloading_identity(files: &CertificateFiles) -> Result<outbound::Identity> {
+    if files.certificate.as_os_str().is_empty() {
+        return Ok(outbound::Identity::default());
+    }
     let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let paths = (files.certificate.clone(), files.key.clone());
     Ok(outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)?, files: Some(paths) })

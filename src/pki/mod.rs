@@ -1,11 +1,14 @@
 //! Certificates and keys. Those given by flags are used as is; the rest are generated once in the data directory,
-//! reused, and renewed before they expire.
+//! reused, and renewed before they expire. With etcd and flags for them all, nothing is written.
 
 mod authority;
 mod kubeconfig;
 mod store;
 
-use std::{net::IpAddr, path::PathBuf};
+use std::{
+    net::IpAddr,
+    path::{Path, PathBuf},
+};
 
 use authority::{Authority, Leaf, Use};
 use generic_server::transport::{CertificateFiles, TlsOptions};
@@ -14,7 +17,8 @@ pub use store::PkiError;
 
 use crate::config::{Config, RequestHeader};
 
-/// The certificate and key files for serving and authentication.
+/// The certificate and key files for serving and authentication. The path of a CA or client certificate is empty if no
+/// flag gives it and the data directory is read-only.
 #[derive(Clone, Debug)]
 pub struct Pki {
     /// The listener's TLS configuration.
@@ -49,62 +53,111 @@ impl Pki {
     /// # Errors
     /// A directory or file cannot be read or written, or has invalid contents.
     pub fn ensure(config: &Config) -> Result<Self, PkiError> {
-        let folder = Folder::open(&config.data_dir.join("pki"))?;
-        let ca = Authority::ensure(&folder, "ca", "kubernetes")?;
-        let front_proxy_ca = Authority::ensure(&folder, "front-proxy-ca", "front-proxy-ca")?;
-        let (default, server_ca) = match given_serving_certificate(config) {
-            Some(given) => (given.clone(), given.certificate),
-            None => (serving_certificate(config, &folder, &ca)?, ca.certificate_path()),
-        };
-        let client_ca = config.authentication.client_ca.clone();
-        let admin = match &client_ca {
-            None => Some(ca.issue(&folder, "admin", &Leaf::client("admin", Some("system:masters")))?),
-            Some(_) => None,
-        };
-        let mut request_header = config.authentication.request_header.clone();
-        if request_header.client_ca.is_none() && request_header.allowed_names.is_empty() {
-            request_header.allowed_names = vec![FRONT_PROXY_CLIENT.to_owned()];
+        let mut pki = Self::given(config);
+        if let Err(error) = pki.generate_missing(config) {
+            pki = Self::without_generated(config, error)?;
         }
-        let proxy_client = match &config.proxying.certificate {
-            Some(given) => given.clone(),
-            None => {
-                // Use a name that aggregated servers are configured to trust.
-                let name = request_header.allowed_names.first().map_or(FRONT_PROXY_CLIENT, String::as_str);
-                front_proxy_ca.issue(&folder, FRONT_PROXY_CLIENT, &Leaf::client(name, None))?
-            }
+        pki.tls.client_ca_files =
+            [&pki.client_ca, &pki.front_proxy_ca].into_iter().filter(|path| !is_unset(path)).cloned().collect();
+        Ok(pki)
+    }
+
+    /// Returns the files that flags name, with empty paths for the others.
+    fn given(config: &Config) -> Self {
+        let or_unset = |files: Option<CertificateFiles>| {
+            files.unwrap_or(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() })
         };
-        let kubelet_client = match &config.kubelet.certificate {
-            Some(given) => given.clone(),
-            None => ca.issue(&folder, KUBELET_CLIENT, &Leaf::client(KUBELET_CLIENT, Some("system:masters")))?,
-        };
-        let given = request_header.client_ca.clone();
-        let front_proxy_ca = given.unwrap_or_else(|| front_proxy_ca.certificate_path());
-        let (service_account_signing_key, service_account_keys) = service_account_keys(config, &folder);
-        let own = || CertificateFiles { certificate: ca.certificate_path(), key: folder.path("ca.key") };
-        let signer = client_ca.is_none().then(own);
-        let client_ca = client_ca.unwrap_or_else(|| ca.certificate_path());
-        Ok(Self {
+        let default = or_unset(given_serving_certificate(config));
+        let request_header = config.authentication.request_header.clone();
+        let (service_account_signing_key, service_account_keys) = service_account_keys(config);
+        Self {
+            server_ca: default.certificate.clone(),
             tls: TlsOptions {
                 default,
                 sni: config.serving.sni.clone(),
-                client_ca_files: vec![client_ca.clone(), front_proxy_ca.clone()],
+                client_ca_files: Vec::new(),
                 only_tls13: config.serving.only_tls13,
                 cipher_suites: config.serving.cipher_suites.clone(),
                 curves: config.serving.curves.clone(),
                 http2: config.serving.http2,
             },
-            client_ca,
-            front_proxy_ca,
+            client_ca: config.authentication.client_ca.clone().unwrap_or_default(),
+            front_proxy_ca: request_header.client_ca.clone().unwrap_or_default(),
             request_header,
-            proxy_client,
-            kubelet_client,
+            proxy_client: or_unset(config.proxying.certificate.clone()),
+            kubelet_client: or_unset(config.kubelet.certificate.clone()),
             service_account_signing_key,
             service_account_keys,
-            server_ca,
-            signer,
-            admin,
+            signer: None,
+            admin: None,
             kubeconfig: config.data_dir.join("admin.kubeconfig"),
-        })
+        }
+    }
+
+    /// Handles a failure to generate files. Upstream runs without them, so a read-only directory is no error if flags
+    /// give all that upstream requires and no generated CA is in use.
+    fn without_generated(config: &Config, error: PkiError) -> Result<Self, PkiError> {
+        let given = Self::given(config);
+        let accounts = &config.authentication.service_accounts;
+        let has_token_keys =
+            accounts.signing_key.is_some() || !accounts.keys.is_empty() || !accounts.signing_endpoint.is_empty();
+        let has_generated = ["ca.crt", "front-proxy-ca.crt"].iter().any(|name| folder(config).join(name).exists());
+        let suffices = config.storage.etcd.is_some() && !is_unset(&given.server_ca) && has_token_keys;
+        if !error.is_read_only || !suffices || has_generated {
+            return Err(error);
+        }
+        tracing::warn!(%error, "cannot generate certificates, using only those that flags name");
+        Ok(given)
+    }
+
+    /// Fills in the empty paths. Each CA is loaded or generated only if something depends on it.
+    fn generate_missing(&mut self, config: &Config) -> Result<(), PkiError> {
+        if config.storage.etcd.is_none() {
+            // The embedded store holds secrets too, so its directory is for the owner alone.
+            Folder::open(&folder(config))?;
+        }
+        if [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path)) {
+            self.generate_with_ca(config, &Folder::open(&folder(config))?)?;
+        }
+        if is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate) {
+            self.generate_front_proxy(&Folder::open(&folder(config))?)?;
+        }
+        Ok(())
+    }
+
+    fn generate_with_ca(&mut self, config: &Config, folder: &Folder) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "ca", "kubernetes")?;
+        if is_unset(&self.server_ca) {
+            self.tls.default = serving_certificate(config, folder, &ca)?;
+            self.server_ca = ca.certificate_path();
+        }
+        if is_unset(&self.client_ca) {
+            self.admin = Some(ca.issue(folder, "admin", &Leaf::client("admin", Some("system:masters")))?);
+            self.signer = Some(CertificateFiles { certificate: ca.certificate_path(), key: folder.path("ca.key") });
+            self.client_ca = ca.certificate_path();
+        }
+        if is_unset(&self.kubelet_client.certificate) {
+            let leaf = Leaf::client(KUBELET_CLIENT, Some("system:masters"));
+            self.kubelet_client = ca.issue(folder, KUBELET_CLIENT, &leaf)?;
+        }
+        Ok(())
+    }
+
+    fn generate_front_proxy(&mut self, folder: &Folder) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "front-proxy-ca", "front-proxy-ca")?;
+        let allowed_names = &mut self.request_header.allowed_names;
+        if is_unset(&self.front_proxy_ca) {
+            self.front_proxy_ca = ca.certificate_path();
+            if allowed_names.is_empty() {
+                allowed_names.push(FRONT_PROXY_CLIENT.to_owned());
+            }
+        }
+        if is_unset(&self.proxy_client.certificate) {
+            // Use a name that aggregated servers are configured to trust.
+            let name = allowed_names.first().map_or(FRONT_PROXY_CLIENT, String::as_str);
+            self.proxy_client = ca.issue(folder, FRONT_PROXY_CLIENT, &Leaf::client(name, None))?;
+        }
+        Ok(())
     }
 
     /// Generates the server's own service account signing key if missing. It uses RSA, which every relying party can
@@ -113,8 +166,7 @@ impl Pki {
     /// # Errors
     /// A file cannot be read or written.
     pub fn make_service_account_key(config: &Config) -> Result<(), PkiError> {
-        let folder = Folder::open(&config.data_dir.join("pki"))?;
-        authority::service_account_key(&folder).map(|_| ())
+        authority::service_account_key(&Folder::open(&folder(config))?).map(|_| ())
     }
 
     /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
@@ -136,6 +188,15 @@ const SERVER: &str = "kube-apiserver (own)";
 const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
+/// Returns the directory for generated files.
+fn folder(config: &Config) -> PathBuf {
+    config.data_dir.join("pki")
+}
+
+fn is_unset(path: &Path) -> bool {
+    path.as_os_str().is_empty()
+}
+
 /// Returns the certificate from the flags, or one placed in `--cert-dir` (as test environments do).
 fn given_serving_certificate(config: &Config) -> Option<CertificateFiles> {
     if let Some(given) = &config.serving.certificate {
@@ -153,7 +214,7 @@ fn serving_certificate(config: &Config, folder: &Folder, ca: &Authority) -> Resu
         .chain(["kubernetes.default.svc.cluster.local"])
         .map(str::to_owned)
         .collect();
-    names.extend(host_name());
+    names.extend(crate::host::dns_name());
     names.extend(Some(config.serving.external_hostname.clone()).filter(|name| !name.is_empty()));
     let mut addresses = vec![IpAddr::from([127, 0, 0, 1]), IpAddr::V6(std::net::Ipv6Addr::LOCALHOST)];
     addresses.extend(config.services.api_server_ip());
@@ -166,28 +227,15 @@ fn serving_certificate(config: &Config, folder: &Folder, ca: &Authority) -> Resu
     }
 }
 
-fn service_account_keys(config: &Config, folder: &Folder) -> (Option<PathBuf>, Vec<PathBuf>) {
+fn service_account_keys(config: &Config) -> (Option<PathBuf>, Vec<PathBuf>) {
     let given = &config.authentication.service_accounts;
     let signing = match &given.signing_key {
         Some(key) => Some(key.clone()),
-        None if given.keys.is_empty() => Some(folder.path(authority::SERVICE_ACCOUNT_KEY)),
+        None if given.keys.is_empty() => Some(folder(config).join(authority::SERVICE_ACCOUNT_KEY)),
         None => None,
     };
     let keys = if given.keys.is_empty() { signing.clone().into_iter().collect() } else { given.keys.clone() };
     (signing, keys)
-}
-
-/// Returns the hostname, if it is available and valid in a certificate.
-pub(crate) fn host_name() -> Option<String> {
-    let read = |path: &str| std::fs::read_to_string(path).ok();
-    let name = read("/proc/sys/kernel/hostname")
-        .or_else(|| read("/etc/hostname"))
-        .or_else(|| std::env::var("HOSTNAME").ok())?;
-    let name = name.trim().to_ascii_lowercase();
-    let is_name = |label: &str| {
-        !label.is_empty() && label.len() <= 63 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-    };
-    name.split('.').all(is_name).then_some(name)
 }
 
 #[cfg(test)]

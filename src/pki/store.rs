@@ -13,15 +13,18 @@ use std::{
 pub struct PkiError {
     path: PathBuf,
     message: String,
+    /// Whether the file system or the permissions forbid writing.
+    pub(super) is_read_only: bool,
 }
 
 impl PkiError {
     pub(super) fn new(path: &Path, message: impl ToString) -> Self {
-        Self { path: path.to_path_buf(), message: message.to_string() }
+        Self { path: path.to_path_buf(), message: message.to_string(), is_read_only: false }
     }
 
-    fn io(path: &Path, error: &io::Error) -> Self {
-        Self::new(path, crate::plain_io_error(error))
+    pub(super) fn io(path: &Path, error: &io::Error) -> Self {
+        let is_read_only = matches!(error.kind(), io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied);
+        Self { is_read_only, ..Self::new(path, crate::plain_io_error(error)) }
     }
 }
 

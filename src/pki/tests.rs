@@ -1,7 +1,7 @@
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use generic_server::transport::Tls;
-use x509_parser::pem::Pem;
+use x509::pem::Pem;
 
 use super::*;
 use crate::flags;
@@ -30,9 +30,8 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 fn alternative_names(path: &Path) -> Vec<String> {
-    let pem = fs::read(path).expect("a file");
-    let pem = Pem::iter_from_buffer(&pem).next().expect("a block").expect("PEM");
-    let certificate = pem.parse_x509().expect("a certificate");
+    let (chain, _) = Pem::parse(&fs::read(path).expect("a file")).chain().expect("PEM");
+    let (_, certificate) = x509_parser::parse_x509_certificate(&chain[0]).expect("a certificate");
     let names = certificate.subject_alternative_name().expect("parses").expect("has names");
     names.value.general_names.iter().map(ToString::to_string).collect()
 }
@@ -78,7 +77,7 @@ fn the_serving_certificate_has_the_names_that_clients_use() {
     ] {
         assert!(names.contains(&format!("DNSName({name})")), "{name}: {names}");
     }
-    assert!(host_name().is_none_or(|host| names.contains(&format!("DNSName({host})"))), "{names}");
+    assert!(crate::host::dns_name().is_none_or(|host| names.contains(&format!("DNSName({host})"))), "{names}");
     assert_eq!(names.matches("IPAddress(").count(), 4, "loopback twice, the service, the advertised one: {names}");
 }
 
@@ -167,4 +166,48 @@ fn a_folder_that_cannot_be_used_is_named() {
     fs::write(folder.path().join("pki/ca.crt"), "rubbish").expect("writes");
     let error = Pki::ensure(&config(folder.path(), &[])).expect_err("is refused").to_string();
     assert!(error.contains("pki/ca.crt: "), "an authority is never replaced silently: {error}");
+}
+
+/// Returns a configuration for etcd with a serving certificate, token keys and these other files from `given`.
+fn on_etcd(data: &Path, given: &Pki, more: &[(&str, &PathBuf)]) -> Config {
+    let CertificateFiles { certificate, key } = &given.tls.default;
+    let usual = [("tls-cert-file", certificate), ("tls-private-key-file", key), ("service-account-key-file", key)];
+    let flags = usual.iter().chain(more).map(|(flag, path)| format!("--{flag}={}", path.display()));
+    let flags: Vec<_> = flags.chain(["--etcd-servers=http://127.0.0.1:2379".to_owned()]).collect();
+    config(data, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+}
+
+#[test]
+fn only_needed_files_are_generated() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let given = Pki::ensure(&config(&folder.path().join("given"), &[])).expect("is made");
+    let all = [
+        ("client-ca-file", &given.client_ca),
+        ("kubelet-client-certificate", &given.kubelet_client.certificate),
+        ("kubelet-client-key", &given.kubelet_client.key),
+        ("requestheader-client-ca-file", &given.front_proxy_ca),
+        ("proxy-client-cert-file", &given.proxy_client.certificate),
+        ("proxy-client-key-file", &given.proxy_client.key),
+    ];
+    let data = folder.path().join("data");
+    Pki::ensure(&on_etcd(&data, &given, &all)).expect("is given");
+    assert!(!data.exists());
+    Pki::ensure(&on_etcd(&data, &given, &all[..3])).expect("is made");
+    let names: Vec<_> = files(&data).into_iter().filter_map(|(path, _)| path.file_name().map(OsString::from)).collect();
+    assert_eq!(names, ["front-proxy-ca.crt", "front-proxy-ca.key", "front-proxy-client.crt", "front-proxy-client.key"]);
+}
+
+#[test]
+fn read_only_directory_omits_optional_files() {
+    use std::io::ErrorKind::{ReadOnlyFilesystem, StorageFull};
+    let folder = tempfile::tempdir().expect("a folder");
+    let (used, unused) = (folder.path().join("used"), folder.path().join("unused"));
+    let given = Pki::ensure(&config(&used, &[])).expect("is made");
+    let after =
+        |config: Config, kind| Pki::without_generated(&config, PkiError::io(&unused, &std::io::Error::from(kind)));
+    let pki = after(on_etcd(&unused, &given, &[]), ReadOnlyFilesystem).expect("suffices");
+    assert!([&pki.client_ca, &pki.front_proxy_ca, &pki.proxy_client.certificate].iter().all(|path| is_unset(path)));
+    assert!(after(on_etcd(&unused, &given, &[]), StorageFull).is_err());
+    assert!(after(on_etcd(&used, &given, &[]), ReadOnlyFilesystem).is_err(), "its generated CA is in use");
+    assert!(after(config(&unused, &[]), ReadOnlyFilesystem).is_err(), "nothing is given");
 }
