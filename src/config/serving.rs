@@ -72,7 +72,9 @@ impl Serving {
     /// else the host's. `None` if unknown.
     pub fn public_address(&self) -> Option<IpAddr> {
         let is_public = |address: &IpAddr| !address.is_unspecified() && !address.is_loopback();
-        self.advertise_address.or_else(|| Some(self.bind.address).filter(is_public)).or_else(host_address)
+        self.advertise_address
+            .or_else(|| Some(self.bind.address).filter(is_public))
+            .or_else(|| host_address(self.bind.address))
     }
 
     pub(super) fn from_flags(flags: &Parsed, requests: &Requests, findings: &mut Findings) -> Self {
@@ -108,15 +110,16 @@ fn split_port(text: &str) -> (String, Option<u16>) {
     (host.trim_matches(['[', ']']).to_owned(), port)
 }
 
-/// Returns this host's source address for outbound traffic, without sending packets.
-fn host_address() -> Option<IpAddr> {
+/// Returns this host's source address for outbound traffic, without sending packets. It prefers the family of `bound`.
+fn host_address(bound: IpAddr) -> Option<IpAddr> {
     let from = |own: &str, other: &str| {
         let socket = std::net::UdpSocket::bind((own, 0)).ok()?;
         socket.connect((other, 9)).ok()?;
         let address = socket.local_addr().ok()?.ip();
         (!address.is_unspecified() && !address.is_loopback()).then_some(address)
     };
-    from("0.0.0.0", "203.0.113.1").or_else(|| from("::", "2001:db8::1"))
+    let (v4, v6) = (from("0.0.0.0", "203.0.113.1"), from("::", "2001:db8::1"));
+    if bound.is_ipv6() { v6.or(v4) } else { v4.or(v6) }
 }
 
 fn bind(flags: &Parsed, findings: &mut Findings) -> BindOptions {
@@ -178,15 +181,17 @@ fn cipher_suites(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
 }
 
 fn curves(flags: &Parsed, findings: &mut Findings) -> Vec<u16> {
-    // The curves that Go supports: P-256, P-384, P-521, X25519 and X25519MLKEM768.
-    const KNOWN: [u16; 5] = [23, 24, 25, 29, 4588];
+    // The groups that Go supports: P-256, P-384, P-521, X25519, and three hybrids with ML-KEM.
+    const KNOWN: [u16; 7] = [23, 24, 25, 29, 4587, 4588, 4589];
     let mut curves = Vec::new();
     for number in flags.ints("tls-curve-preferences") {
         match u16::try_from(number).ok().filter(|number| KNOWN.contains(number)) {
-            Some(25) => findings.warn("--tls-curve-preferences: P-521 (25) is not offered"),
             Some(curve) => curves.push(curve),
             None => findings.error(format!("--tls-curve-preferences: {number} is not a known curve")),
         }
+    }
+    if curves.contains(&4589) {
+        findings.warn("--tls-curve-preferences: SecP384r1MLKEM1024 (4589) is not offered");
     }
     curves
 }
@@ -233,8 +238,9 @@ fn stream_grace(flags: &Parsed, findings: &mut Findings) -> std::time::Duration 
 }
 
 fn advertise_address(flags: &Parsed, findings: &mut Findings) -> Option<IpAddr> {
-    let address = flags.ip("advertise-address")?;
-    if address.is_unspecified() || address.is_multicast() {
+    // As upstream, 0.0.0.0 and :: select the default.
+    let address = flags.ip("advertise-address").filter(|address| !address.is_unspecified())?;
+    if address.is_multicast() {
         findings.error(format!("--advertise-address: {address} is not an address that others can reach"));
     }
     Some(address)
