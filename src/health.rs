@@ -15,11 +15,13 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Config;
 
 /// The hooks that upstream has checks for, in its order, and the equivalent tasks here.
-const HOOKS: [(&str, &[&str]); 32] = [
+const HOOKS: [(&str, &[&str]); 37] = [
+    (ENCRYPTION_RELOAD, &["storage-readiness"]),
     ("start-apiserver-admission-initializer", &["storage-readiness"]),
     ("generic-apiserver-start-informers", &["storage-readiness"]),
     ("priority-and-fairness-config-consumer", &["priority-and-fairness-config-consumer"]),
     ("priority-and-fairness-filter", &["priority-and-fairness-config-consumer"]),
+    (MAX_IN_FLIGHT, &["storage-readiness"]),
     ("storage-object-count-tracker-hook", &["storage-object-count-tracker-hook"]),
     ("start-apiextensions-informers", &["start-apiextensions-informers"]),
     ("start-apiextensions-controllers", &["start-apiextensions-controllers"]),
@@ -30,6 +32,9 @@ const HOOKS: [(&str, &[&str]); 32] = [
         &["start-kube-apiserver-coordinated-leader-election-controller"],
     ),
     ("peer-endpoint-reconciler-controller", &["start-kube-apiserver-identity-lease-controller"]),
+    ("mixed-version-proxy-handler", &["peer-discovery-workers"]),
+    ("local-discovery-cache-sync", &["peer-discovery-workers"]),
+    ("peer-discovery-workers", &["peer-discovery-workers"]),
     ("start-cluster-authentication-info-controller", &["start-cluster-authentication-info-controller"]),
     ("start-kube-apiserver-identity-lease-controller", &["start-kube-apiserver-identity-lease-controller"]),
     (
@@ -58,6 +63,10 @@ const HOOKS: [(&str, &[&str]); 32] = [
     ("apiservice-openapi-controller", &["start-kube-aggregator-informers"]),
     ("apiservice-openapiv3-controller", &["start-kube-aggregator-informers"]),
 ];
+
+/// The hooks that depend on a flag rather than on a task of their own.
+const ENCRYPTION_RELOAD: &str = "start-encryption-provider-config-automatic-reload";
+const MAX_IN_FLIGHT: &str = "max-in-flight-filter";
 
 /// The hook that precedes upstream's check that the built-in APIs are registered.
 const AUTOREGISTRATION: &str = "kube-apiserver-autoregistration";
@@ -145,7 +154,12 @@ impl Healths<'_> {
     fn hooks(&self, mut health: Health) -> Health {
         for (name, tasks) in HOOKS {
             let running: Vec<_> = tasks.iter().copied().filter(|task| self.tasks.state(task).is_some()).collect();
-            if running.is_empty() {
+            let is_enabled = match name {
+                ENCRYPTION_RELOAD => self.config.storage.encryption.as_ref().is_some_and(|options| options.reload),
+                MAX_IN_FLIGHT => !self.config.requests.priority_and_fairness,
+                _ => true,
+            };
+            if running.is_empty() || !is_enabled {
                 continue; // disabled by flags
             }
             let check = Arc::new(TasksReady(self.tasks.clone(), running));

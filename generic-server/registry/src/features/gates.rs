@@ -232,7 +232,7 @@ pub static GATES: &[Gate] = &[
     row("NFTablesProxyMode", &[(29, Alpha, Off), (31, Beta, On), (33, Stable, LockedOn)]),
     row("NodeDeclaredFeatures", &[(35, Alpha, Off), (36, Beta, On)]),
     row("NodeInclusionPolicyInPodTopologySpread", &[(25, Alpha, Off), (26, Beta, On), (33, Stable, LockedOn)]),
-    row("NodeLogQuery", &[(27, Alpha, On), (30, Beta, On), (36, Stable, LockedOn)]),
+    row("NodeLogQuery", &[(27, Alpha, Off), (30, Beta, Off), (36, Stable, LockedOn)]),
     row("NodeSwap", &[(22, Alpha, Off), (28, Beta, Off), (30, Beta, On), (34, Stable, LockedOn)]),
     row("NominatedNodeNameForExpectation", &[(34, Alpha, Off), (35, Beta, On)]),
     row("OpenAPIEnums", &[(23, Alpha, Off), (24, Beta, On)]),
