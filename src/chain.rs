@@ -87,6 +87,7 @@ struct Assembly<'a> {
     server: String,
     metrics: Arc<Metrics>,
     egress: Egress,
+    authorities: identity::Authorities,
     tables: ServerTables,
 }
 
@@ -126,7 +127,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let crds = extensions.definitions.lister();
     let (controllers, slot) =
         controllers(config, pki, (&storage.listers, crds, tables.all()), keys, metrics.registry())?;
-    let authentication = identity::authentication(config, pki, core.tokens, metrics, lifecycle.stopped_listening())?;
+    let authentication = identity::authentication(config, pki, &assembly.authorities, core.tokens, metrics);
     let auditor = auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?;
     let (tracer, exporting) =
         tracer::tracer(config, server, egress.to(Network::ControlPlane).cloned(), metrics.registry());
@@ -169,10 +170,12 @@ impl<'a> Assembly<'a> {
         let metrics = Metrics::new();
         version::build(&config.version, config.versions).describe(&metrics);
         config.features.describe(metrics.registry());
-        let host = Str::from(crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned()));
+        let host = Str::from(crate::host::name());
         let server = kube_core::server_name(&host);
         let egress = remotes::egress(config, metrics.registry())?;
-        Ok(Assembly { config, pki, lifecycle, address, host, server, metrics, egress, tables: ServerTables::default() })
+        let authorities = identity::authorities(config, pki, lifecycle.stopped_listening())?;
+        let tables = ServerTables::default();
+        Ok(Assembly { config, pki, lifecycle, address, host, server, metrics, egress, authorities, tables })
     }
 
     async fn storage(&self) -> Result<Storage> {
@@ -226,7 +229,8 @@ impl<'a> Assembly<'a> {
         delegate: Arc<GenericServer>,
     ) -> Result<KubeCore> {
         let Assembly { config, pki, egress, server, metrics, address, .. } = self;
-        kube_core::build(kube_core::CoreOptions {
+        let trust = self.authorities.trust.borrow().clone();
+        let options = kube_core::CoreOptions {
             backing: &storage.backing,
             listers: &storage.listers,
             admission: &access.admission,
@@ -237,15 +241,19 @@ impl<'a> Assembly<'a> {
             tokens: identity::bearer_tokens(config, metrics, (server, egress), self.lifecycle.stopped_listening())?,
             service_accounts,
             metrics: metrics.registry(),
-            trust: identity::trust(config, pki)?,
+            trust,
             kubelets: remotes::kubelets(config, pki, egress, metrics.registry())?,
             address: identity::public_address(config, *address),
             peer_address: remotes::peer_address(config, address.port()),
             host: self.host.clone(),
             leadership: config.leadership,
             flow_control: access.flow_control.as_ref(),
-        })
-        .map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))
+        };
+        let reloads = kube_core::Reloads {
+            trust: Some(self.authorities.trust.clone()),
+            kubelet_ca: config.kubelet.ca.as_deref(),
+        };
+        kube_core::build_reloading(options, reloads).map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))
     }
 
     fn aggregator(&self, storage: &Storage, access: &Access, delegate: Arc<GenericServer>) -> Result<Aggregator> {
@@ -253,7 +261,7 @@ impl<'a> Assembly<'a> {
         let client = remotes::proxy_client(self.pki)?;
         let peers =
             remotes::peers(config, &storage.listers, egress, (server, &client, address.port()), metrics.registry())?;
-        aggregator::build(aggregator::AggregatorOptions {
+        let options = aggregator::AggregatorOptions {
             backing: &storage.backing,
             admission: &access.admission,
             table: tables.aggregator.clone(),
@@ -265,8 +273,9 @@ impl<'a> Assembly<'a> {
             address: identity::public_address(config, *address),
             rejects_redirects: config.proxying.reject_redirects,
             peers,
-        })
-        .map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))
+        };
+        aggregator::build_reloading(options, config.peers.authorities.as_deref())
+            .map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))
     }
 
     /// Returns the tasks that span the storage of all three servers.
@@ -382,8 +391,8 @@ fn observe_storage(
 /// Publishes the versions that this server reads and writes, if that API is served.
 fn storage_versions(config: &Config, registries: &Registries, tables: &ServerTables) -> Option<Task> {
     let registry = registries.get("internal.apiserver.k8s.io", "storageversions")?;
-    let host = crate::pki::host_name().unwrap_or_else(|| "localhost".to_owned());
-    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, RestMapper(tables.all()), &host);
+    let host = crate::host::name();
+    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, RestMapper(tables.all()), host);
     config.features.is_on("StorageVersionAPI").then(task)
 }
 

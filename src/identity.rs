@@ -1,13 +1,14 @@
 //! Sets up authentication and the service account token keys.
 
+mod authorities;
 mod tokens;
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
-use auth::reload::{Followed, ReloadError};
 use authn::TokenAuthenticators;
+pub(crate) use authorities::Authorities;
 use generic_server::{
     metrics::Metrics,
     pipeline::{Authentication, AuthenticationMetrics},
@@ -30,17 +31,17 @@ fn texts(list: &[String]) -> Vec<Str> {
     list.iter().map(|text| Str::from(text.as_str())).collect()
 }
 
-/// Builds client certificate, front proxy header and bearer token authentication. CA files are watched until `cancel`.
+/// Builds client certificate, front proxy header and bearer token authentication.
 pub(crate) fn authentication(
     config: &Config,
     pki: &Pki,
+    authorities: &Authorities,
     tokens: Arc<TokenAuthenticators>,
     metrics: &Metrics,
-    cancel: &CancellationToken,
-) -> Result<Authentication> {
+) -> Authentication {
     let header = &pki.request_header;
-    let request_header = authn::RequestHeader {
-        authorities: authorities("front proxies' authorities", &pki.front_proxy_ca, cancel)?,
+    let request_header = authorities.front_proxies.clone().map(|authorities| authn::RequestHeader {
+        authorities,
         options: authn::RequestHeaderOptions {
             allowed_names: texts(&header.allowed_names),
             username_headers: texts(&header.username_headers),
@@ -48,45 +49,30 @@ pub(crate) fn authentication(
             group_headers: texts(&header.group_headers),
             extra_prefixes: texts(&header.extra_header_prefixes),
         },
-    };
-    Ok(Authentication {
-        request_header: Some(request_header),
-        client_certificates: Some(authorities("clients' authorities", &pki.client_ca, cancel)?),
+    });
+    Authentication {
+        request_header,
+        client_certificates: authorities.clients.clone(),
         certificates_name_uids: config.features.is_on("AllowParsingUserUIDFromCertAuth"),
         tokens,
         loopback_token: Str::default(),
         anonymous: config.authentication.anonymous.clone(),
         metrics: AuthenticationMetrics::new(metrics.registry()),
-    })
+    }
 }
 
-/// Loads trusted CAs from a file and reloads them on change.
-fn authorities(what: &'static str, path: &Path, cancel: &CancellationToken) -> Result<Arc<authn::ClientCertificates>> {
-    let content = read(path)?;
-    let found = authn::ClientCertificates::from_pem(&content);
-    let found = Arc::new(found.map_err(|why| anyhow::anyhow!("{}: {why}", path.display()))?);
-    let current = found.clone();
-    let reload = move |content: Vec<u8>| {
-        let replaced = current.replace(&content);
-        std::future::ready(replaced.map_err(|why| ReloadError::Invalid(why.to_string())))
-    };
-    tokio::spawn(Followed::new(what, path.to_owned(), content).follow(None, cancel.clone(), reload));
-    Ok(found)
-}
-
-/// Builds the trust configuration published to aggregated servers.
-pub(crate) fn trust(config: &Config, pki: &Pki) -> Result<ClusterAuthenticationInfo> {
-    let bundle = |path: &Path| String::from_utf8(read(path)?).with_context(|| path.display().to_string());
+/// Loads the CAs of clients and front proxies, and reloads them until `cancel`.
+pub(crate) fn authorities(config: &Config, pki: &Pki, cancel: &CancellationToken) -> Result<Authorities> {
     let header = &pki.request_header;
-    Ok(ClusterAuthenticationInfo {
-        client_ca: bundle(&pki.client_ca)?,
-        proxy_ca: bundle(&pki.front_proxy_ca)?,
+    let trust = ClusterAuthenticationInfo {
         allowed_names: texts(&header.allowed_names),
         username_headers: texts(&header.username_headers),
         uid_headers: config.features.is_on("RemoteRequestHeaderUID").then(|| texts(&header.uid_headers)),
         group_headers: texts(&header.group_headers),
         extra_prefixes: texts(&header.extra_header_prefixes),
-    })
+        ..ClusterAuthenticationInfo::default()
+    };
+    Authorities::follow((&pki.client_ca, &pki.front_proxy_ca), trust, cancel)
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.

@@ -23,7 +23,7 @@ mod remote_discovery;
 mod row;
 mod rules;
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use apimachinery::Str;
 use arc_swap::ArcSwap;
@@ -88,6 +88,14 @@ pub struct Aggregator {
 /// # Errors
 /// A certificate is unusable.
 pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> {
+    build_reloading(options, None)
+}
+
+/// Like [`build`], but follows `peer_ca`, the file that [`PeerOptions::authorities`] was read from.
+///
+/// # Errors
+/// A certificate is unusable.
+pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -> Result<Aggregator, ClientError> {
     let features = &options.backing.settings.features;
     let mut rows = vec![row::api_services()];
     rows.iter_mut().for_each(|row| row.show_hash(features));
@@ -110,7 +118,8 @@ pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> 
         registered.follow(options.table.clone()),
         availability::control(registry.clone(), backends.clone()),
     ];
-    let peers = options.peers.map(|peers| peers::build(peers, options.backing, tables.clone(), backends.clone()));
+    let peers =
+        options.peers.map(|peers| peers::build((peers, peer_ca), options.backing, tables.clone(), backends.clone()));
     let (more, peers) = peers.transpose()?.unwrap_or_default();
     tasks.extend(more);
     if let Some(peers) = &peers {

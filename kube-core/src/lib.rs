@@ -36,4 +36,4 @@ pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,
 };
-pub use server::{BuildError, CoreOptions, KubeCore, build};
+pub use server::{BuildError, CoreOptions, KubeCore, Reloads, build, build_reloading};

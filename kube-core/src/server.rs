@@ -1,6 +1,6 @@
 //! The server of the built-in groups.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use apimachinery::{Str, meta::GroupResource};
 use arc_swap::ArcSwap;
@@ -14,6 +14,7 @@ use generic_server::{
 };
 use outbound::ClientError;
 use registry::{Backing, Listers, Registries, admission::Admission};
+use tokio::sync::watch;
 
 use crate::{
     admission, allocators,
@@ -69,6 +70,15 @@ pub struct CoreOptions<'a> {
     pub flow_control: Option<&'a Arc<FlowControl>>,
 }
 
+/// The sources of those [`CoreOptions`] that change while the server runs.
+#[derive(Default)]
+pub struct Reloads<'a> {
+    /// The current value of [`CoreOptions::trust`].
+    pub trust: Option<watch::Receiver<authentication::ClusterAuthenticationInfo>>,
+    /// The file that the kubelets' CA bundle was read from.
+    pub kubelet_ca: Option<&'a Path>,
+}
+
 /// The core server and the parts of it that other components use.
 pub struct KubeCore {
     /// The server.
@@ -97,6 +107,14 @@ pub enum BuildError {
 /// # Errors
 /// See [`BuildError`].
 pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
+    build_reloading(options, Reloads::default())
+}
+
+/// Like [`build`], but follows changes of CAs.
+///
+/// # Errors
+/// See [`BuildError`].
+pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result<KubeCore, BuildError> {
     let CoreOptions { backing, listers, admission, authorizer, table, .. } = options;
     let settings = &options.service_accounts;
     let plain = Registries::new(listers, admission);
@@ -110,7 +128,7 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     let verifier = Verifier::new(settings.clone(), lookup.clone()).noting_uses(secrets);
     let verifier = Arc::new(verifier.counting_uses(options.metrics));
     let tokens = Arc::new(options.tokens.all(verifier, listers, &settings.audiences)?);
-    let mut endpoints = core::endpoints(&registries, lookup, settings, &options.kubelets)?;
+    let mut endpoints = core::endpoints(&registries, lookup, settings, (&options.kubelets, reloads.kubelet_ca))?;
     let components = core::ComponentStatuses { store: backing.store.clone() };
     endpoints.insert(GroupResource::new("", "componentstatuses"), components.endpoint());
     endpoints.extend(authentication::endpoints(&tokens, admission));
@@ -132,7 +150,7 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     let mut tasks = vec![
         namespaces::system_namespaces(registry("", "namespaces").clone()),
         admission::system_classes(registry("scheduling.k8s.io", "priorityclasses").clone()),
-        authentication::publish(config_maps, options.trust),
+        authentication::publish(config_maps, reloads.trust.unwrap_or_else(|| watch::channel(options.trust).1)),
         service_accounts::track(config_maps),
         rbac::bootstrap(&registries),
     ];

@@ -11,6 +11,7 @@ use std::{
     collections::{BTreeMap, HashSet, hash_map::RandomState},
     hash::BuildHasher as _,
     net::SocketAddr,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -34,7 +35,7 @@ use generic_server::{
     tasks::Task,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri, uri::PathAndQuery};
-use outbound::{ClientError, HttpsClient, Identity, Trust, client_through, egress::Dial};
+use outbound::{ClientError, Identity, ReloadingClient, Trust, egress::Dial};
 use registry::{Backing, Lister};
 
 use self::{addresses::Addresses, metrics::PeerMetrics};
@@ -75,7 +76,7 @@ pub(crate) struct Peers {
     name: String,
     leases: Arc<Lister>,
     addresses: Addresses,
-    client: HttpsClient,
+    client: ReloadingClient,
     /// The resources this server serves itself.
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     backends: Arc<Backends>,
@@ -90,7 +91,7 @@ pub(crate) struct Peers {
 /// # Errors
 /// A certificate is unusable.
 pub(crate) fn build(
-    options: PeerOptions<'_>,
+    (options, ca_file): (PeerOptions<'_>, Option<&Path>),
     backing: &Backing,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     backends: Arc<Backends>,
@@ -99,8 +100,8 @@ pub(crate) fn build(
     let announced = options.address.map(|own| addresses::announce(addresses.clone(), options.name.clone(), own));
     let mut tasks: Vec<Task> = announced.into_iter().collect();
     let Some(authorities) = &options.authorities else { return Ok((tasks, None)) };
-    let trust = Trust::Bundle(authorities);
-    let client = client_through(options.dial, trust, Some(SERVER_NAME.to_owned()), Some(options.identity))?;
+    let trust = (Trust::Bundle(authorities), ca_file);
+    let client = ReloadingClient::new(options.dial, trust, Some(SERVER_NAME.to_owned()), options.identity)?;
     let peers = Arc::new(Peers {
         name: options.name,
         leases: options.leases,
@@ -194,7 +195,7 @@ impl Endpoint for Reroute {
             headers.insert("audit-id", id);
         }
         tracing::debug!(%address, path, "a request is handed on to a peer");
-        let answer = match forward(client, &mut request, uri, headers).await {
+        let answer = match forward(&client.current(), &mut request, uri, headers).await {
             Ok(answer) => answer,
             Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
         };

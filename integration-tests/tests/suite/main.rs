@@ -7,6 +7,7 @@ mod bad_input;
 mod builtin_startup;
 mod cbor;
 mod config_files;
+mod certificates;
 mod connections;
 mod controllers;
 mod conversion;

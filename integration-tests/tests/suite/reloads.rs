@@ -54,8 +54,8 @@ fn authorities_of_clients_and_proxies_are_followed() {
     let client = |authority: &Authority| status(authority, "carol", "");
     let proxy = |authority: &Authority| status(authority, "front-proxy", "X-Remote-User: erin\r\n");
     for (path, told, asks, old, new) in [
-        ("clients.pem", "the new clients' authorities", &client as &dyn Fn(&Authority) -> u16, &old, &new),
-        ("proxies.pem", "the new front proxies' authorities", &proxy as &dyn Fn(&Authority) -> u16, &proxies, &other),
+        ("clients.pem", "the new client CA bundle", &client as &dyn Fn(&Authority) -> u16, &old, &new),
+        ("proxies.pem", "the new front proxy CA bundle", &proxy as &dyn Fn(&Authority) -> u16, &proxies, &other),
     ] {
         assert_eq!((asks(old), asks(new)), (200, 401), "{path}");
         replace(&file(path), "no certificate");
@@ -94,9 +94,7 @@ fn the_serving_certificate_and_the_token_file_are_followed() {
 
     // A certificate is not used until its key is present.
     replace(&file("tls.pem"), &second.certificate);
-    server.in_the_end("a certificate without its key", || {
-        server.log().contains("cannot use the new serving certificates")
-    });
+    server.in_the_end("a certificate without its key", || server.log().contains("cannot reload a TLS file"));
     assert_eq!(shown(), first.der());
     replace(&file("tls.key"), &second.key);
     server.in_the_end("the certificate", || shown() == second.der());

@@ -2,7 +2,7 @@
 //! proxy CAs, and the user identity headers. All API servers merge it into the ConfigMap
 //! `kube-system/extension-apiserver-authentication`, preserving each other's entries except for expired certificates.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -10,16 +10,18 @@ use apimachinery::{
     meta::{Status, Timestamp},
     object,
 };
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use generic_server::tasks::{Task, TaskContext, TaskResult};
 use registry::Registry;
 use storage::cache::{Everything, Scope};
-use x509_parser::pem::Pem;
+use tokio::sync::watch;
+use x509::pem::{Bundle, Pem, PemError, encode_certificate};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "extension-apiserver-authentication";
 /// Seconds for which an expired certificate stays published, to allow for clock skew.
 const SLACK: i64 = 300;
+/// The interval at which expired certificates are removed.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 const CLIENT_CA: &str = "client-ca-file";
 const PROXY_CA: &str = "requestheader-client-ca-file";
 
@@ -43,26 +45,34 @@ pub struct ClusterAuthenticationInfo {
 }
 
 /// Keeps the config map up to date.
-pub(crate) fn task(config_maps: &Arc<Registry>, trust: ClusterAuthenticationInfo) -> Task {
-    let (config_maps, trust) = (config_maps.clone(), Arc::new(trust));
+pub(crate) fn task(config_maps: &Arc<Registry>, trust: watch::Receiver<ClusterAuthenticationInfo>) -> Task {
+    let config_maps = config_maps.clone();
     let run = move |cx| keep(config_maps.clone(), trust.clone(), cx);
     Task::new("start-cluster-authentication-info-controller", run)
         .after("start-system-namespaces-controller")
         .best_effort()
 }
 
-async fn keep(config_maps: Arc<Registry>, trust: Arc<ClusterAuthenticationInfo>, cx: TaskContext) -> TaskResult {
+async fn keep(
+    config_maps: Arc<Registry>,
+    mut trust: watch::Receiver<ClusterAuthenticationInfo>,
+    cx: TaskContext,
+) -> TaskResult {
     let place = Scope::Object { namespace: Some(Str::new_static(NAMESPACE)), name: Str::new_static(NAME) };
     let mut changes = config_maps.cache().follow(place, Arc::new(Everything));
+    let mut is_synced = false;
     loop {
-        let next = tokio::select! {
+        tokio::select! {
             () = cx.cancelled() => return Ok(()),
-            next = changes.next() => next,
-        };
-        if next.is_none() {
+            next = changes.next() => is_synced = next.is_some(),
+            Ok(()) = trust.changed(), if is_synced => {}
+            () = tokio::time::sleep(RESYNC_INTERVAL), if is_synced => {}
+        }
+        if !is_synced {
             return Ok(());
         }
-        publish(&config_maps, &trust).await?;
+        let current = trust.borrow_and_update().clone();
+        publish(&config_maps, &current).await?;
         cx.ready();
     }
 }
@@ -150,31 +160,19 @@ fn list(key: &str, written: &str, own: &[Str]) -> Result<Vec<Value>, String> {
 
 /// Merges two bundles, dropping duplicate and expired certificates.
 fn bundle(key: &str, before: &str, own: &str, now: i64) -> Result<String, String> {
-    let (mut all, mut seen): (Vec<Vec<u8>>, HashSet<Vec<u8>>) = Default::default();
-    for pem in Pem::iter_from_buffer(before.as_bytes()).chain(Pem::iter_from_buffer(own.as_bytes())) {
-        let pem = pem.map_err(|error| format!("{key}: {error}"))?;
-        if pem.label != "CERTIFICATE" || seen.contains(&pem.contents) {
-            continue;
-        }
-        let certificate = pem.parse_x509().map_err(|error| format!("{key}: {error}"))?;
-        if certificate.validity().not_after.timestamp() + SLACK > now {
-            seen.insert(pem.contents.clone());
-            all.push(pem.contents);
+    let (mut all, mut seen) = (String::new(), HashSet::new());
+    for text in [before, own] {
+        let found = match Pem::parse(text.as_bytes()).authorities(Bundle::Clients) {
+            Err(PemError::Missing(_)) => Vec::new(),
+            found => found.map_err(|error| format!("{key}: {error}"))?,
+        };
+        for (der, certificate) in found {
+            if certificate.not_after() + SLACK > now && seen.insert(der.to_vec()) {
+                all.push_str(&encode_certificate(&der));
+            }
         }
     }
-    Ok(all.iter().map(|certificate| encode(certificate)).collect())
-}
-
-/// Encodes a certificate as PEM (RFC 7468).
-fn encode(certificate: &[u8]) -> String {
-    let text = BASE64.encode(certificate);
-    let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
-    for line in text.as_bytes().chunks(64) {
-        pem.extend(line.iter().map(|byte| char::from(*byte)));
-        pem.push('\n');
-    }
-    pem.push_str("-----END CERTIFICATE-----\n");
-    pem
+    Ok(all)
 }
 
 #[cfg(test)]

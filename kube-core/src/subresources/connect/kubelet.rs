@@ -6,7 +6,7 @@ use apimachinery::{
     Str, Value,
     meta::{gvk::GroupResource, status::Status},
 };
-use outbound::HttpsClient;
+use outbound::{HttpsClient, ReloadingClient};
 use registry::Lister;
 
 use super::target::authority;
@@ -14,7 +14,7 @@ use super::target::authority;
 /// Kubelet address resolution and clients.
 pub(super) struct Kubelets {
     pub(super) nodes: Arc<Lister>,
-    pub(super) client: HttpsClient,
+    pub(super) client: ReloadingClient,
     /// The client for requests that skip verification of the kubelet's certificate.
     pub(super) unchecked: HttpsClient,
     pub(super) address_types: Vec<Str>,

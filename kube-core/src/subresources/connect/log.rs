@@ -55,7 +55,7 @@ impl Endpoint for Logs {
         let url = format!("https://{}{path}", kubelet.authority());
         let client = match request.query.flag("insecureSkipTLSVerifyBackend") {
             true => &self.outlets.kubelets.unchecked,
-            false => &self.outlets.kubelets.client,
+            false => &self.outlets.kubelets.client.current(),
         };
         let target = url.parse().map_err(Status::internal_error)?;
         request.body = None;

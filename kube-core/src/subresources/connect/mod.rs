@@ -11,7 +11,7 @@ mod stream;
 mod target;
 mod websocket;
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use apimachinery::{Str, meta::status::Status};
 use generic_server::{endpoint::Endpoint, request::Request, response, response::Response};
@@ -19,7 +19,9 @@ use http::StatusCode;
 use kubelet::Kubelets;
 use log::Logs;
 pub use metrics::StreamMetrics;
-use outbound::{ClientError, HttpsClient, Identity, Trust, client_through, egress::Dial, plain_client};
+use outbound::{
+    ClientError, HttpsClient, Identity, ReloadingClient, Trust, client_through, egress::Dial, plain_client,
+};
 use proxy::{Proxied, Proxy};
 use registry::{Lister, Registries, Registry, Write, options::WriteOptions};
 use stream::{Stream, Streamed};
@@ -77,17 +79,20 @@ struct Outlets {
 /// A core group subresource, as `resource/subresource`, and its handler.
 pub(crate) type Served = (&'static str, Arc<dyn Endpoint>);
 
-/// Builds the handler for each subresource.
+/// Builds the handler for each subresource. The kubelets' CA bundle follows `ca_file`, if given.
 ///
 /// # Errors
 /// A certificate is unusable.
-pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> Result<Vec<Served>, ClientError> {
+pub(crate) fn endpoints(
+    registries: &Registries,
+    (settings, ca_file): (&KubeletSettings, Option<&Path>),
+) -> Result<Vec<Served>, ClientError> {
     let lister = |plural: &str| registries.of("", plural).lister().clone();
     let trust = settings.authorities.as_deref().map_or(Trust::Anybody, Trust::Bundle);
     let dial = settings.dial.as_ref();
     let kubelets = Kubelets {
         nodes: lister("nodes"),
-        client: client_through(dial, trust, None, Some(&settings.identity))?,
+        client: ReloadingClient::new(dial, (trust, ca_file), None, &settings.identity)?,
         unchecked: client_through(dial, Trust::Anybody, None, Some(&settings.identity))?,
         address_types: settings.address_types.clone(),
         default_port: settings.default_port,

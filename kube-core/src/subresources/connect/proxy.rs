@@ -38,7 +38,7 @@ pub(super) struct Proxy {
 struct Location<'a> {
     scheme: &'a str,
     authority: String,
-    client: &'a HttpsClient,
+    client: HttpsClient,
 }
 
 #[async_trait]
@@ -76,7 +76,7 @@ impl Proxy {
         let target: Uri = target.parse().map_err(|e| Status::bad_request(format!("the path is no URL's: {e}")))?;
         let (upgrades, host) = (wants_upgrade(&request.headers), host_of(request));
         let headers = headers_for(request, &host, (!upgrades).then(|| format!("{base}{rest}")));
-        match forward_at(location.client, request, target, headers, self.outlets.rate).await {
+        match forward_at(&location.client, request, target, headers, self.outlets.rate).await {
             Ok(answer) if upgrades => Ok(answer),
             Ok(answer) => rewritten(answer, Place { base, authority: location.authority, host }),
             Err(ForwardError::Unreachable(why)) if upgrades => {
@@ -167,14 +167,14 @@ impl Proxy {
             return Err(Status::bad_request("address not allowed"));
         }
         if port.is_empty() || port == kubelet.port {
-            return Ok(Location { scheme: "https", authority: kubelet.authority(), client: &kubelets.client });
+            return Ok(Location { scheme: "https", authority: kubelet.authority(), client: kubelets.client.current() });
         }
         Ok(self.plain(scheme, authority(&kubelet.host, port)))
     }
 
     fn plain(&self, scheme: &str, authority: String) -> Location<'_> {
         let scheme = if scheme == "https" { "https" } else { "http" };
-        Location { scheme, authority, client: &self.outlets.plain }
+        Location { scheme, authority, client: self.outlets.plain.clone() }
     }
 }
 

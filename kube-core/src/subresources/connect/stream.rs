@@ -86,7 +86,8 @@ impl Stream {
             return Err(Status::bad_request("Upgrade request required"));
         }
         let headers = headers_of(request);
-        let forwarded = forward_at(&outlets.kubelets.client, request, target, headers, outlets.rate);
+        let client = outlets.kubelets.client.current();
+        let forwarded = forward_at(&client, request, target, headers, outlets.rate);
         forwarded.await.map_err(failed)
     }
 
@@ -111,7 +112,7 @@ impl Stream {
     }
 
     async fn websocket(&self, request: &mut Request, target: Uri) -> Result<Response, Status> {
-        let (client, rate) = (&self.outlets.kubelets.client, self.outlets.rate);
+        let (client, rate) = (&self.outlets.kubelets.client.current(), self.outlets.rate);
         if self.what == Streamed::PortForward {
             return websocket::ports(request, client, target, rate, &self.metrics).await.map_err(failed);
         }

@@ -1,0 +1,103 @@
+//! A client whose CA bundle follows its file.
+
+use std::{error::Error, path::Path};
+
+use reload::Watched;
+use traces::Dial;
+use x509::pem::{Bundle, authorities_of};
+
+use crate::{
+    client::{HttpsClient, client_through},
+    tls::{ClientError, Identity, Trust},
+};
+
+/// A client that is replaced when its CA file changes, so that no new request uses a connection that was verified with
+/// the old bundle.
+#[derive(Clone, Debug)]
+pub struct ReloadingClient(Watched<HttpsClient>);
+
+impl ReloadingClient {
+    /// Builds a client like [`client_through`]. `file`, if given, is where the bundle in `trust` was read from.
+    ///
+    /// # Errors
+    /// See [`client_through`].
+    pub fn new(
+        dial: Option<&Dial>,
+        (trust, file): (Trust<'_>, Option<&Path>),
+        server_name: Option<String>,
+        identity: &Identity,
+    ) -> Result<Self, ClientError> {
+        let client = client_through(dial, trust, server_name.clone(), Some(identity))?;
+        let (Trust::Bundle(bundle), Some(file)) = (trust, file) else { return Ok(Self(Watched::fixed(client))) };
+        let (dial, identity, path) = (dial.cloned(), identity.clone(), file.to_owned());
+        let rebuild = move |files: &[Vec<u8>]| -> Result<_, Box<dyn Error>> {
+            // This names the line and cause of a problem, which the client's own error does not.
+            authorities_of(&path, &files[0], Bundle::Servers)?;
+            Ok(client_through(dial.as_ref(), Trust::Bundle(&files[0]), server_name.clone(), Some(&identity))?)
+        };
+        Ok(Self(Watched::new("CA bundle", vec![(file.to_owned(), bundle.to_vec())], client, rebuild)))
+    }
+
+    /// Returns the client for the latest usable bundle.
+    pub fn current(&self) -> HttpsClient {
+        HttpsClient::clone(&self.0.current())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use rustls::{ServerConfig, sign::SingleCertAndKey};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    /// Starts a server that keeps its connections open. Returns its URL and its self-signed certificate.
+    async fn server() -> (String, String) {
+        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+        let key = x509::certified_key(certificate.as_bytes(), key.as_bytes(), &x509::provider()).expect("a pair");
+        let config = ServerConfig::builder_with_provider(Arc::new(x509::provider()));
+        let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
+        let config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("https://{}/", listener.local_addr().expect("an address"));
+        tokio::spawn(async move {
+            while let Ok((tcp, _)) = listener.accept().await {
+                let handshake = acceptor.accept(tcp);
+                tokio::spawn(async move {
+                    let mut stream = handshake.await?;
+                    while stream.read(&mut [0; 4096]).await? > 0 {
+                        stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+                    }
+                    std::io::Result::Ok(())
+                });
+            }
+        });
+        (url, certificate)
+    }
+
+    #[tokio::test]
+    async fn replaced_ca_ends_old_trust() {
+        let ((old, old_ca), (new, new_ca)) = (server().await, server().await);
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, &old_ca).expect("written");
+        let trust = (Trust::Bundle(old_ca.as_bytes()), Some(file.path()));
+        let client = ReloadingClient::new(None, trust, None, &Identity::default()).expect("a client");
+        let reaches = async |url: &str| {
+            let request = http::Request::get(url).body(crate::full("")).expect("a request");
+            client.current().request(request).await.is_ok()
+        };
+        assert_eq!((reaches(&old).await, reaches(&new).await), (true, false));
+        std::fs::write(&file, new_ca).expect("written");
+        let reloaded = async {
+            while !reaches(&new).await {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), reloaded).await.expect("the new CA is trusted");
+        assert!(!reaches(&old).await);
+    }
+}
