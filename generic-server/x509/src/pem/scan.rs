@@ -1,6 +1,6 @@
 //! Splits a file at its BEGIN lines, decodes each part as Go does, and finds the cause where that fails.
 
-use apimachinery::codec::pem;
+use apimachinery::codec::{pem, text};
 
 const BEGIN: &str = "-----BEGIN";
 const END: &str = "-----END";
@@ -48,7 +48,8 @@ impl Section {
 
 /// Returns the blocks in order. Text between them is commentary.
 pub(super) fn sections(content: &[u8]) -> Vec<Section> {
-    let text = text(content);
+    // Files that were joined have byte order marks in the middle too.
+    let text = text::decode(content).0.replace('\u{feff}', "");
     let mut sections = Vec::new();
     let mut open: Option<(usize, Vec<&str>)> = None;
     let truncated = |(line, _)| Section::damaged(line, "the block is truncated: it has no END line");
@@ -78,19 +79,6 @@ pub(super) fn form(content: &[u8]) -> &'static str {
         text if text.starts_with(b"LS0tLS1CRUdJT") => "the file is PEM that is encoded in base64 once more",
         _ => "the file has no PEM block",
     }
-}
-
-/// Decodes UTF-8 or UTF-16 to text with LF line ends and no byte order marks.
-fn text(content: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&content.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    let text = match content {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(content).into_owned(),
-    };
-    text.replace('\u{feff}', "").replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n")
 }
 
 /// Splits an END line from the BEGIN line that follows it without a line break.
