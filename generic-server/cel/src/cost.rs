@@ -1,5 +1,7 @@
 //! Estimates the cost of an expression before evaluation. The numbers are part of the API: they determine which rules a
-//! CustomResourceDefinition may have. Differs: an `optMap` call has the cost of the variable that it binds.
+//! CustomResourceDefinition may have.
+
+mod library;
 
 use std::collections::HashMap;
 
@@ -8,8 +10,10 @@ use apimachinery::Str;
 use crate::{
     check::Checked,
     env::Env,
-    library::includes,
-    syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator},
+    syntax::{
+        OPT_MAP_TARGET,
+        ast::{Call, Expr, ExprKind, Fold, Literal, operator},
+    },
     types::Type,
 };
 
@@ -22,11 +26,13 @@ pub(crate) const LIST: u64 = 10;
 pub(crate) const MAP: u64 = 30;
 pub(crate) const STRUCT: u64 = 40;
 /// The cost of an authorization check, which allows two per expression.
-const CHECK: u64 = 350_000;
-/// The maximum pattern length of a named format.
-const FORMAT_PATTERN: f64 = 128.0;
-/// The maximum length of a format name.
-const FORMAT_NAME: u64 = 64;
+pub(crate) const CHECK: u64 = 350_000;
+
+/// Returns the cost of parsing a field or label selector of this length, in which a requirement takes two characters.
+pub(crate) fn selector(length: u64) -> u64 {
+    let length = Cost::fixed(length);
+    length.scaled(CHARACTER).plus(length.scaled(0.5).times(Cost::fixed(LIST + STRUCT))).plus(Cost::fixed(LIST)).max
+}
 
 /// The minimum and maximum of a cost or an element count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,6 +89,8 @@ struct Local {
     path: Vec<Str>,
     size: Option<Cost>,
     entries: Option<Entries>,
+    /// The cost of a reference, if it stands for an expression that upstream repeats.
+    cost: Option<Cost>,
 }
 
 /// Estimates the cost of a checked expression.
@@ -115,7 +123,7 @@ impl Estimator<'_> {
             ExprKind::Ident(name) => {
                 let path = self.local(name).map_or_else(|| vec![name.clone()], |l| l.path.clone());
                 self.paths.insert(expr.id, path);
-                Cost::fixed(1)
+                self.local(name).and_then(|local| local.cost).unwrap_or(Cost::fixed(1))
             }
             ExprKind::Select(select) => {
                 let mut sum = self.cost(&select.operand);
@@ -230,27 +238,30 @@ impl Estimator<'_> {
     }
 
     fn bind(&mut self, expr: &Expr, fold: &Fold) -> Cost {
-        let mut sum = self.cost(&fold.range).plus(self.cost(&fold.init));
-        self.push_accumulator(fold);
+        let value = self.cost(&fold.init);
+        let is_repeated = fold.accu == OPT_MAP_TARGET;
+        let mut sum = if is_repeated { Cost::default() } else { self.cost(&fold.range).plus(value) };
+        self.push_accumulator(fold, is_repeated.then_some(value));
         sum = sum.plus(self.cost(&fold.result));
         self.locals.pop();
         self.copy_sizes(expr, &fold.result);
         sum
     }
 
-    fn push_accumulator(&mut self, fold: &Fold) {
+    fn push_accumulator(&mut self, fold: &Fold, cost: Option<Cost>) {
         let local = Local {
             name: fold.accu.clone(),
             path: self.path(&fold.init),
             size: self.size(&fold.init),
             entries: self.entries(&fold.init),
+            cost,
         };
         self.locals.push(local);
     }
 
     fn fold(&mut self, expr: &Expr, fold: &Fold) -> Cost {
         let mut sum = self.cost(&fold.range).plus(self.cost(&fold.init));
-        self.push_accumulator(fold);
+        self.push_accumulator(fold, None);
         let over = self.entries(&fold.range);
         let list = over.map_or(matches!(self.checked.type_of(&fold.range), Type::List(_)), |e| !e.map);
         let (key, value) = (over.map(|e| e.key), over.map(|e| e.value));
@@ -263,7 +274,7 @@ impl Estimator<'_> {
         let depth = self.locals.len();
         for (name, step, size) in vars {
             let path = self.below(&fold.range, step);
-            self.locals.push(Local { name: name.clone(), path, size, entries: None });
+            self.locals.push(Local { name: name.clone(), path, size, ..Local::default() });
         }
         let each = self.cost(&fold.condition).plus(self.cost(&fold.step));
         self.locals.truncate(depth);
@@ -332,7 +343,7 @@ impl Estimator<'_> {
     /// Estimates an overload's cost, including its arguments, and its result size if known.
     fn overload(&mut self, expr: &Expr, call: &Call, id: &str, args: &[Cost]) -> (Cost, Option<Cost>) {
         let sum = args.iter().fold(Cost::default(), |sum, a| sum.plus(*a));
-        if let Some((cost, size)) = self.of_kubernetes(call, id) {
+        if let Some((cost, size)) = self.of_extension(call, id).or_else(|| self.of_kubernetes(call, id)) {
             return (cost.plus(sum), size);
         }
         let sizes: Vec<Cost> = call.args.iter().map(|a| self.size_or_unknown(a)).collect();
@@ -373,108 +384,10 @@ impl Estimator<'_> {
         };
         (cost.plus(sum), size)
     }
-
-    /// Estimates the cost and result size of functions whose cost Kubernetes defines.
-    fn of_kubernetes(&mut self, call: &Call, id: &str) -> Option<(Cost, Option<Cost>)> {
-        let sizes: Vec<Cost> = call.args.iter().map(|a| self.size_or_unknown(a)).collect();
-        let target = call.target.as_ref().map(|t| self.size_or_unknown(t));
-        let addresses = Cost { min: 4, max: 16 };
-        Some(match (call.function.as_str(), target, &sizes[..]) {
-            ("includes", ..) => (Cost { min: 0, max: includes::MAX_VALUES }, None),
-            ("check", ..) => (Cost::fixed(CHECK), None),
-            ("isSorted" | "sum" | "max" | "min" | "indexOf" | "lastIndexOf", Some(size), _) => {
-                let target = call.target.as_ref().expect("its size is known");
-                (self.traversal(target, size), None)
-            }
-            ("url", _, [s]) => (s.scaled(CHARACTER), None),
-            ("lowerAscii" | "upperAscii" | "substring" | "trim", Some(s), _) => (s.scaled(CHARACTER), Some(s)),
-            ("replace", Some(s), [old, new, ..]) => (s.scaled(2.0 * CHARACTER), Some(replaced(s, *old, *new))),
-            ("split", Some(s), _) => {
-                let most = match call.args.get(1).map(|a| &a.kind) {
-                    Some(ExprKind::Literal(Literal::Int(n))) => u64::try_from(*n).unwrap_or(s.max),
-                    _ => s.max,
-                };
-                (s.scaled(2.0 * CHARACTER), Some(Cost { min: 0, max: most }))
-            }
-            ("join", Some(list), _) => {
-                let size = self.joined(call, list, sizes.first().copied());
-                (size.scaled(CHARACTER), Some(size))
-            }
-            ("find" | "findAll", Some(s), [pattern, ..]) => (matching(s, *pattern), Some(Cost { min: 0, max: s.max })),
-            ("containsIP" | "containsCIDR", Some(_), [other, ..]) => {
-                let mut cost = addresses.plus(addresses).scaled(CHARACTER);
-                if call.function == "containsCIDR" {
-                    cost = cost.plus(addresses.scaled(CHARACTER)).plus(Cost::fixed(1));
-                }
-                (if id.ends_with("_string") { cost.plus(other.scaled(CHARACTER)) } else { cost }, None)
-            }
-            ("validate", Some(_), [text]) => (text.scaled(CHARACTER).scaled(FORMAT_PATTERN * PATTERN_CHARACTER), None),
-            (operator::EQUALS, _, [left, right]) => match self.checked.type_of(&call.args[0]) {
-                Type::Opaque(name, _) if name == "kubernetes.NamedFormat" => {
-                    (Cost { min: 1, max: FORMAT_NAME }.scaled(CHARACTER), None)
-                }
-                Type::Opaque(name, _) if name == "kubernetes.URL" => {
-                    (Cost { min: 1, max: left.or(*right).max }.scaled(CHARACTER), None)
-                }
-                Type::Opaque(name, _) if name != crate::types::OPTIONAL => (Cost::fixed(1), None),
-                _ => return None,
-            },
-            _ => return None,
-        })
-    }
-
-    /// Estimates one traversal of a string, or of a list and its strings.
-    fn traversal(&mut self, target: &Expr, size: Cost) -> Cost {
-        let Type::List(item) = self.checked.type_of(target) else { return size.scaled(CHARACTER) };
-        let mut each = Cost::fixed(1);
-        if matches!(**item, Type::String | Type::Bytes) {
-            let path = self.below(target, "@items");
-            let text = self.declared(&path).unwrap_or(Cost::UNKNOWN);
-            each = each.plus(text.scaled(CHARACTER));
-        }
-        size.times(each)
-    }
-
-    fn joined(&mut self, call: &Call, list: Cost, separator: Option<Cost>) -> Cost {
-        let target = call.target.as_ref().expect("its size is known");
-        let mut size = Cost::default();
-        if matches!(self.checked.type_of(target), Type::List(_)) {
-            let path = self.below(target, "@items");
-            size = list.times(self.declared(&path).unwrap_or(Cost::UNKNOWN));
-        }
-        match separator {
-            Some(separator) => {
-                let between = Cost { min: list.min.saturating_sub(1), max: list.max.saturating_sub(1) };
-                size.plus(separator.times(between))
-            }
-            None => size,
-        }
-    }
 }
 
 fn matching(text: Cost, pattern: Cost) -> Cost {
     text.plus(Cost::fixed(1)).scaled(CHARACTER).times(pattern.scaled(PATTERN_CHARACTER))
-}
-
-/// Estimates a string's size after replacement.
-fn replaced(size: Cost, old: Cost, new: Cost) -> Cost {
-    let count = |whole: u64, part: u64| (whole as f64 / part as f64).ceil() as u64;
-    let (times, kept) = if old.min == 0 {
-        (size.max.saturating_add(1), size.max)
-    } else if new.max <= old.min {
-        (0, size.max)
-    } else {
-        (count(size.max, old.min), 0)
-    };
-    let max = times.saturating_mul(new.max).saturating_add(kept);
-    let (times, kept) = if old.max == 0 {
-        (size.min.saturating_add(1), size.min)
-    } else if old.max <= new.min {
-        (0, size.min)
-    } else {
-        (count(size.min, old.max), 0)
-    };
-    Cost { min: times.saturating_mul(new.min).saturating_add(kept), max }
 }
 
 /// Returns whether a comparison's cost depends on operand sizes.

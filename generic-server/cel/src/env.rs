@@ -99,12 +99,11 @@ impl Env {
         Some((place, &self.variables[place].of))
     }
 
-    /// Returns a variable's declaration. For other names (from types or macros), upstream uses the first variable's.
+    /// Returns a variable's declaration. For a name without one (an optional, a type, a macro's variable), upstream
+    /// uses the first variable's.
     pub(crate) fn decl(&self, name: &str) -> Option<&Decl> {
-        match self.variables.iter().rev().find(|v| v.name == name) {
-            Some(variable) => variable.decl.as_deref(),
-            None => self.variables.first()?.decl.as_deref(),
-        }
+        let own = self.variables.iter().rev().find(|v| v.name == name).and_then(|v| v.decl.as_deref());
+        own.or_else(|| self.variables.first()?.decl.as_deref())
     }
 
     /// Returns the number of variables.

@@ -12,7 +12,8 @@ use super::{
 const ACCU: &str = "@result";
 /// The placeholder iteration variable of a fold that only binds a name.
 const UNUSED: &str = "#unused";
-const OPTIONAL: &str = "@__optMap_input__";
+/// The name that `optMap` and `optFlatMap` bind their target to.
+pub(crate) const OPTIONAL: &str = "@__optMap_input__";
 const SORTED: &str = "@__sortBy_input__";
 
 /// A callback that builds the accumulator's next value from its current one.
@@ -61,7 +62,16 @@ impl Parser {
             match &arg.kind {
                 ExprKind::Ident(name) if !name.starts_with('.') => names.push(name.clone()),
                 _ => {
-                    self.complain(arg.at, "argument must be a simple name");
+                    self.complain(
+                        arg.at,
+                        match function.as_str() {
+                            "optMap" | "optFlatMap" => {
+                                format!("{function}() variable name must be a simple identifier")
+                            }
+                            "map" | "filter" | "sortBy" => "argument is not an identifier".into(),
+                            _ => "argument must be a simple name".into(),
+                        },
+                    );
                     return target;
                 }
             }

@@ -6,6 +6,7 @@ mod parse;
 mod source;
 mod token;
 
+pub(crate) use macros::OPTIONAL as OPT_MAP_TARGET;
 pub(crate) use parse::parse_with;
 pub use parse::{Parsed, parse};
 pub use source::{Issue, Issues, Offset};
