@@ -52,7 +52,8 @@ impl Program {
         self.cost
     }
 
-    /// Returns the error if the program type-checks but cannot run because a pattern does not compile.
+    /// Returns the error if the program type-checks but cannot run: a pattern does not compile, or a constant
+    /// does not convert.
     pub fn fault(&self) -> Option<&str> {
         self.fault.as_deref()
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{array, object};
+use apimachinery::{array, json, object, schema::structural};
 use cel::{Decl, Env, Type, Value, from_json};
 
 fn env() -> Env {
@@ -19,6 +19,9 @@ fn self_value() -> Value {
 
 fn evaluate(text: &str) -> Result<Value, String> {
     let program = env().compile(text).map_err(|e| e.to_string())?;
+    if let Some(fault) = program.fault() {
+        return Err(format!("fault: {fault}"));
+    }
     program.evaluate(&[self_value()][..], 1_000_000).0.map_err(|e| e.to_string())
 }
 
@@ -71,7 +74,7 @@ fn operators() {
     fails("0u - 1u == 0u", "unsigned integer overflow");
     fails("[1][3] == 1", "index out of bounds: 3");
     fails("self.none == 1", "no such key: none");
-    fails("self.s.x == 1", "no such overload");
+    fails("self.s.x == 1", "no such key: x");
     fails("self.s + self.i == ''", "no such overload");
 }
 
@@ -113,6 +116,93 @@ fn optionals() {
 }
 
 #[test]
+fn steps_after_an_optional_are_optional() {
+    for text in [
+        "self.?m['z'].orValue(0) == 0 && self.?m['a'].value() == 1 && self.?l[9].orValue(0) == 0",
+        "!self.?o.p['z'].y[0].hasValue() && self.o[?'p'].q.value() == 'deep' && !self.?m[self.s].hasValue()",
+        "!optional.of([1])[5].hasValue() && !optional.of({'c': {}}).c['z'].hasValue()",
+        "has(self.?o.p) && !has(self.?o.z) && !has(self.?z.z)",
+        "{'a': optional.of(1)}.?a.value().value() == 1 && self.i.orValue(0) == 7",
+        "optional.unwrap([self.?i, self.?z]) == [7] && [self.?z].unwrapOpt() == []",
+        "optional.ofNonZeroValue(optional.none()).hasValue()",
+    ] {
+        holds(text);
+    }
+    fails("self.z.?a", "no such key: z");
+    fails("[?self.i]", "cannot initialize optional list element from non-optional value 7");
+}
+
+#[test]
+fn null_and_scalars_have_no_members() {
+    for of in ["self.n", "self.i", "self.s", "self.b"] {
+        holds(&format!(
+            "!has({of}.a) && !{of}.?a.hasValue() && !{of}[?0].hasValue() && !optional.of({of}).a.hasValue()"
+        ));
+        fails(&format!("{of}.a"), "no such key: a");
+        fails(&format!("{of}[0]"), "no such key: 0");
+        fails(&format!("has({of}.a.b)"), "no such key: a");
+    }
+    fails("has(self.l.a)", "unsupported index type 'string' in list");
+    fails("self.l[self.f]", "unsupported index value 2.5 in list");
+    fails("self.n.all(x, true)", "got 'types.Null', expected iterable type");
+}
+
+#[test]
+fn numbers_and_keys() {
+    for text in [
+        "dyn(9223372036854775807) >= 9223372036854775808.0",
+        "{'a': 1, 'a': 2} == {'a': 2} && {1u: 1}.all(k, k + 1u == 2u) && {1u: 1}[dyn(1)] == 1 && {1: 1}[dyn(1u)] == 1",
+        "dyn(1.0) in [1, 2] && dyn(1u) in [1] && !(self.l in [1]) && self.f in [2.5]",
+        "dyn([1.5, 2.5]).sum() == 4.0 && dyn([duration('1s')]).sum() == duration('1s')",
+        "type(ip('::1')) == net.IP && type(cidr('::/0')) == net.CIDR && url('HTTP://a/b c') == url('http://a/b%20c')",
+        "google.protobuf.Duration{seconds: 90} == duration('90s') && google.protobuf.Int32Value{} == 0",
+        "google.protobuf.Value{} == null && type(google.protobuf.Struct{fields: {'a': 1}}.a) == double",
+    ] {
+        holds(text);
+    }
+    fails("0.0 / 0.0 < 1.0", "NaN values cannot be ordered");
+    fails("self.f < 'a'", "no such overload");
+    fails("self.n + 1", "no such overload: _+_");
+    fails("self.i.split(',')", "no such overload: split(int, string)");
+    wrong("timestamp(253402300800)", &["11: invalid timestamp argument"]);
+}
+
+#[test]
+fn formatting() {
+    for (text, expect) in [
+        ("'%s %s %s'.format([1e21, 1.0 / 0.0, type([])])", "1e+21 +Inf list"),
+        (r"'%s'.format([[1234.5, '\x01', {10: 1, 1: 2}]])", r#"[1234.500000, "\x01", {1:2, 10:1}]"#),
+        ("'%f|%.14e'.format(['-Infinity', 1234.5678])", "-∞| 1.234568×10⁰³"),
+    ] {
+        assert!(evaluate(text).is_ok_and(|found| found.equals(&Value::string(expect))), "{text}");
+    }
+    wrong("'%s'.format([1, 2])", &["12: too many arguments supplied to string.format (expected 1, got 2)"]);
+    let fixed = "error during formatting: fixed-point clause can only be used on doubles, was given int";
+    wrong("'%f'.format([1])", &[&format!("14: {fixed}")]);
+    fails("'%f'.format([self.i])", fixed);
+}
+
+#[test]
+fn objects_compare_their_unknown_fields() {
+    let read = |text: &str| json::decode(text.as_bytes()).expect("JSON");
+    let items = r#"{"type":"object","x-kubernetes-preserve-unknown-fields":true,"properties":{"a":{"type":"number"}}}"#;
+    let schema = structural::parse(&read(&format!(r#"{{"type":"array","items":{items}}}"#)));
+    let decl = Arc::new(Decl::of_schema(&schema, false, "self").expect("a list"));
+    let list =
+        from_json(&read(r#"[{"a":1,"x":[1]},{"a":1.0,"x":[1]},{"a":1,"x":[2]},{"a":1}]"#), &decl).expect("it fits");
+    let text = "self[0] == self[1] && self[0] != self[2] && self[3] != self[0] && type(self[0]) == map";
+    let program = Env::new().variable_with("self", &decl).compile(text).expect("it compiles");
+    assert!(matches!(program.evaluate(&[list][..], 1_000).0, Ok(Value::Bool(true))));
+}
+
+#[test]
+fn type_inference_terminates() {
+    holds("[].sortBy(e, e) == [] && [].map(x, x).all(x, x.a) && [].map(x, [x]) + [] == []");
+    fails("[].map(x, x)[0].a", "index out of bounds: 0");
+    wrong(&format!("[1]{}", ".map(x, {x: x})".repeat(60)), &["1: expression types are too complex"]);
+}
+
+#[test]
 fn strings() {
     for text in [
         "self.s.size() == 5 && size(self.s) == 5 && self.s.startsWith('hé') && self.s.endsWith('lo') && self.s.contains('éll')",
@@ -128,7 +218,8 @@ fn strings() {
         holds(text);
     }
     fails("'abc'.substring(4) == ''", "index out of range: 4");
-    fails("int('x') == 1", "type conversion error from 'string' to 'int'");
+    fails("true || int('x') == 1", "fault: type conversion error from 'string' to 'int'");
+    fails("int(self.s) == 1", "type conversion error from 'string' to 'int'");
     fails("'abc'.matches(self.s + '(')", "error parsing regexp: missing closing ): `héllo(`");
 }
 
@@ -344,7 +435,7 @@ fn nothing_that_is_deep_or_long_overflows() {
 fn evaluation_ends_when_it_has_cost_too_much() {
     for text in [
         "lists.range(100000).all(x, lists.range(100000).all(y, x >= 0))",
-        "'aaaaaaaaaa'.replace('', 'bbbbbbbbbb').replace('', 'cccccccccccccccccccc').replace('', 'dddddddddddddddddddddddddd').replace('', 'eeeeeeeeeeeeeeeeeeeeeeeeeeeee').replace('', 'fffffffff').size() > 0",
+        "'aaaaaaaaaa'.replace('', 'bbbbbbbbbb').replace('', 'cccccccccccccccccccc').replace('', 'dddddddddddddddddddddddddd').replace('', 'eeeeeeeeeeeeeeeeeeeeeeeeeeeee').replace('', 'ffffffffffffffffffffffffffffffffffffffff').size() > 0",
     ] {
         fails(text, "operation cancelled: actual cost limit exceeded");
     }

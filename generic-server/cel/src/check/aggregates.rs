@@ -2,6 +2,7 @@
 
 use super::{Checker, unify::general};
 use crate::{
+    library::well_known,
     syntax::{
         Offset,
         ast::{Expr, Item, MapEntry, Struct},
@@ -58,13 +59,17 @@ impl Checker<'_> {
 
     pub(super) fn structure(&mut self, at: Offset, made: &mut Struct) -> Type {
         let name = made.name.strip_prefix('.').unwrap_or(&made.name).to_owned();
-        let known = self.env.structs().is_some_and(|s| s.exists(&name));
+        let message = well_known::message(&name);
+        let known = message.is_some() || self.env.structs().is_some_and(|s| s.exists(&name));
         for member in &mut made.fields {
             let of = self.item(&mut member.value, member.optional);
             if !known {
                 continue;
             }
-            let wanted = self.struct_field(member.at, &name, &member.name);
+            let wanted = match message.iter().flat_map(|(_, fields)| fields).find(|(field, _)| member.name == *field) {
+                Some((_, of)) => of.clone(),
+                None => self.struct_field(member.at, &name, &member.name),
+            };
             if !self.known.assignable(&wanted, &of) {
                 let of = self.known.substitute(&of, false);
                 let message =
@@ -75,6 +80,6 @@ impl Checker<'_> {
         if !known {
             return self.undeclared(at, &name);
         }
-        Type::Opaque(name.into(), std::sync::Arc::from([]))
+        message.map_or_else(|| Type::Opaque(name.into(), std::sync::Arc::from([])), |(of, _)| of)
     }
 }

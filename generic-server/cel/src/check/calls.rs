@@ -50,17 +50,22 @@ impl Checker<'_> {
     }
 
     fn logical(&mut self, call: &mut Call) -> Type {
+        let mut result = Type::Bool;
         for arg in &mut call.args {
             let of = self.check(arg);
+            let before = self.issues.len();
             self.wants(arg, &of, Type::Bool);
+            if self.issues.len() > before {
+                result = Type::Error;
+            }
         }
-        Type::Bool
+        result
     }
 
     fn conditional(&mut self, at: Offset, args: &[Type]) -> Type {
         let either = self.known.fresh();
         let wanted = [&Type::Bool, &either, &either];
-        if self.known.all_assignable(wanted.into_iter().zip(args)) {
+        if self.known.all_assignable(args.iter().zip(wanted)) {
             return self.known.substitute(&either, false);
         }
         self.no_overload(at, operator::CONDITIONAL, false, args)
@@ -73,11 +78,7 @@ impl Checker<'_> {
         let ExprKind::Literal(Literal::String(field)) = &name.kind else { unreachable!("the parser makes a literal") };
         let of = self.known.substitute(&of, false);
         let inner = of.optional_of().cloned().unwrap_or(of);
-        let found = self.field(at, &inner, field);
-        match found.optional_of() {
-            Some(_) => found,
-            None => Type::optional(found),
-        }
+        Type::optional(self.field(at, &inner, field))
     }
 
     fn overload(
@@ -94,7 +95,7 @@ impl Checker<'_> {
         for overload in all.iter().filter(|o| o.member == member && o.args.len() == args.len()) {
             let mut params: Vec<(&'static str, Type)> = Vec::new();
             let wanted: Vec<Type> = overload.args.iter().map(|a| self.instance(a, &mut params)).collect();
-            if !self.known.all_assignable(wanted.iter().zip(args)) {
+            if !self.known.all_assignable(args.iter().zip(&wanted)) {
                 continue;
             }
             fitting.push(overload);
@@ -131,10 +132,7 @@ impl Checker<'_> {
     }
 
     fn no_overload(&mut self, at: Offset, name: &str, member: bool, args: &[Type]) -> Type {
-        if args.iter().any(|a| matches!(a, Type::Error)) {
-            return Type::Error;
-        }
-        let texts: Vec<String> = args.iter().map(|a| self.known.substitute(a, false).to_string()).collect();
+        let texts: Vec<String> = args.iter().map(|a| self.known.substitute(a, true).to_string()).collect();
         let applied = match (member, texts.split_first()) {
             (true, Some((target, rest))) => format!("{target}.({})", rest.join(", ")),
             _ => format!("({})", texts.join(", ")),

@@ -10,7 +10,6 @@ use crate::{
         Issue,
         ast::{Call, Expr, ExprKind, Literal},
     },
-    types::Type,
     value::time,
 };
 
@@ -86,6 +85,11 @@ fn fault(checked: &Checked, expr: &Expr, call: &Call) -> Option<Issue> {
     let invalid = |at: &Expr, what: &str| Some(Issue::new(at.at, format!("invalid {what} argument")));
     match call.function.as_str() {
         "duration" => arg(0).filter(|(_, s)| GoDuration::parse(s).is_err()).and_then(|(a, _)| invalid(a, "duration")),
+        "timestamp"
+            if let Some(at @ Expr { kind: ExprKind::Literal(Literal::Int(seconds)), .. }) = call.args.first() =>
+        {
+            time::from_seconds(*seconds).err().and_then(|_| invalid(at, "timestamp"))
+        }
         "timestamp" => arg(0).filter(|(_, s)| time::parse(s).is_none()).and_then(|(a, _)| invalid(a, "timestamp")),
         "matches" => {
             let pattern = arg(usize::from(call.target.is_none()));
@@ -95,12 +99,25 @@ fn fault(checked: &Checked, expr: &Expr, call: &Call) -> Option<Issue> {
             let form = text(call.target.as_ref()?)?;
             let list = call.args.first()?;
             let ExprKind::List(items) = &list.kind else { return None };
-            let types: Vec<Type> = items.iter().map(|i| checked.type_of(&i.value).clone()).collect();
-            format_string::check(form, &types).err().map(|(item, e)| {
-                let at = item.and_then(|i| items.get(i)).map_or(expr.at, |i| i.value.at);
-                Issue::new(at, e.to_string())
-            })
+            let mut at = expr.at;
+            let checked = format_string::check(form, items.len(), |verb, i| {
+                let Some(wrong) = unformattable(checked, verb, &items[i].value) else { return Ok(()) };
+                at = wrong.at;
+                Err(format_string::wrong_type(verb, &checked.type_of(wrong).name()))
+            });
+            checked.err().map(|error| Issue::new(at, error.to_string()))
         }
+        _ => None,
+    }
+}
+
+/// Returns the argument of a formatting clause, or the part of a literal one, whose type the clause does not take.
+fn unformattable<'e>(checked: &Checked, verb: char, arg: &'e Expr) -> Option<&'e Expr> {
+    let part = |part: &'e Expr| unformattable(checked, verb, part);
+    match &arg.kind {
+        _ if !format_string::takes(verb, checked.type_of(arg)) => Some(arg),
+        ExprKind::List(items) => items.iter().find_map(|item| part(&item.value)),
+        ExprKind::Map(entries) => entries.iter().find_map(|entry| part(&entry.key).or_else(|| part(&entry.value))),
         _ => None,
     }
 }

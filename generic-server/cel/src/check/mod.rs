@@ -18,6 +18,7 @@ use crate::{
         ast::{Expr, ExprKind, Literal},
     },
     types::Type,
+    value::Value,
 };
 
 /// A syntax tree with resolved names and types.
@@ -40,8 +41,8 @@ pub(crate) enum Reference {
     Variable(usize),
     /// A macro variable.
     Local,
-    /// A type.
-    Type(Type),
+    /// A type, or a value of an enum.
+    Constant(Value),
     /// A function's candidate overloads, selected at run time.
     Overloads(Vec<&'static Overload>),
 }
@@ -74,9 +75,12 @@ pub(crate) fn check(env: &Env, parsed: Parsed, text: &str) -> Result<Checked, Is
     checker.check(&mut expr);
     let Checker { mut types, refs, known, mut issues, .. } = checker;
     if issues.is_empty() {
-        for of in &mut types {
-            *of = known.substitute(of, true);
-        }
+        types.iter_mut().for_each(|of| *of = known.substitute(of, true));
+    }
+    if known.is_exhausted() {
+        issues = vec![Issue::new(0, "expression types are too complex")];
+    }
+    if issues.is_empty() {
         let checked = Checked { expr, types, refs };
         literals::check(&checked, &mut issues);
         if issues.is_empty() {

@@ -2,11 +2,13 @@
 
 use super::{Checker, Reference};
 use crate::{
+    library::network,
     syntax::{
         Offset,
         ast::{Expr, ExprKind, Select},
     },
     types::Type,
+    value::Value,
 };
 
 impl Checker<'_> {
@@ -18,8 +20,11 @@ impl Checker<'_> {
         if let Some((place, of)) = self.env.variable(name) {
             return Some((of.clone(), Reference::Variable(place)));
         }
+        if name == "google.protobuf.NullValue.NULL_VALUE" {
+            return Some((Type::Int, Reference::Constant(Value::Int(0))));
+        }
         let of = named_type(name)?;
-        Some((Type::Type(std::sync::Arc::new(of.clone())), Reference::Type(of)))
+        Some((Type::Type(std::sync::Arc::new(of.clone())), Reference::Constant(Value::Type(of))))
     }
 
     /// Returns a chain of field selections as a qualified name.
@@ -85,11 +90,10 @@ impl Checker<'_> {
                 self.known.assignable(&Type::Dyn, of);
                 Type::Dyn
             }
-            Type::Dyn => Type::Dyn,
-            Type::Error => Type::Error,
+            Type::Dyn | Type::Error => Type::Dyn,
             other => {
                 self.complain(at, format!("type '{other}' does not support field selection"));
-                Type::Error
+                Type::Dyn
             }
         }
     }
@@ -111,7 +115,6 @@ fn named_type(name: &str) -> Option<Type> {
         "bool" => Type::Bool,
         "bytes" => Type::Bytes,
         "double" => Type::Double,
-        "dyn" => Type::Dyn,
         "int" => Type::Int,
         "list" => Type::list(Type::Dyn),
         "map" => Type::map(Type::Dyn, Type::Dyn),
@@ -122,6 +125,8 @@ fn named_type(name: &str) -> Option<Type> {
         "uint" => Type::Uint,
         "google.protobuf.Duration" => Type::Duration,
         "google.protobuf.Timestamp" => Type::Timestamp,
+        network::IP => Type::opaque(network::IP),
+        network::CIDR => Type::opaque(network::CIDR),
         _ => return None,
     })
 }

@@ -1,17 +1,20 @@
 //! Evaluates compiled expressions and tracks their cost.
 
+mod access;
 mod charge;
+mod dispatch;
 mod plan;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::Str;
+use charge::{COPY, FREE_WORK, WORK_PER_COST};
 pub(crate) use plan::Plan;
-use plan::{Calling, Folding, Matching};
+use plan::{Calling, Folding};
 
 use crate::{
     cost::{LIST, MAP, STRUCT},
-    library::{optional, regex, standard},
+    library::{regex, standard, well_known},
     value::{Error, Key, Result, Value},
 };
 
@@ -20,7 +23,8 @@ pub trait Variables {
     /// Returns the value of the variable at this index.
     fn value(&self, place: usize) -> Result;
 
-    /// Returns a variable's member without building the whole value. `None` falls back to the value.
+    /// Returns a variable's member without building the whole value, if [`Variables::has_member`] answers for it.
+    /// `None` falls back to the value.
     fn member(&self, _place: usize, _name: &str) -> Option<Result> {
         None
     }
@@ -39,7 +43,7 @@ impl Variables for [Value] {
 
 /// Evaluates a plan and returns the result and cost. Fails as soon as the cost exceeds `limit`.
 pub(crate) fn run(plan: &Plan, variables: &(impl Variables + ?Sized), limit: u64) -> (Result, u64) {
-    let mut machine = Machine { variables: &Given(variables), locals: Vec::new(), spent: 0, limit };
+    let mut machine = Machine { variables: &Given(variables), locals: Vec::new(), spent: 0, work: 0, limit };
     let result = machine.run(plan);
     (result, machine.spent)
 }
@@ -66,6 +70,8 @@ struct Machine<'a> {
     /// The variables of active macros, innermost last. An accumulator can hold an error that a later step absorbs.
     locals: Vec<Result>,
     spent: u64,
+    /// The work that upstream's costs leave out.
+    work: u64,
     limit: u64,
 }
 
@@ -75,74 +81,69 @@ impl Machine<'_> {
         if self.spent > self.limit { Err(Error::CostLimit) } else { Ok(()) }
     }
 
+    /// Counts work, and charges for it beyond the free amount.
+    fn work(&mut self, work: u64) -> Result<()> {
+        let cost = |work: u64| work.saturating_sub(FREE_WORK) / WORK_PER_COST;
+        let before = cost(self.work);
+        self.work = self.work.saturating_add(work);
+        self.charge(cost(self.work) - before)
+    }
+
+    /// Returns an amount of work beyond which the limit is certain to be exceeded.
+    fn affordable(&self) -> u64 {
+        let left = self.limit.saturating_sub(self.spent).saturating_add(1);
+        left.saturating_mul(WORK_PER_COST).saturating_add(FREE_WORK)
+    }
+
+    /// Evaluates a node. A reference to a variable, or a chain of selections as a whole, costs 1.
     fn run(&mut self, plan: &Plan) -> Result {
         match plan {
+            Plan::Variable(_) | Plan::Local(_) => self.charge(1)?,
+            Plan::Access(access) if !access.test && !matches!(access.of, Plan::Conditional(_)) => self.charge(1)?,
+            _ => {}
+        }
+        self.operand(plan)
+    }
+
+    /// Evaluates a node where a reference is free: in a chain of selections, or as a branch of a conditional.
+    fn operand(&mut self, plan: &Plan) -> Result {
+        match plan {
             Plan::Constant(value) => Ok(value.clone()),
-            Plan::Variable(place) => {
-                self.charge(1)?;
-                self.variables.value(*place)
-            }
-            Plan::Local(place) => {
-                self.charge(1)?;
-                self.locals[*place].clone()
-            }
-            Plan::Select(of, field) => self.select(of, field),
-            Plan::Has(of, field) => self.has(of, field),
-            Plan::OptSelect(of, field) => {
-                let of = self.run(of)?;
-                self.charge(1)?;
-                optional::lenient(&[of, Value::String(field.clone())])
-            }
+            Plan::Variable(place) => self.variables.value(*place),
+            Plan::Local(place) => self.locals[*place].clone(),
+            Plan::Access(access) => self.access(access),
             Plan::Logical { decides, sides } => self.logical(*decides, sides),
             Plan::Conditional(parts) => match self.run(&parts[0])? {
-                Value::Bool(yes) => self.run(&parts[if yes { 1 } else { 2 }]),
+                Value::Bool(yes) => self.operand(&parts[if yes { 1 } else { 2 }]),
                 _ => Err(Error::no_overload()),
             },
-            Plan::NotStrictlyFalse(of) => match self.run(of) {
-                Ok(Value::Bool(false)) => Ok(Value::Bool(false)),
-                Err(Error::CostLimit) => Err(Error::CostLimit),
-                _ => Ok(Value::Bool(true)),
-            },
+            Plan::NotStrictlyFalse(of) => {
+                let is_false = matches!(self.run(of), Ok(Value::Bool(false)));
+                self.charge(1).map(|()| Value::Bool(!is_false))
+            }
             Plan::Otherwise { unwraps, sides } => self.otherwise(*unwraps, sides),
+            Plan::Among(wanted, set) => {
+                Ok(Value::Bool(Key::of(&self.run(wanted)?).is_ok_and(|key| set.contains(&key.signed()))))
+            }
             Plan::Call(calling) => self.call(calling),
-            Plan::Matching(matching) => self.matching(matching),
             Plan::List(items) => self.list(items),
             Plan::Map(entries) => self.map(entries),
             Plan::Struct(name, fields) => self.structure(name, fields),
             Plan::Append { accu, item } => self.append(*accu, item),
             Plan::Insert { accu, entry } => self.insert(*accu, entry),
             Plan::Fold(folding) => self.fold(folding),
-            Plan::Bind(bound) => {
-                self.charge(LIST)?;
-                let value = self.run(&bound[0])?;
-                self.locals.push(Ok(value));
-                let result = self.run(&bound[1]);
-                self.locals.pop();
-                result
-            }
+            Plan::Bind(bound) => self.bind(bound),
         }
     }
 
-    fn select(&mut self, of: &Plan, field: &Str) -> Result {
-        if let Plan::Variable(place) = of
-            && let Some(member) = self.variables.member(*place, field)
-        {
-            self.charge(2)?;
-            return member;
-        }
-        let of = self.run(of)?;
-        self.charge(1)?;
-        select(&of, field)
-    }
-
-    fn has(&mut self, of: &Plan, field: &Str) -> Result {
-        if let Plan::Variable(place) = of
-            && let Some(has) = self.variables.has_member(*place, field)
-        {
-            self.charge(1)?;
-            return Ok(Value::Bool(has));
-        }
-        has(&self.run(of)?, field)
+    /// Binds a value. Its error counts only where the name is used.
+    fn bind(&mut self, [value, within]: &[Plan; 2]) -> Result {
+        let value = self.run(value);
+        self.charge(0)?;
+        self.locals.push(value);
+        let result = self.run(within);
+        self.locals.pop();
+        result
     }
 
     /// Evaluates `&&` or `||`. A decisive operand absorbs the other's error.
@@ -165,68 +166,45 @@ impl Machine<'_> {
     }
 
     fn otherwise(&mut self, unwraps: bool, sides: &[Plan; 2]) -> Result {
-        let first = self.run(&sides[0])?;
-        self.charge(1)?;
-        match first {
+        match self.run(&sides[0])? {
             Value::Optional(None) => self.run(&sides[1]),
             Value::Optional(Some(value)) if unwraps => Ok(value.as_ref().clone()),
-            Value::Optional(Some(_)) => Ok(first),
-            _ => Err(Error::no_overload()),
+            first => Ok(first),
         }
     }
 
+    /// Evaluates a call, which is paid for before it runs.
     fn call(&mut self, calling: &Calling) -> Result {
         let mut args = Vec::with_capacity(calling.args.len());
         for arg in &calling.args {
             args.push(self.run(arg)?);
         }
-        let fits = |o: &&&crate::library::Overload| o.args.iter().zip(&args).all(|(wanted, arg)| arg.is_a(wanted));
-        let overload = match &calling.overloads[..] {
-            [only] if !only.member && args.len() == 1 && !fits(&only) => {
-                let text = format!("no such overload: {}({})", calling.function, args[0].type_of());
-                return Err(Error::new(text));
-            }
-            [only] => only,
-            several => several.iter().find(fits).ok_or_else(|| match calling.function.as_str() {
-                "size" => Error::new("no such overload: size"),
-                _ => Error::no_overload(),
-            })?,
-        };
-        self.charge(charge::before(overload.id, &args))?;
-        let result = (overload.call)(&args)?;
-        self.charge(charge::of_call(&calling.function, overload.id, &args, &result))?;
-        Ok(result)
-    }
-
-    fn matching(&mut self, matching: &Matching) -> Result {
-        let mut args = Vec::with_capacity(matching.args.len());
-        for arg in &matching.args {
-            args.push(self.run(arg)?);
+        self.work(charge::work(&calling.function, &args, self.affordable()))?;
+        self.charge(charge::cost(&calling.function, calling.priced_as, &args))?;
+        match &calling.regex {
+            Some(regex) => regex::with(regex, &calling.function, &args),
+            None => calling.apply(calling.choose(&args)?, &args),
         }
-        let result = regex::with(&matching.regex, &matching.function, &args)?;
-        self.charge(charge::of_call(&matching.function, "matches_string", &args, &result))?;
-        Ok(result)
     }
 
     fn list(&mut self, items: &[(Plan, bool)]) -> Result {
         let mut list = Vec::with_capacity(items.len());
         for (item, optional) in items {
-            list.extend(given(self.run(item)?, *optional)?);
+            list.extend(given(self.run(item)?, *optional, || "list element".into())?);
         }
         self.charge(LIST)?;
         Ok(Value::list(list))
     }
 
+    /// Builds a map. Of entries with the same key, the last counts.
     fn map(&mut self, entries: &[(Plan, Plan, bool)]) -> Result {
         let mut map = BTreeMap::new();
         for (key, value, optional) in entries {
             let key = Key::of(&self.run(key)?)?;
-            if map.contains_key(&key) {
-                return Err(Error::Failed(format!("Failed with repeated key: {key}")));
-            }
-            if let Some(value) = given(self.run(value)?, *optional)? {
-                map.insert(key, value);
-            }
+            match given(self.run(value)?, *optional, || format!("entry '{key}'"))? {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
         }
         self.charge(MAP)?;
         Ok(Value::Map(Arc::new(map)))
@@ -235,18 +213,23 @@ impl Machine<'_> {
     fn structure(&mut self, name: &Str, fields: &[(Str, Plan, bool)]) -> Result {
         let mut made = BTreeMap::new();
         for (field, value, optional) in fields {
-            if let Some(value) = given(self.run(value)?, *optional)? {
+            if let Some(value) = given(self.run(value)?, *optional, || format!("entry '{field}'"))? {
                 made.insert(field.clone(), value);
             }
         }
         self.charge(STRUCT)?;
-        Ok(Value::Struct(Arc::new((name.clone(), made))))
+        let message = name.trim_start_matches('.');
+        if well_known::message(message).is_some() {
+            let most = self.affordable();
+            self.work(made.values().map(|value| value.weight(u64::MAX, most)).sum::<u64>().saturating_mul(COPY))?;
+        }
+        well_known::value(message, &made).unwrap_or_else(|| Ok(Value::Struct(Arc::new((name.clone(), made)))))
     }
 
     /// Appends an item to the accumulator, moving it out to avoid a copy.
     fn append(&mut self, accu: usize, item: &Plan) -> Result {
+        self.charge(if matches!(item, Plan::Constant(_)) { 2 } else { LIST + 2 })?;
         let item = self.run(item)?;
-        self.charge(LIST + 2)?;
         match self.taken(accu)? {
             Value::List(mut list) => {
                 Arc::make_mut(&mut list).push(item);
@@ -267,6 +250,9 @@ impl Machine<'_> {
             args.push(self.run(part)?);
         }
         self.charge(2)?;
+        if let [entries] = &args[..] {
+            self.work(entries.size().unwrap_or(0).saturating_mul(WORK_PER_COST / 10))?;
+        }
         standard::map_insert(self.taken(accu)?, &args)
     }
 
@@ -293,7 +279,9 @@ impl Machine<'_> {
             }
             return Ok(());
         }
-        for key in range.keys().ok_or_else(Error::no_overload)? {
+        let keys = range.keys().ok_or_else(|| not_iterable(range, folding.two))?;
+        self.work(keys.len() as u64)?;
+        for key in keys {
             let value = folding.two.then(|| range.entry(&key)).flatten().transpose()?;
             if !self.step(folding, [Some(key.value()), value], accu)? {
                 break;
@@ -304,6 +292,7 @@ impl Machine<'_> {
 
     /// Runs one iteration and returns whether to continue.
     fn step(&mut self, folding: &Folding, vars: [Option<Value>; 2], accu: usize) -> Result<bool> {
+        let before = self.spent;
         self.locals.extend(vars.into_iter().flatten().map(Ok));
         let next = match self.run(&folding.condition) {
             Ok(Value::Bool(false)) => None,
@@ -311,6 +300,9 @@ impl Machine<'_> {
             Err(e) => Some(Err(e)),
         };
         self.locals.truncate(accu + 1);
+        if self.spent == before {
+            self.work(WORK_PER_COST / 10)?;
+        }
         match next {
             None => Ok(false),
             Some(Err(Error::CostLimit)) => Err(Error::CostLimit),
@@ -324,31 +316,34 @@ impl Machine<'_> {
     }
 }
 
-/// Unwraps an element that is marked optional and so may be omitted.
-fn given(value: Value, optional: bool) -> Result<Option<Value>> {
+/// Unwraps an element that is marked optional and so may be omitted. `what` describes it in errors.
+fn given(value: Value, optional: bool, what: impl FnOnce() -> String) -> Result<Option<Value>> {
     match (optional, value) {
         (false, value) => Ok(Some(value)),
         (true, Value::Optional(inner)) => Ok(inner.map(|v| v.as_ref().clone())),
-        (true, _) => Err(Error::no_overload()),
+        (true, other) => Err(Error::Failed(format!(
+            "cannot initialize optional {} from non-optional value {}",
+            what(),
+            other.shown()
+        ))),
     }
 }
 
-fn select(of: &Value, field: &Str) -> Result {
-    let key = Key::String(field.clone());
-    match of {
-        Value::Optional(_) => optional::lenient(&[of.clone(), Value::String(field.clone())]),
-        Value::Opaque(opaque) => opaque.member(field).unwrap_or_else(|| Err(Error::no_key(field))),
-        _ if of.keys().is_none() => Err(Error::no_overload()),
-        _ => of.entry(&key).unwrap_or_else(|| Err(Error::no_key(field))),
-    }
-}
-
-fn has(of: &Value, field: &Str) -> Result {
-    Ok(Value::Bool(match of {
-        Value::Optional(None) => false,
-        Value::Optional(Some(inner)) => return has(inner, field),
-        Value::Opaque(opaque) => opaque.member(field).is_some(),
-        _ if of.keys().is_none() => return Err(Error::no_overload()),
-        _ => of.entry(&Key::String(field.clone())).is_some(),
-    }))
+/// Returns the error for a macro over a value that is neither a list nor a map. It names the Go type.
+fn not_iterable(range: &Value, two: bool) -> Error {
+    let name = match range {
+        Value::Null => "types.Null",
+        Value::Bool(_) => "types.Bool",
+        Value::Int(_) => "types.Int",
+        Value::Uint(_) => "types.Uint",
+        Value::Double(_) => "types.Double",
+        Value::String(_) => "types.String",
+        Value::Bytes(_) => "types.Bytes",
+        Value::Optional(_) => "*types.Optional",
+        _ => return Error::no_overload(),
+    };
+    Error::Failed(match two {
+        true => format!("unsupported comprehension range type: {name}"),
+        false => format!("got '{name}', expected iterable type"),
+    })
 }

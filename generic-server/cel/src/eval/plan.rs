@@ -1,15 +1,20 @@
 //! The evaluation plan: the syntax tree with names resolved.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::{Str, schema::pattern::Regex};
 
+use super::access::{Access, Step};
 use crate::{
     check::{Checked, Reference},
     library::Overload,
     syntax::ast::{Call, Expr, ExprKind, Fold, Literal, operator},
-    value::Value,
+    value::{Key, Value},
 };
+
+/// The functions that convert a value's type.
+const CONVERSIONS: [&str; 10] =
+    ["bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"];
 
 /// A node in an evaluation plan.
 #[derive(Clone, Debug)]
@@ -17,9 +22,7 @@ pub(crate) enum Plan {
     Constant(Value),
     Variable(usize),
     Local(usize),
-    Select(Box<Plan>, Str),
-    Has(Box<Plan>, Str),
-    OptSelect(Box<Plan>, Str),
+    Access(Box<Access>),
     /// `&&` (`decides`: false) and `||` (true).
     Logical {
         decides: bool,
@@ -34,7 +37,8 @@ pub(crate) enum Plan {
         sides: Box<[Plan; 2]>,
     },
     Call(Box<Calling>),
-    Matching(Box<Matching>),
+    /// `value in [constants]`
+    Among(Box<Plan>, BTreeSet<Key>),
     List(Vec<(Plan, bool)>),
     Map(Vec<(Plan, Plan, bool)>),
     Struct(Str, Vec<(Str, Plan, bool)>),
@@ -58,14 +62,10 @@ pub(crate) struct Calling {
     pub(super) function: Str,
     pub(super) overloads: Vec<&'static Overload>,
     pub(super) args: Vec<Plan>,
-}
-
-/// `matches`, `find` or `findAll` with a constant pattern.
-#[derive(Clone, Debug)]
-pub(crate) struct Matching {
-    pub(super) function: Str,
-    pub(super) regex: Regex,
-    pub(super) args: Vec<Plan>,
+    /// The overload whose cost applies; empty if there are several candidates.
+    pub(super) priced_as: &'static str,
+    /// The constant pattern of `matches`, `find` or `findAll`.
+    pub(super) regex: Option<Regex>,
 }
 
 #[derive(Clone, Debug)]
@@ -80,9 +80,44 @@ pub(crate) struct Folding {
 }
 
 impl Plan {
-    /// Plans a checked expression. Returns `Err` if a pattern does not compile.
+    /// Plans a checked expression. Returns `Err` if a pattern does not compile or a constant does not convert.
     pub(crate) fn of(checked: &Checked) -> Result<Plan, String> {
         Planner { checked, locals: Vec::new() }.plan(&checked.expr)
+    }
+
+    /// Returns the node with one more selection or index.
+    fn then(self, step: Step, test: bool) -> Plan {
+        match self {
+            Plan::Access(mut access) if !access.test => {
+                access.steps.push(step);
+                access.test = test;
+                Plan::Access(access)
+            }
+            of => Plan::Access(Box::new(Access { of, steps: vec![step], test })),
+        }
+    }
+
+    fn is_constant(&self) -> bool {
+        matches!(self, Plan::Constant(_))
+    }
+
+    /// Evaluates a literal or conversion whose parts are constants. As upstream, it then costs nothing.
+    fn folded(self) -> Result<Plan, String> {
+        let evaluate = |plan: &Plan| super::run(plan, &[][..] as &[Value], u64::MAX).0.map(Plan::Constant);
+        match &self {
+            Plan::List(items) if items.iter().all(|(item, _)| item.is_constant()) => {
+                Ok(evaluate(&self).unwrap_or(self))
+            }
+            Plan::Map(entries) if entries.iter().all(|(key, value, _)| key.is_constant() && value.is_constant()) => {
+                Ok(evaluate(&self).unwrap_or(self))
+            }
+            Plan::Call(call)
+                if CONVERSIONS.contains(&call.function.as_str()) && call.args.iter().all(Plan::is_constant) =>
+            {
+                evaluate(&self).map_err(|error| error.to_string())
+            }
+            _ => Ok(self),
+        }
     }
 }
 
@@ -94,16 +129,16 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn plan(&mut self, expr: &Expr) -> Result<Plan, String> {
-        Ok(match &expr.kind {
+        let plan = match &expr.kind {
             ExprKind::Literal(literal) => Plan::Constant(constant(literal)),
             ExprKind::Ident(name) => match &self.checked.refs[expr.id as usize] {
                 Reference::Variable(place) => Plan::Variable(*place),
-                Reference::Type(of) => Plan::Constant(Value::Type(of.clone())),
+                Reference::Constant(value) => Plan::Constant(value.clone()),
                 _ => Plan::Local(self.local(name)),
             },
             ExprKind::Select(select) => {
-                let of = Box::new(self.plan(&select.operand)?);
-                if select.test { Plan::Has(of, select.field.clone()) } else { Plan::Select(of, select.field.clone()) }
+                let by = Plan::Constant(Value::String(select.field.clone()));
+                self.plan(&select.operand)?.then(Step { by, optional: false }, select.test)
             }
             ExprKind::Call(call) => self.call(expr, call)?,
             ExprKind::List(items) => {
@@ -119,7 +154,8 @@ impl Planner<'_> {
                 Plan::Struct(made.name.clone(), made.fields.iter().map(field).collect::<Result<_, String>>()?)
             }
             ExprKind::Fold(fold) => self.fold(fold)?,
-        })
+        };
+        plan.folded()
     }
 
     fn local(&self, name: &str) -> usize {
@@ -131,17 +167,24 @@ impl Planner<'_> {
             return Ok(plan);
         }
         let args = call.target.iter().chain(&call.args).map(|a| self.plan(a)).collect::<Result<Vec<_>, _>>()?;
-        let regex = match (call.function.as_str(), call.target.is_some()) {
-            ("matches" | "find" | "findAll", true) => call.args.first(),
-            ("matches", false) => call.args.get(1),
+        let overloads = self.checked.overloads(expr);
+        let regex = match (call.function.as_str(), args.get(1)) {
+            ("matches" | "find" | "findAll", Some(Plan::Constant(Value::String(pattern)))) => {
+                Some(Regex::new(pattern).map_err(|e| e.to_string())?)
+            }
             _ => None,
         };
-        if let Some(Expr { kind: ExprKind::Literal(Literal::String(pattern)), .. }) = regex {
-            let regex = Regex::new(pattern).map_err(|e| e.to_string())?;
-            return Ok(Plan::Matching(Box::new(Matching { function: call.function.clone(), regex, args })));
-        }
+        let priced_as = match overloads {
+            _ if call.function == "matches" => "matches_string",
+            [only] => only.id,
+            _ => "",
+        };
+        let among = if priced_as == "in_list" { set_of(&args[1]) } else { None };
         let mut parts = args.into_iter();
         let mut next = || Box::new(parts.next().expect("operators have their operands"));
+        if let Some(set) = among {
+            return Ok(if set.is_empty() { Plan::Constant(Value::Bool(false)) } else { Plan::Among(next(), set) });
+        }
         Ok(match call.function.as_str() {
             operator::AND => Plan::Logical { decides: false, sides: Box::new([*next(), *next()]) },
             operator::OR => Plan::Logical { decides: true, sides: Box::new([*next(), *next()]) },
@@ -150,13 +193,12 @@ impl Planner<'_> {
             name @ ("or" | "orValue") if call.target.is_some() && call.args.len() == 1 => {
                 Plan::Otherwise { unwraps: name == "orValue", sides: Box::new([*next(), *next()]) }
             }
-            operator::OPT_SELECT => match &call.args[1].kind {
-                ExprKind::Literal(Literal::String(field)) => Plan::OptSelect(next(), field.clone()),
-                _ => unreachable!("the parser makes a literal"),
-            },
+            name @ (operator::INDEX | operator::OPT_INDEX | operator::OPT_SELECT) => {
+                next().then(Step { by: *next(), optional: name != operator::INDEX }, false)
+            }
             _ => {
-                let overloads = self.checked.overloads(expr).to_vec();
-                Plan::Call(Box::new(Calling { function: call.function.clone(), overloads, args: parts.collect() }))
+                let (function, overloads) = (call.function.clone(), overloads.to_vec());
+                Plan::Call(Box::new(Calling { function, overloads, args: parts.collect(), priced_as, regex }))
             }
         })
     }
@@ -199,6 +241,12 @@ impl Planner<'_> {
         self.locals.truncate(depth);
         Ok(Plan::Fold(Box::new(Folding { range, two: fold.var2.is_some(), init, condition, step, result })))
     }
+}
+
+/// Returns the items of a constant list, if all can be keys.
+fn set_of(list: &Plan) -> Option<BTreeSet<Key>> {
+    let Plan::Constant(Value::List(items)) = list else { return None };
+    items.iter().map(|item| Key::of(item).ok().map(Key::signed)).collect()
 }
 
 fn constant(literal: &Literal) -> Value {

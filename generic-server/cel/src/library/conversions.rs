@@ -84,13 +84,7 @@ pub(super) fn add(library: &mut Library) {
 }
 
 fn no_conversion(from: &Value, to: &str) -> Error {
-    let from = match from {
-        Value::Duration(_) => "google.protobuf.Duration".to_owned(),
-        Value::Timestamp(_) => "google.protobuf.Timestamp".to_owned(),
-        Value::Null => "null_type".to_owned(),
-        other => other.type_of().to_string(),
-    };
-    Error::Failed(format!("type conversion error from '{from}' to '{to}'"))
+    Error::Failed(format!("type conversion error from '{}' to '{to}'", from.type_name()))
 }
 
 fn to_bool(args: &[Value]) -> Result {
@@ -170,7 +164,7 @@ fn to_uint(args: &[Value]) -> Result {
 fn to_timestamp(args: &[Value]) -> Result {
     args!(args, value => match value {
         Value::Timestamp(t) => Ok(Value::Timestamp(*t)),
-        Value::Int(seconds) => time::shifted(apimachinery::meta::Timestamp::new(0, 0), i128::from(*seconds) * 1_000_000_000),
+        Value::Int(seconds) => time::from_seconds(*seconds),
         Value::String(s) => time::parse(s).map(Value::Timestamp).ok_or_else(|| no_conversion(value, "google.protobuf.Timestamp")),
         _ => Err(Error::no_overload()),
     })

@@ -1,9 +1,13 @@
 //! `'%s: %d'.format([…])`, with en-US number formatting.
 
-use super::{conversions::plain_text, strings::quote};
+use std::{iter::Peekable, str::Chars};
+
+use apimachinery::meta::go_text::quote;
+
+use super::conversions::plain_text;
 use crate::{
     types::Type,
-    value::{Error, Key, Result, Value, time},
+    value::{Error, Result, Value, time},
 };
 
 /// The default number of fractional digits.
@@ -13,103 +17,135 @@ const MAX_DIGITS: usize = 1000;
 
 /// Expands a format string.
 pub(super) fn format(form: &str, items: &[Value]) -> Result<String> {
+    expand(form, items.len(), |verb, digits, i| clause(verb, digits, &items[i])).map(|(text, _)| text)
+}
+
+/// Validates a format string for a number of arguments at compile time. `argument` checks one against its clause's verb.
+pub(crate) fn check(form: &str, count: usize, mut argument: impl FnMut(char, usize) -> Result<()>) -> Result<()> {
+    let (_, used) = expand(form, count, |verb, _, i| argument(verb, i).map(|()| String::new()))?;
+    if used < count {
+        let message = format!("too many arguments supplied to string.format (expected {used}, got {count})");
+        return Err(Error::Failed(message));
+    }
+    Ok(())
+}
+
+/// Replaces each clause with the text for its verb, precision and argument index. Also returns the number of clauses.
+fn expand(
+    form: &str,
+    count: usize,
+    mut clause: impl FnMut(char, usize, usize) -> Result<String>,
+) -> Result<(String, usize)> {
     let mut text = String::with_capacity(form.len());
     let mut chars = form.chars().peekable();
     let mut next = 0;
     while let Some(c) = chars.next() {
-        if c != '%' {
+        if c != '%' || chars.next_if_eq(&'%').is_some() {
             text.push(c);
             continue;
         }
-        if chars.next_if_eq(&'%').is_some() {
-            text.push('%');
-            continue;
+        if next == count {
+            return Err(Error::Failed(format!("index {next} out of range")));
         }
-        let item = items.get(next).ok_or_else(|| Error::Failed(format!("index {next} out of range")))?;
-        next += 1;
         let digits = precision(&mut chars)?;
-        let verb = chars.next().ok_or_else(|| unparsed("unexpected end of string"))?;
-        text.push_str(&clause(verb, digits, item)?);
+        let verb = chars.next().ok_or_else(|| Error::new("unexpected end of string"))?;
+        if !"sdfeboxX".contains(verb) {
+            return Err(unparsed(&format!("unrecognized formatting clause \"{verb}\"")));
+        }
+        text.push_str(&clause(verb, digits, next)?);
+        next += 1;
     }
-    Ok(text)
+    Ok((text, next))
 }
 
 fn unparsed(why: &str) -> Error {
     Error::Failed(format!("could not parse formatting clause: {why}"))
 }
 
-fn precision(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Option<usize>> {
-    if chars.next_if_eq(&'.').is_none() {
-        return Ok(None);
-    }
-    let mut digits = String::new();
-    while let Some(d) = chars.next_if(char::is_ascii_digit) {
-        digits.push(d);
-    }
-    let precision: usize = digits
-        .parse()
-        .map_err(|_| unparsed("error while parsing precision: could not find end of precision specifier"))?;
-    if precision > MAX_DIGITS {
-        return Err(unparsed(&format!("precision {precision} exceeds maximum of {MAX_DIGITS}")));
-    }
-    Ok(Some(precision))
+fn failed(why: &str) -> Error {
+    Error::Failed(format!("error during formatting: {why}"))
 }
 
-fn clause(verb: char, digits: Option<usize>, item: &Value) -> Result<String> {
-    let wrong = |clause: &str, wanted: &str| {
-        let was = item.type_of();
-        Error::Failed(format!("error during formatting: {clause} clause can only be used on {wanted}, was given {was}"))
-    };
-    match verb {
-        's' => string(item, false),
-        'd' => match item {
-            Value::Int(i) => Ok(i.to_string()),
-            Value::Uint(u) => Ok(u.to_string()),
-            Value::Double(d) if !d.is_finite() => Ok(infinite(*d)),
-            _ => Err(wrong("decimal", "integers")),
-        },
-        'f' => number(item).map(|d| fixed(d, digits.unwrap_or(DIGITS))).ok_or_else(|| wrong("fixed-point", "doubles")),
-        'e' => {
-            number(item).map(|d| scientific(d, digits.unwrap_or(DIGITS))).ok_or_else(|| wrong("scientific", "doubles"))
-        }
-        'b' => match item {
-            Value::Int(i) => Ok(signed(*i, |u| format!("{u:b}"))),
-            Value::Uint(u) => Ok(format!("{u:b}")),
-            Value::Bool(b) => Ok(i32::from(*b).to_string()),
-            _ => Err(wrong("binary", "integers and bools")),
-        },
-        'o' => match item {
-            Value::Int(i) => Ok(signed(*i, |u| format!("{u:o}"))),
-            Value::Uint(u) => Ok(format!("{u:o}")),
-            _ => Err(wrong("octal", "integers")),
-        },
-        'x' | 'X' => {
-            let hex = match item {
-                Value::Int(i) => signed(*i, |u| format!("{u:x}")),
-                Value::Uint(u) => format!("{u:x}"),
-                Value::String(s) => hex(s.as_bytes()),
-                Value::Bytes(b) => hex(b),
-                _ => return Err(wrong("hex", "integers, byte buffers, and strings")),
-            };
-            Ok(if verb == 'X' { hex.to_uppercase() } else { hex })
-        }
-        other => Err(unrecognized(other)),
+fn precision(chars: &mut Peekable<Chars<'_>>) -> Result<usize> {
+    if chars.next_if_eq(&'.').is_none() {
+        return Ok(DIGITS);
     }
+    let digits: String = std::iter::from_fn(|| chars.next_if(char::is_ascii_digit)).collect();
+    match digits.parse() {
+        Ok(precision @ ..=MAX_DIGITS) if chars.peek().is_some() => Ok(precision),
+        Ok(precision) if chars.peek().is_some() => {
+            Err(unparsed(&format!("precision {precision} exceeds maximum of {MAX_DIGITS}")))
+        }
+        _ => Err(unparsed("error while parsing precision: could not find end of precision specifier")),
+    }
+}
+
+/// Returns whether a clause can take an argument of this type.
+pub(crate) fn takes(verb: char, of: &Type) -> bool {
+    match (verb, of) {
+        ('s', Type::Object(_) | Type::Opaque(..)) => false,
+        ('s', _)
+        | (_, Type::Dyn)
+        | ('d' | 'b' | 'o' | 'x' | 'X', Type::Int | Type::Uint)
+        | ('f' | 'e', Type::Double | Type::String)
+        | ('b', Type::Bool)
+        | ('x' | 'X', Type::String | Type::Bytes) => true,
+        _ => false,
+    }
+}
+
+/// Returns the error for an argument of the named type, which the clause does not take.
+pub(crate) fn wrong_type(verb: char, name: &str) -> Error {
+    let rule = match verb {
+        'd' => "decimal clause can only be used on integers",
+        'f' => "fixed-point clause can only be used on doubles",
+        'e' => "scientific clause can only be used on doubles",
+        'b' => "only integers and bools can be formatted as binary",
+        'o' => "octal clause can only be used on integers",
+        'x' | 'X' => "only integers, byte buffers, and strings can be formatted as hex",
+        _ => {
+            "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, durations, \
+             and timestamps"
+        }
+    };
+    failed(&format!("{rule}, was given {name}"))
+}
+
+fn clause(verb: char, digits: usize, item: &Value) -> Result<String> {
+    let text = match (verb, item) {
+        ('s', _) => return string(item),
+        ('d', Value::Int(_) | Value::Uint(_)) => plain_text(item),
+        ('f', _) => number(item).map(|d| fixed(d, digits)),
+        // Upstream uses the precision as the width.
+        ('e', _) => number(item).map(|d| format!("{:>digits$}", scientific(d, DIGITS))),
+        ('b', Value::Bool(b)) => Some(i32::from(*b).to_string()),
+        ('b', _) => integer(item, |u| format!("{u:b}")),
+        ('o', _) => integer(item, |u| format!("{u:o}")),
+        ('x' | 'X', Value::String(s)) => Some(hex(s.as_bytes())),
+        ('x' | 'X', Value::Bytes(b)) => Some(hex(b)),
+        ('x' | 'X', _) => integer(item, |u| format!("{u:x}")),
+        _ => None,
+    };
+    let text = text.ok_or_else(|| wrong_type(verb, &item.type_name()))?;
+    Ok(if verb == 'X' { text.to_uppercase() } else { text })
 }
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
-fn signed(i: i64, digits: fn(u64) -> String) -> String {
-    format!("{}{}", if i < 0 { "-" } else { "" }, digits(i.unsigned_abs()))
+fn integer(item: &Value, digits: fn(u64) -> String) -> Option<String> {
+    match item {
+        Value::Int(i) => Some(format!("{}{}", if *i < 0 { "-" } else { "" }, digits(i.unsigned_abs()))),
+        Value::Uint(u) => Some(digits(*u)),
+        _ => None,
+    }
 }
 
 fn number(item: &Value) -> Option<f64> {
     match item {
         Value::Double(d) => Some(*d),
-        Value::Int(i) => Some(*i as f64),
-        Value::Uint(u) => Some(*u as f64),
+        Value::String(s) if matches!(s.as_str(), "NaN" | "Infinity" | "-Infinity") => s.parse().ok(),
         _ => None,
     }
 }
@@ -161,89 +197,46 @@ fn scientific(d: f64, digits: usize) -> String {
     format!("{mantissa}×10{sign}{raised}")
 }
 
-/// Formats a value as a string. When `inside` a list or map, strings are quoted and types are shown.
-fn string(item: &Value, inside: bool) -> Result<String> {
+/// Formats the argument of `%s`.
+fn string(item: &Value) -> Result<String> {
     Ok(match item {
         Value::Null => "null".into(),
-        Value::String(s) if inside => quote(s),
         Value::String(s) => s.to_string(),
-        Value::Bytes(b) if inside => format!("b{}", quote(&String::from_utf8_lossy(b))),
-        Value::Bytes(b) => String::from_utf8_lossy(b).into_owned(),
-        Value::Double(d) if inside => fixed(*d, DIGITS),
-        Value::Double(d) if !d.is_finite() => infinite(*d),
-        Value::Double(d) => d.to_string(),
-        Value::Duration(d) if inside => format!("duration(\"{}\")", time::seconds_text(*d)),
-        Value::Timestamp(t) if inside => format!("timestamp(\"{}\")", time::text(*t)),
-        Value::Type(of) => of.to_string(),
+        Value::Bytes(b) => String::from_utf8(b.to_vec()).map_err(|_| {
+            failed("could not convert argument \"invalid UTF-8 in bytes, cannot convert to string\" to string")
+        })?,
+        Value::Type(of) => of.name(),
         other => match (plain_text(other), other.items(), other.keys()) {
             (Some(text), ..) => text,
-            (_, Some(items), _) => {
-                let items = items.map(|i| string(&i?, true)).collect::<Result<Vec<_>>>()?;
-                format!("[{}]", items.join(", "))
+            (_, Some(items), _) => format!("[{}]", items.map(|i| element(&i?)).collect::<Result<Vec<_>>>()?.join(", ")),
+            (.., Some(keys)) => {
+                let entry = |key| {
+                    let value = other.entry(key).ok_or_else(|| Error::no_key(key))??;
+                    Ok((element(&key.value())?, element(&value)?))
+                };
+                let mut entries = keys.iter().map(entry).collect::<Result<Vec<_>>>()?;
+                entries.sort_unstable();
+                let entries: Vec<String> = entries.iter().map(|(key, value)| format!("{key}:{value}")).collect();
+                format!("{{{}}}", entries.join(", "))
             }
-            (.., Some(keys)) => map(other, &keys)?,
-            _ => {
-                let was = other.type_of();
-                let accepted = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps";
-                return Err(Error::Failed(format!(
-                    "error during formatting: string clause can only be used on {accepted}, was given {was}"
-                )));
-            }
+            _ => return Err(wrong_type('s', &other.type_name())),
         },
     })
 }
 
-fn map(of: &Value, keys: &[Key]) -> Result<String> {
-    let mut entries = Vec::with_capacity(keys.len());
-    for key in keys {
-        let value = of.entry(key).ok_or_else(|| Error::no_key(key))??;
-        entries.push(format!("{}:{}", string(&key.value(), true)?, string(&value, true)?));
-    }
-    entries.sort_unstable();
-    Ok(format!("{{{}}}", entries.join(", ")))
-}
-
-/// Validates a format string against its argument types at compile time. An error includes the index of the mismatched
-/// argument.
-pub(crate) fn check(form: &str, types: &[Type]) -> Result<(), (Option<usize>, Error)> {
-    let of_form = |e| (None, e);
-    let mut chars = form.chars().peekable();
-    let mut next = 0;
-    while let Some(c) = chars.next() {
-        if c != '%' || chars.next_if_eq(&'%').is_some() {
-            continue;
+/// Formats a part of a list or map, much like a literal.
+fn element(item: &Value) -> Result<String> {
+    Ok(match item {
+        Value::String(s) => quote(s),
+        Value::Bytes(_) => format!("b{}", quote(&string(item)?)),
+        Value::Double(d) if d.is_finite() => format!("{d:.DIGITS$}"),
+        Value::Double(_) => format!("\"{}\"", string(item)?),
+        Value::Duration(d) => format!("duration(\"{}\")", time::seconds_text(*d)),
+        Value::Timestamp(t) => format!("timestamp(\"{}\")", time::text(*t)),
+        Value::Optional(_) | Value::Opaque(_) => {
+            return Err(failed(&format!("no formatting function for {}", item.type_name())));
         }
-        let item = types.get(next).ok_or_else(|| of_form(Error::Failed(format!("index {next} out of range"))))?;
-        let digits = precision(&mut chars).map_err(of_form)?;
-        let verb = chars.next().ok_or_else(|| of_form(unparsed("unexpected end of string")))?;
-        if !"sdfeboxX".contains(verb) {
-            return Err(of_form(unrecognized(verb)));
-        }
-        if let Some(item) = sample(item) {
-            clause(verb, digits, &item).map_err(|e| (Some(next), e))?;
-        }
-        next += 1;
-    }
-    Ok(())
-}
-
-fn unrecognized(verb: char) -> Error {
-    unparsed(&format!("unrecognized formatting clause \"{verb}\""))
-}
-
-/// Returns a sample value, if the type is specific enough.
-fn sample(of: &Type) -> Option<Value> {
-    Some(match of {
-        Type::Null => Value::Null,
-        Type::Bool => Value::Bool(true),
-        Type::Int => Value::Int(1),
-        Type::Uint => Value::Uint(1),
-        Type::Double => Value::Double(1.0),
-        Type::String => Value::string(""),
-        Type::Bytes => Value::Bytes([].into()),
-        Type::Duration => Value::Duration(0),
-        Type::Timestamp => Value::Timestamp(apimachinery::meta::Timestamp::new(0, 0)),
-        _ => return None,
+        other => string(other)?,
     })
 }
 

@@ -16,6 +16,8 @@ const TYPE: &str = "kubernetes.NamedFormat";
 #[derive(Clone, Copy, Debug)]
 struct Format {
     name: &'static str,
+    /// The length of the pattern that a validation is charged as.
+    pattern_size: u64,
     /// The validator, which returns a string's errors.
     check: fn(&str) -> Vec<String>,
 }
@@ -31,20 +33,25 @@ impl Opaque for Format {
 }
 
 const FORMATS: [Format; 13] = [
-    Format { name: "dns1123Label", check: names::dns1123_label },
-    Format { name: "dns1123Subdomain", check: names::dns1123_subdomain },
-    Format { name: "dns1035Label", check: names::dns1035_label },
-    Format { name: "qualifiedName", check: names::qualified_name },
-    Format { name: "dns1123LabelPrefix", check: |s| names::name_is_dns_label(s, true) },
-    Format { name: "dns1123SubdomainPrefix", check: |s| names::name_is_dns_subdomain(s, true) },
-    Format { name: "dns1035LabelPrefix", check: |s| names::name_is_dns1035_label(s, true) },
-    Format { name: "labelValue", check: names::label_value },
-    Format { name: "uri", check: |s| fault(s).into_iter().collect() },
-    Format { name: "uuid", check: |s| known("uuid", s, "does not match the UUID format") },
-    Format { name: "byte", check: |s| known("byte", s, "invalid base64") },
-    Format { name: "date", check: |s| known("date", s, "invalid date") },
-    Format { name: "datetime", check: |s| known("date-time", s, "invalid datetime") },
+    Format { name: "dns1123Label", pattern_size: 30, check: names::dns1123_label },
+    Format { name: "dns1123Subdomain", pattern_size: 60, check: names::dns1123_subdomain },
+    Format { name: "dns1035Label", pattern_size: 30, check: names::dns1035_label },
+    Format { name: "qualifiedName", pattern_size: 60, check: names::qualified_name },
+    Format { name: "dns1123LabelPrefix", pattern_size: 30, check: |s| names::name_is_dns_label(s, true) },
+    Format { name: "dns1123SubdomainPrefix", pattern_size: 60, check: |s| names::name_is_dns_subdomain(s, true) },
+    Format { name: "dns1035LabelPrefix", pattern_size: 30, check: |s| names::name_is_dns1035_label(s, true) },
+    Format { name: "labelValue", pattern_size: 40, check: names::label_value },
+    Format { name: "uri", pattern_size: 1103, check: |s| fault(s).into_iter().collect() },
+    Format { name: "uuid", pattern_size: 70, check: |s| known("uuid", s, "does not match the UUID format") },
+    Format { name: "byte", pattern_size: 84, check: |s| known("byte", s, "invalid base64") },
+    Format { name: "date", pattern_size: 71, check: |s| known("date", s, "invalid date") },
+    Format { name: "datetime", pattern_size: 71, check: |s| known("date-time", s, "invalid datetime") },
 ];
+
+/// Returns the length of the pattern that a validation against this format is charged as.
+pub(crate) fn pattern_size(format: &Value) -> u64 {
+    format.opaque::<Format>().map_or(0, |format| format.pattern_size)
+}
 
 fn known(format: &str, text: &str, otherwise: &str) -> Vec<String> {
     if has_format(format, text) == Some(true) { Vec::new() } else { vec![otherwise.to_owned()] }

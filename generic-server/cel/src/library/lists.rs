@@ -2,8 +2,6 @@
 
 use std::cmp::Ordering;
 
-use apimachinery::Str;
-
 use super::{A, Library, args, standard::leaked};
 use crate::{
     types::Type,
@@ -76,19 +74,13 @@ fn general(library: &mut Library) {
             Ok(Value::list(items))
         })
     });
-    library.member(
-        "first",
-        "list_first",
-        &[list()],
-        Type::optional(T),
-        |a| args!(a, list => Ok(end(items(list)?.first()))),
-    );
+    library.member("first", "list_first", &[list()], Type::optional(T), |a| args!(a, list => end(list, |_| 0)));
     library.member(
         "last",
         "list_last",
         &[list()],
         Type::optional(T),
-        |a| args!(a, list => Ok(end(items(list)?.last()))),
+        |a| args!(a, list => end(list, |length| length.saturating_sub(1))),
     );
     library.global("lists.range", "lists_range", &[Type::Int], Type::list(Type::Int), |a| {
         args!(a, Value::Int(n) => match n {
@@ -103,8 +95,10 @@ pub(super) fn items(list: &Value) -> Result<Vec<Value>> {
     list.items().ok_or_else(Error::no_overload)?.collect()
 }
 
-fn end(item: Option<&Value>) -> Value {
-    item.cloned().map_or_else(Value::none, Value::some)
+/// Returns the item at a position that depends on the list's length, if there is one.
+fn end(list: &Value, position: fn(usize) -> usize) -> Result {
+    let length = list.items().and(list.size()).ok_or_else(Error::no_overload)?;
+    list.item(position(length as usize)).map_or_else(|| Ok(Value::none()), |item| item.map(Value::some))
 }
 
 fn order(a: &Value, b: &Value) -> Result<Ordering> {
@@ -153,17 +147,17 @@ fn position(args: &[Value], last: bool) -> Result {
 
 fn slice(args: &[Value]) -> Result {
     args!(args, list, Value::Int(from), Value::Int(to) => {
-        let items = items(list)?;
+        let length = list.items().and(list.size()).ok_or_else(Error::no_overload)?;
         if *from < 0 || *to < 0 {
             return Err(Error::Failed(format!("cannot slice({from}, {to}), negative indexes not supported")));
         }
         if from > to {
             return Err(Error::Failed(format!("cannot slice({from}, {to}), start index must be less than or equal to end index")));
         }
-        match items.get(*from as usize..*to as usize) {
-            Some(part) => Ok(Value::list(part.to_vec())),
-            None => Err(Error::Failed(format!("cannot slice({from}, {to}), list is length {}", items.len()))),
+        if *to as u64 > length {
+            return Err(Error::Failed(format!("cannot slice({from}, {to}), list is length {length}")));
         }
+        (*from as usize..*to as usize).filter_map(|i| list.item(i)).collect::<Result<_>>().map(Value::list)
     })
 }
 
@@ -191,7 +185,7 @@ fn distinct(list: &Value) -> Result {
     let mut kept = Vec::new();
     for item in items(list)? {
         let new = match crate::value::Key::of(&item) {
-            Ok(key) => seen.insert(key),
+            Ok(key) => seen.insert(key.signed()),
             Err(_) if others.iter().any(|o| o.equals(&item)) => false,
             Err(_) => {
                 others.push(item.clone());
@@ -214,7 +208,7 @@ fn sorted(list: &Value, keys: &Value) -> Result {
     if let Some(odd) = keys.iter().find(|k| !comparable(k) || k.type_of() != keys[0].type_of()) {
         return Err(Error::Failed(match comparable(odd) {
             true => "list elements must have the same type".into(),
-            false => format!("list elements must be comparable: {}", Str::from(odd.type_of().to_string())),
+            false => "list elements must be comparable".into(),
         }));
     }
     let mut pairs: Vec<(Value, Value)> = keys.into_iter().zip(items).collect();

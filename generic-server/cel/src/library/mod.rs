@@ -3,12 +3,12 @@
 pub(crate) mod authorizer;
 pub(crate) mod conversions;
 pub(crate) mod format_string;
-mod formats;
+pub(crate) mod formats;
 pub(crate) mod includes;
 pub(crate) mod json_patch;
 mod lists;
-mod network;
-pub(crate) mod optional;
+pub(crate) mod network;
+mod optional;
 mod quantity;
 pub(crate) mod regex;
 mod semver;
@@ -17,12 +17,13 @@ pub(crate) mod standard;
 mod strings;
 pub(crate) mod time;
 mod urls;
+pub(crate) mod well_known;
 
 use std::{collections::HashMap, sync::LazyLock};
 
 use crate::{
     types::Type,
-    value::{Result, Value},
+    value::{Error, Result, Value},
 };
 
 /// A named function.
@@ -91,6 +92,11 @@ impl Library {
     fn member(&mut self, name: &'static str, id: &'static str, args: &[Type], result: Type, call: Call) {
         self.add(name, Overload { id, member: true, args: args.to_vec(), result, call });
     }
+}
+
+/// Stands for the implementation of an overload that has a node of its own in the evaluation plan.
+fn planned(_: &[Value]) -> Result {
+    Err(Error::no_overload())
 }
 
 /// A type parameter; equal names bind to the same type.

@@ -13,8 +13,8 @@ use crate::{
     value::{Error, Opaque, Result, Value},
 };
 
-const IP: &str = "net.IP";
-const CIDR: &str = "net.CIDR";
+pub(crate) const IP: &str = "net.IP";
+pub(crate) const CIDR: &str = "net.CIDR";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Ip(IpAddr);

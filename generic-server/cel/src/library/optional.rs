@@ -1,10 +1,10 @@
 //! Optional values (cel-go's optional types).
 
-use super::{Library, args, standard::index};
+use super::{Library, args, lists::items, planned};
 use crate::{
     syntax::ast::operator,
     types::Type,
-    value::{Error, Key, Result, Value},
+    value::{Error, Result, Value},
 };
 
 const K: Type = Type::Param("K");
@@ -34,16 +34,10 @@ pub(super) fn add(library: &mut Library) {
         Type::Bool,
         |a| args!(a, Value::Optional(o) => Ok(Value::Bool(o.is_some()))),
     );
-    library.member("or", "optional_or_optional", &[optional(), optional()], optional(), |a| {
-        args!(a, first, second => Ok(if matches!(first, Value::Optional(Some(_))) { first.clone() } else { second.clone() }))
-    });
-    library.member(
-        "orValue",
-        "optional_orValue_value",
-        &[optional(), V],
-        V,
-        |a| args!(a, Value::Optional(o), otherwise => Ok(o.as_deref().unwrap_or(otherwise).clone())),
-    );
+    library.member("or", "optional_or_optional", &[optional(), optional()], optional(), planned);
+    library.member("orValue", "optional_orValue_value", &[optional(), V], V, planned);
+    library.global("optional.unwrap", "optional_unwrap", &[Type::list(optional())], Type::list(V), unwrap);
+    library.member("unwrapOpt", "optional_unwrapOpt", &[Type::list(optional())], Type::list(V), unwrap);
     indexes(library);
 }
 
@@ -60,36 +54,17 @@ fn indexes(library: &mut Library) {
         (operator::INDEX, "optional_map_index_value", Type::optional(map()), K),
     ];
     for (name, id, of, by) in rows {
-        library.global(name, id, &[of, by], optional(), if name == operator::INDEX { strict } else { lenient });
+        library.global(name, id, &[of, by], optional(), planned);
     }
 }
 
-/// Indexes into an optional's value.
-fn strict(args: &[Value]) -> Result {
-    args!(args, Value::Optional(of), by => match of {
-        Some(of) => Ok(Value::some(index(&[of.as_ref().clone(), by.clone()])?)),
-        None => Ok(Value::none()),
-    })
-}
-
-/// Returns the element at an index or key as an optional.
-pub(crate) fn lenient(args: &[Value]) -> Result {
-    let [of, by] = args else { return Err(Error::no_overload()) };
-    let of = match of {
-        Value::Optional(None) => return Ok(Value::none()),
-        Value::Optional(Some(of)) => of.as_ref(),
-        plain => plain,
+/// Returns the values that a list of optionals holds.
+fn unwrap(args: &[Value]) -> Result {
+    let inner = |item: Value| match item {
+        Value::Optional(inner) => inner.map(|value| Ok(value.as_ref().clone())),
+        _ => Some(Err(Error::no_overload())),
     };
-    if of.items().is_some() {
-        let i = super::standard::position(by)?;
-        let item = usize::try_from(i).ok().and_then(|i| of.item(i));
-        return item.map_or_else(|| Ok(Value::none()), |item| item.map(Value::some));
-    }
-    if of.keys().is_none() {
-        return Err(Error::no_overload());
-    }
-    let entry = Key::of(by).ok().and_then(|key| of.entry(&key));
-    entry.map_or_else(|| Ok(Value::none()), |value| value.map(Value::some))
+    args!(args, list => items(list)?.into_iter().filter_map(inner).collect::<Result<_>>().map(Value::list))
 }
 
 /// Returns whether a value is its type's zero value.
@@ -102,8 +77,7 @@ fn is_zero(value: &Value) -> bool {
         Value::Double(d) => *d == 0.0,
         Value::Duration(d) => *d == 0,
         Value::Timestamp(t) => *t == apimachinery::meta::Timestamp::ZERO,
-        Value::Optional(o) => o.is_none(),
-        Value::Type(_) | Value::Opaque(_) => false,
+        Value::Optional(_) | Value::Type(_) | Value::Opaque(_) => false,
         other => other.size() == Some(0),
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn add(library: &mut Library) {
 
 /// Compiles a pattern.
 pub(crate) fn compiled(pattern: &str) -> Result<Regex> {
-    Regex::new(pattern).map_err(|e| Error::new(e.to_string()))
+    Regex::new(pattern).map_err(|e| Error::Failed(format!("Illegal regex: {e}")))
 }
 
 /// Runs `matches`, `find` or `findAll` with a compiled pattern.

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
 use apimachinery::schema::pattern::Regex;
 
-use super::{A, Library, args};
+use super::{A, Library, args, planned};
 use crate::{
     syntax::ast::operator,
     types::Type,
@@ -30,7 +30,7 @@ pub(super) fn add(library: &mut Library) {
         |a| args!(a, Value::Bool(b) => Ok(Value::Bool(!b))),
     );
     library.global("dyn", "to_dyn", &[A], Type::Dyn, |a| args!(a, x => Ok(x.clone())));
-    library.global("type", "type", &[A], Type::Type(Arc::new(A)), |a| args!(a, x => Ok(Value::Type(x.type_of()))));
+    library.global("type", "type", &[A], Type::Type(Arc::new(A)), |a| args!(a, x => Ok(Value::Type(x.runtime_type()))));
     order(library);
     arithmetic(library);
     containers(library);
@@ -59,7 +59,9 @@ fn order(library: &mut Library) {
     fn ordered(args: &[Value], holds: fn(Ordering) -> bool) -> Result {
         args!(args, x, y => match x.compare(y) {
             Some(order) => Ok(Value::Bool(holds(order))),
-            None if matches!((x, y), (Value::Double(_), _) | (_, Value::Double(_))) => Ok(Value::Bool(false)),
+            None if [x, y].iter().any(|v| matches!(v, Value::Double(d) if d.is_nan())) => {
+                Err(Error::new("NaN values cannot be ordered"))
+            }
             None => Err(Error::no_overload()),
         })
     }
@@ -203,8 +205,8 @@ fn containers(library: &mut Library) {
     let map = || Type::map(A, B);
     library.global(operator::IN, "in_list", &[A, Type::list(A)], Type::Bool, contains);
     library.global(operator::IN, "in_map", &[A, map()], Type::Bool, contains);
-    library.global(operator::INDEX, "index_list", &[Type::list(A), Type::Int], A, index);
-    library.global(operator::INDEX, "index_map", &[map(), A], B, index);
+    library.global(operator::INDEX, "index_list", &[Type::list(A), Type::Int], A, planned);
+    library.global(operator::INDEX, "index_map", &[map(), A], B, planned);
     for (id, of) in
         [("size_string", Type::String), ("size_bytes", Type::Bytes), ("size_list", Type::list(A)), ("size_map", map())]
     {
@@ -267,43 +269,15 @@ fn contains(args: &[Value]) -> Result {
             _ => Ok(Value::Bool(found)),
         };
     }
-    if within.keys().is_none() {
+    if !within.is_keyed() {
         return Err(Error::no_overload());
     }
     Ok(Value::Bool(Key::of(wanted).is_ok_and(|key| within.entry(&key).is_some())))
 }
 
-/// Converts an integer of any type to a list index.
-pub(crate) fn position(index: &Value) -> Result<i64> {
-    match index {
-        Value::Int(i) => Ok(*i),
-        Value::Uint(u) => Ok(i64::try_from(*u).unwrap_or(i64::MAX)),
-        Value::Double(d) if d.fract() == 0.0 => Ok(*d as i64),
-        other => Err(Error::Failed(format!("unsupported index type '{}' in list", other.type_of()))),
-    }
-}
-
-/// Returns the element at an index or key.
-pub(crate) fn index(args: &[Value]) -> Result {
-    let [of, index] = args else { return Err(Error::no_overload()) };
-    if of.items().is_some() {
-        let i = position(index)?;
-        let item = usize::try_from(i).ok().and_then(|i| of.item(i));
-        return item.unwrap_or_else(|| Err(Error::Failed(format!("index out of bounds: {i}"))));
-    }
-    if of.keys().is_none() {
-        return Err(Error::no_overload());
-    }
-    let key = Key::of(index)?;
-    of.entry(&key).unwrap_or_else(|| Err(Error::no_key(&key)))
-}
-
 fn size(args: &[Value]) -> Result {
-    args!(args, of => match (of.size(), of) {
-        (Some(size), _) => Ok(Value::Int(size as i64)),
-        (None, Value::Duration(_) | Value::Timestamp(_)) => Err(Error::no_overload()),
-        (None, _) => Err(Error::new("no such overload: size")),
-    })
+    let size = |of: &Value| of.size().map(|size| Value::Int(size as i64)).ok_or_else(Error::no_overload);
+    args!(args, of => size(of))
 }
 
 fn text(library: &mut Library) {

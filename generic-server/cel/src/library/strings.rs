@@ -188,7 +188,7 @@ fn join(args: &[Value]) -> Result {
 }
 
 /// Quotes a string as a literal.
-pub(super) fn quote(text: &str) -> String {
+fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for c in text.chars() {

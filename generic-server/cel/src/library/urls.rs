@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::{
     Str,
-    meta::{go_text::quote, go_url::GoUrl},
+    meta::{
+        go_text::quote,
+        go_url::{self, GoUrl},
+    },
 };
 
 use super::{Library, args};
@@ -24,7 +27,8 @@ struct Url {
     port: String,
     path: String,
     query: BTreeMap<String, Vec<String>>,
-    text: String,
+    /// The remaining parts that make two URLs differ: the user, the query and the fragment.
+    rest: (Option<String>, String, Vec<u8>),
 }
 
 impl Opaque for Url {
@@ -33,7 +37,7 @@ impl Opaque for Url {
     }
 
     fn equals(&self, other: &dyn Opaque) -> bool {
-        (other as &dyn std::any::Any).downcast_ref::<Url>().is_some_and(|o| o.text == self.text)
+        (other as &dyn std::any::Any).downcast_ref() == Some(self)
     }
 }
 
@@ -92,7 +96,7 @@ fn parse(text: &str) -> Result<Url, String> {
         port: url.port().to_owned(),
         path: url.escaped_path(),
         query: pairs(url.query),
-        text: text.into(),
+        rest: (url.user.map(str::to_owned), url.query.to_owned(), go_url::unescape(url.fragment)),
         scheme: url.scheme,
         host: url.host,
     })

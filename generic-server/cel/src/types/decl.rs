@@ -356,7 +356,21 @@ fn text(schema: &Schema) -> Decl {
     }
 }
 
+/// Returns whether a schema declares the kind, apiVersion and names itself, so that its own metadata is visible.
+fn declares_identity(schema: &Schema) -> bool {
+    fn member<'a>(of: &'a Schema, name: &str) -> Option<&'a Schema> {
+        of.as_object()?.field(name).map(|field| &field.schema)
+    }
+    let has_texts = |of: &Schema, names: [&str; 2]| {
+        names.iter().all(|name| member(of, name).is_some_and(|field| matches!(field.shape, Shape::String(_))))
+    };
+    matches!(schema.shape, Shape::Object(ref object) if object.definition.is_none())
+        && has_texts(schema, ["kind", "apiVersion"])
+        && member(schema, "metadata").is_some_and(|metadata| has_texts(metadata, ["name", "generateName"]))
+}
+
 fn object(schema: &Schema, root: bool, name: &str) -> Decl {
+    let root = root && !declares_identity(schema);
     let mut fields = Vec::new();
     let mut size = MIN_CONTAINER;
     for field in schema.as_object().map_or(&[][..], |o| &o.fields) {

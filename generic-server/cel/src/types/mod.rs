@@ -93,6 +93,17 @@ impl Type {
         }
     }
 
+    /// Returns the full name without parameters: `list`, `null_type`.
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Type::List(_) => "list".into(),
+            Type::Map(_) => "map".into(),
+            Type::Type(_) => "type".into(),
+            Type::Opaque(name, _) => name.to_string(),
+            other => other.full_name(),
+        }
+    }
+
     /// Returns whether this is the dynamic or the error type.
     pub(crate) fn is_dyn(&self) -> bool {
         matches!(self, Type::Dyn | Type::Error)

@@ -23,7 +23,8 @@ pub struct Data {
 
 /// Converts a JSON value to a CEL value.
 pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
-    let wrong = |expected: &str| Err(Error::Failed(format!("invalid data, expected a {expected}")));
+    let wrong = |expected: &str| Err(Error::Failed(format!("invalid data, expected {expected}")));
+    let other = |expected: &str| wrong(&format!("{expected}, got {}", json.type_name()));
     if json.is_null() {
         return if decl.nullable || matches!(decl.kind, DeclKind::Dyn) {
             Ok(Value::Null)
@@ -55,13 +56,13 @@ pub fn from_json(json: &Json, decl: &Arc<Decl>) -> Result {
         },
         (DeclKind::Date, Json::String(s)) => moment(&format!("{s}T00:00:00Z"), s, "date"),
         (DeclKind::DateTime, Json::String(s)) => moment(s, s, "date-time"),
-        (DeclKind::Bool, _) => wrong("boolean value"),
-        (DeclKind::Int, _) => wrong("int value"),
-        (DeclKind::Double, _) => wrong("double value"),
-        (DeclKind::List(_), _) => wrong("array value to match the schema with type=array"),
-        (DeclKind::Map(_) | DeclKind::Object(_), _) => wrong("map value to match the schema with type=object"),
+        (DeclKind::Bool, _) => other("bool"),
+        (DeclKind::Int, _) => other("int"),
+        (DeclKind::Double, _) => other("float"),
+        (DeclKind::List(_), _) => wrong("an array for the provided schema with type=array"),
+        (DeclKind::Map(_) | DeclKind::Object(_), _) => wrong("a map for the provided schema with type=object"),
         (DeclKind::IntOrString, _) => wrong("XIntOrString value to be either a string or integer"),
-        _ => wrong("string value"),
+        _ => other("string"),
     }
 }
 
@@ -69,6 +70,18 @@ fn moment(text: &str, shown: &str, what: &str) -> Result {
     match time::parse(text) {
         Some(at) => Ok(Value::Timestamp(at)),
         None => Err(Error::Failed(format!("Invalid {what} formatted string {shown}"))),
+    }
+}
+
+/// Counts the values at and below this one, and one more for every `bytes` bytes of text.
+pub(super) fn weight(json: &Json, bytes: u64) -> u64 {
+    1 + match json {
+        Json::Array(items) => items.iter().map(|item| weight(item, bytes)).sum(),
+        Json::Object(members) => {
+            members.iter().map(|(key, value)| key.len() as u64 / bytes + weight(value, bytes)).sum()
+        }
+        Json::String(text) => text.len() as u64 / bytes,
+        _ => 0,
     }
 }
 
@@ -88,18 +101,6 @@ impl Data {
             Json::Object(members) => members.len(),
             _ => 0,
         }
-    }
-
-    /// Returns the number of contained values.
-    pub(crate) fn weight(&self) -> u64 {
-        fn weight(json: &Json) -> u64 {
-            match json {
-                Json::Array(items) => items.iter().map(weight).sum(),
-                Json::Object(members) => members.values().map(weight).sum(),
-                _ => 1,
-            }
-        }
-        weight(&self.json)
     }
 
     pub(crate) fn type_of(&self) -> Type {
@@ -147,6 +148,22 @@ impl Data {
             DeclKind::Object(_) => self.decl.field_of(key).map(|f| f.name.clone()),
             _ => Some(key.clone()),
         })
+    }
+
+    /// Returns whether an object has the same members as another of its size. Those that expressions cannot select,
+    /// such as preserved unknown fields, are compared as JSON. Returns `None` unless both are declared objects.
+    pub(crate) fn same_members(&self, other: &Data) -> Option<bool> {
+        let (DeclKind::Object(_), DeclKind::Object(_)) = (&self.decl.kind, &other.decl.kind) else { return None };
+        Some(self.json.as_object()?.iter().all(|(key, mine)| {
+            let Some(theirs) = other.json.get(key) else { return false };
+            match self.decl.field_of(key) {
+                Some(field) if !mine.is_null() && !theirs.is_null() => matches!(
+                    (from_json(mine, &field.decl), other.entry(&field.name)),
+                    (Ok(a), Some(Ok(b))) if a.equals(&b)
+                ),
+                _ => mine == theirs,
+            }
+        }))
     }
 
     /// Returns the identity of a set or map list item: the item itself, or its keys.

@@ -5,7 +5,10 @@ pub(crate) mod time;
 
 use std::{any::Any, cmp::Ordering, collections::BTreeMap, fmt, sync::Arc};
 
-use apimachinery::{Str, meta::Timestamp};
+use apimachinery::{
+    Str,
+    meta::{Timestamp, go_text},
+};
 use data::Data;
 
 use crate::types::Type;
@@ -95,14 +98,14 @@ impl Error {
 /// The result of an evaluation.
 pub type Result<T = Value, E = Error> = std::result::Result<T, E>;
 
-/// A map key. Signed and unsigned integers with the same value are equal.
+/// A map key. A lookup finds a signed or unsigned integer by its value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// `bool`
     Bool(bool),
-    /// `int`, and `uint` in its range
+    /// `int`
     Int(i64),
-    /// A larger `uint`.
+    /// `uint`
     Uint(u64),
     /// `string`
     String(Str),
@@ -114,11 +117,28 @@ impl Key {
         Ok(match value {
             Value::Bool(b) => Key::Bool(*b),
             Value::Int(i) => Key::Int(*i),
-            Value::Uint(u) => i64::try_from(*u).map_or(Key::Uint(*u), Key::Int),
+            Value::Uint(u) => Key::Uint(*u),
             Value::Double(d) if d.fract() == 0.0 && d.abs() < 9e15 => Key::Int(*d as i64),
             Value::String(s) => Key::String(s.clone()),
             _ => return Err(Error::new("unsupported key type")),
         })
+    }
+
+    /// Returns the equal `int` in place of a `uint`, if there is one.
+    pub(crate) fn signed(self) -> Key {
+        match self {
+            Key::Uint(u) => i64::try_from(u).map_or(self, Key::Int),
+            other => other,
+        }
+    }
+
+    /// Returns the equal integer of the other type.
+    fn twin(&self) -> Option<Key> {
+        match self {
+            Key::Int(i) => u64::try_from(*i).ok().map(Key::Uint),
+            Key::Uint(u) => i64::try_from(*u).ok().map(Key::Int),
+            _ => None,
+        }
     }
 
     pub(crate) fn value(&self) -> Value {
@@ -191,6 +211,56 @@ impl Value {
         }
     }
 
+    /// Returns the type as `type()` sees it, for which the objects of documents are maps.
+    pub(crate) fn runtime_type(&self) -> Type {
+        match self {
+            Value::Data(data) if !data.is_list() => Type::map(Type::Dyn, Type::Dyn),
+            other => other.type_of(),
+        }
+    }
+
+    /// Returns the name of the runtime type.
+    pub(crate) fn type_name(&self) -> String {
+        self.runtime_type().name()
+    }
+
+    /// Returns a scalar as errors show it, or else the name of the type.
+    pub(crate) fn shown(&self) -> String {
+        match self {
+            Value::Double(d) => go_text::float(*d),
+            other => Key::of(other).map_or_else(|_| other.type_name(), |key| key.to_string()),
+        }
+    }
+
+    /// Counts the values at and below this one, and one more for every `bytes` bytes of text. Shared parts count each
+    /// time, so counting stops beyond `most`.
+    pub(crate) fn weight(&self, bytes: u64, most: u64) -> u64 {
+        let sum = |parts: &mut dyn Iterator<Item = &Value>| {
+            let mut sum = 1;
+            while sum <= most
+                && let Some(part) = parts.next()
+            {
+                sum += part.weight(bytes, most - sum);
+            }
+            sum
+        };
+        match self {
+            Value::String(text) => 1 + text.len() as u64 / bytes,
+            Value::Bytes(text) => 1 + text.len() as u64 / bytes,
+            Value::List(items) => sum(&mut items.iter()),
+            Value::Map(map) => sum(&mut map.values()),
+            Value::Struct(made) => sum(&mut made.1.values()),
+            Value::Optional(Some(inner)) => inner.weight(bytes, most),
+            Value::Data(data) => data::weight(data.json(), bytes),
+            _ => 1,
+        }
+    }
+
+    /// Returns whether the value has keys: a map, object or struct.
+    pub(crate) fn is_keyed(&self) -> bool {
+        matches!(self, Value::Map(_) | Value::Struct(_)) || matches!(self, Value::Data(data) if !data.is_list())
+    }
+
     /// Returns whether the value matches a declared type, ignoring list and map contents.
     pub(crate) fn is_a(&self, wanted: &Type) -> bool {
         match wanted {
@@ -243,7 +313,7 @@ impl Value {
     /// Looks up a key in a map or object. Returns `None` for a missing key or another type.
     pub(crate) fn entry(&self, key: &Key) -> Option<Result> {
         match (self, key) {
-            (Value::Map(map), _) => map.get(key).cloned().map(Ok),
+            (Value::Map(map), _) => map.get(key).or_else(|| map.get(&key.twin()?)).cloned().map(Ok),
             (Value::Data(data), Key::String(name)) => data.entry(name),
             (Value::Struct(s), Key::String(name)) => s.1.get(name).cloned().map(Ok),
             _ => None,
@@ -281,7 +351,8 @@ impl Value {
 
     fn equals_container(&self, other: &Value) -> Option<bool> {
         if let (Some(a), Some(b)) = (self.items(), other.items()) {
-            if let Value::Data(a) = self
+            if a.len == b.len
+                && let Value::Data(a) = self
                 && let Some(same) = a.same_items(other)
             {
                 return Some(same);
@@ -289,12 +360,23 @@ impl Value {
             let same = a.len == b.len && a.zip(b).all(|(a, b)| matches!((a, b), (Ok(a), Ok(b)) if a.equals(&b)));
             return Some(same);
         }
+        if !self.is_keyed() || !other.is_keyed() {
+            return None;
+        }
+        if self.size().zip(other.size()).is_some_and(|(a, b)| a != b) {
+            return Some(false);
+        }
+        if let (Value::Data(a), Value::Data(b)) = (self, other)
+            && let Some(same) = a.same_members(b)
+        {
+            return Some(same);
+        }
         let (keys, others) = (self.keys()?, other.keys()?);
         let same = |k: &Key| matches!((self.entry(k), other.entry(k)), (Some(Ok(a)), Some(Ok(b))) if a.equals(&b));
         Some(keys.len() == others.len() && keys.iter().all(same))
     }
 
-    /// Compares numbers of any type. Returns `None` if either is non-numeric or NaN.
+    /// Compares numbers of any type, an integer with a double as doubles. Returns `None` if either is non-numeric or NaN.
     pub(crate) fn compare_numbers(&self, other: &Value) -> Option<Ordering> {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => Some(a.cmp(b)),
@@ -302,10 +384,10 @@ impl Value {
             (Value::Int(a), Value::Uint(b)) => Some(i128::from(*a).cmp(&i128::from(*b))),
             (Value::Uint(a), Value::Int(b)) => Some(i128::from(*a).cmp(&i128::from(*b))),
             (Value::Double(a), Value::Double(b)) => a.partial_cmp(b),
-            (Value::Double(a), Value::Int(b)) => compare_double(*a, i128::from(*b)),
-            (Value::Double(a), Value::Uint(b)) => compare_double(*a, i128::from(*b)),
-            (Value::Int(a), Value::Double(b)) => compare_double(*b, i128::from(*a)).map(Ordering::reverse),
-            (Value::Uint(a), Value::Double(b)) => compare_double(*b, i128::from(*a)).map(Ordering::reverse),
+            (Value::Double(a), Value::Int(b)) => a.partial_cmp(&(*b as f64)),
+            (Value::Double(a), Value::Uint(b)) => a.partial_cmp(&(*b as f64)),
+            (Value::Int(a), Value::Double(b)) => (*a as f64).partial_cmp(b),
+            (Value::Uint(a), Value::Double(b)) => (*a as f64).partial_cmp(b),
             _ => None,
         }
     }
@@ -321,18 +403,6 @@ impl Value {
             _ => self.compare_numbers(other),
         }
     }
-}
-
-/// Compares a double with an integer exactly, even beyond a double's precision.
-fn compare_double(double: f64, integer: i128) -> Option<Ordering> {
-    if double.is_nan() {
-        return None;
-    }
-    if double.abs() >= 2f64.powi(65) {
-        return Some(if double > 0.0 { Ordering::Greater } else { Ordering::Less });
-    }
-    let whole = double.trunc() as i128;
-    Some(whole.cmp(&integer).then(double.fract().partial_cmp(&0.0)?))
 }
 
 /// An iterator over the items of a list.

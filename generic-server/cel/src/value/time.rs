@@ -18,6 +18,11 @@ pub(crate) fn nanoseconds(at: Timestamp) -> i128 {
     i128::from(at.seconds()) * SECOND + i128::from(at.nanos())
 }
 
+/// Returns the timestamp at a number of seconds since the Unix epoch.
+pub(crate) fn from_seconds(seconds: i64) -> Result {
+    shifted(Timestamp::new(0, 0), i128::from(seconds) * SECOND)
+}
+
 /// Adds nanoseconds to a timestamp.
 pub(crate) fn shifted(at: Timestamp, by: i128) -> Result {
     let total = nanoseconds(at) + by;
@@ -84,16 +89,9 @@ pub(crate) fn text(at: Timestamp) -> String {
     format!("{}.{}Z", whole.trim_end_matches('Z'), fraction.trim_end_matches('0'))
 }
 
-/// Formats a duration in seconds: `5400s`, `1.5s`.
+/// Formats a duration in seconds, as precisely as a double holds them: `5400s`, `1.5s`.
 pub(crate) fn seconds_text(nanoseconds: i64) -> String {
-    let sign = if nanoseconds < 0 { "-" } else { "" };
-    let size = nanoseconds.unsigned_abs();
-    let (whole, fraction) = (size / 1_000_000_000, size % 1_000_000_000);
-    if fraction == 0 {
-        return format!("{sign}{whole}s");
-    }
-    let fraction = format!("{fraction:09}");
-    format!("{sign}{whole}.{}s", fraction.trim_end_matches('0'))
+    format!("{}s", (nanoseconds / 1_000_000_000) as f64 + (nanoseconds % 1_000_000_000) as f64 / 1e9)
 }
 
 #[cfg(test)]
