@@ -7,9 +7,11 @@ use cel::{Decl, Env, Error, Program, Type, Value, from_json};
 
 const SCHEMA: &str = r#"{"type":"object","properties":{
     "s":{"type":"string","maxLength":25},"u":{"type":"string","maxLength":50},"i":{"type":"integer"},
+    "attributes":{"type":"object","additionalProperties":{"x-kubernetes-int-or-string":true,"maxLength":25}},
     "l":{"type":"array","maxItems":10,"items":{"type":"integer"}},
     "m":{"type":"object","maxProperties":10,"additionalProperties":{"type":"string","maxLength":5}}}}"#;
-const OBJECT: &str = r#"{"s":"10.20.30.40","u":"https://a.example/b","i":1,"l":[3,1,2],"m":{"a":"b"}}"#;
+const OBJECT: &str = r#"{"s":"10.20.30.40","u":"https://a.example/b","i":1,"l":[3,1,2],"m":{"a":"b"},
+    "attributes":{"a":"1.0.0"}}"#;
 
 fn compile(text: &str) -> (Program, Value) {
     let read = |text: &str| json::decode(text.as_bytes()).expect("JSON");
@@ -27,6 +29,7 @@ fn estimates_and_charges() {
         ("ip(self.s) == ip(self.s)", 25, 9),
         ("ip.isCanonical(self.s)", 22, 5),
         ("isCIDR(self.s) || isQuantity(self.s) || isSemver(self.s, true)", 36, 12),
+        ("isSemver(self.attributes.a)", 13, 4),
         ("format.dns1123Label().validate(self.s).hasValue()", 324, 20),
         ("sets.contains(self.l, self.l)", 105, 14),
         ("sets.equivalent(self.l, [1])", 33, 9),

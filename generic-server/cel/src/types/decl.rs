@@ -292,6 +292,8 @@ impl Decl {
                 ("@items", DeclKind::List(items)) => items,
                 ("@values", DeclKind::Map(values)) => values,
                 ("@keys", DeclKind::Map(_)) => key_decl(),
+                // Device attributes have their size when they are selected by name, unlike other maps' values.
+                (_, DeclKind::Map(values)) if matches!(values.kind, DeclKind::IntOrString) => values,
                 (name, _) => &here.field(name)?.decl,
             };
         }
