@@ -63,6 +63,14 @@ pub fn check(props: &Value, at: &Path<'_>, options: CheckOptions<'_>) -> Checked
     Checked { errors, faulty, sound }
 }
 
+/// Returns the reasons why the `openAPIV3Schema` at path `at` is not structural, sorted by message.
+///
+/// # Errors
+/// The schema has the returned member, which structural schemas do not support.
+pub fn violations(props: &Value, at: &Path<'_>) -> Result<Vec<FieldError>, &'static str> {
+    unsupported(props).map_or_else(|| Ok(invariants::errors(props, at)), Err)
+}
+
 /// The paths of invalid schema nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Faulty {

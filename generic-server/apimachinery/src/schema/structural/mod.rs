@@ -13,13 +13,13 @@ use std::sync::Arc;
 
 use self::keys::Keys;
 pub use self::{
-    check::{CheckOptions, Checked, Faulty, RuleCheck, check, has_default},
+    check::{CheckOptions, Checked, Faulty, RuleCheck, check, has_default, violations},
     field_path::{PathError, resolve_path},
     internal::{internal_text, rule_text},
     tolerance::{Tolerance, needs_structure},
 };
 use super::{Field, IntFormat, ListType, Object, Pattern, Schema, Shape, StringFormat, Validation};
-use crate::{Str, Value, value::Seen};
+use crate::{Str, Value, object, value::Seen};
 
 /// Parses an `openAPIV3Schema` (decoded as JSONSchemaProps). Non-structural parts are parsed on a best-effort basis;
 /// titles, descriptions and the like stay in the source document.
@@ -86,6 +86,8 @@ fn shape(props: &Value, type_name: &str, nested: bool) -> Shape {
     let properties = props.get("properties").and_then(Value::as_object).filter(|p| !p.is_empty());
     let additional = match props.get("additionalProperties") {
         Some(Value::Bool(true)) => Some(Schema::default()),
+        // The members are not pruned, so that validation rejects them.
+        Some(Value::Bool(false)) => Some(node(&object! { "not" => Value::object() }, true)),
         Some(schema @ Value::Object(_)) => Some(node(schema, nested)),
         _ => None,
     };

@@ -332,13 +332,22 @@ impl Walk<'_> {
         // Values of unspecified keys come first.
         if let Some(values) = values {
             for (name, value) in members.iter().filter(|(name, _)| object.field(name).is_none()) {
+                if is_false(values) {
+                    let mut fault =
+                        self.fault(FieldErrorKind::Invalid, &path.field(name), name.into(), "is a forbidden property");
+                    fault.error.field = self.field(path);
+                    outcome.add(fault);
+                    continue;
+                }
                 let old = old.and_then(|old| old.member(name));
                 outcome.merge(self.ratcheted(values, value, old, &path.field(name)));
             }
         }
         for (_, value, field) in object.join(members) {
             let Some(field) = field else { continue };
-            let old = old.and_then(|old| old.member(&field.name));
+            // The old object is converted to the request's version, so these two always look unchanged.
+            let is_type = self.at.is_root() && path.is_root() && matches!(field.name.as_str(), "apiVersion" | "kind");
+            let old = old.and_then(|old| old.member(&field.name)).filter(|_| !is_type);
             outcome.merge(self.ratcheted(&field.schema, value, old, &path.field(&field.name)));
         }
         for name in validation.map_or(&[][..], |v| &v.required) {
@@ -350,6 +359,13 @@ impl Walk<'_> {
         }
         outcome
     }
+}
+
+/// Returns whether this is the schema `false`, which is parsed as `{"not": {}}`.
+fn is_false(schema: &Schema) -> bool {
+    let is_untyped = |schema: &Schema| matches!(schema.shape, Shape::Any) && !schema.preserve_unknown_fields;
+    let not = schema.validation.as_deref().and_then(|validation| validation.not.as_deref());
+    is_untyped(schema) && not.is_some_and(|not| is_untyped(not) && not.validation.is_none())
 }
 
 /// Returns whether a value equals an enum entry. Go converts numbers to the entry's type.
