@@ -274,10 +274,13 @@ fn shape(shape: &Shape, telling: Telling) -> Vec<(Str, Value)> {
 }
 
 impl CustomKind<'_> {
-    /// Returns the definition name: reversed group labels, version and kind (`dev.example.v1.Clock`).
+    /// Returns the definition name: reversed group labels, version and kind (`dev.example.v1.Clock`). The name of
+    /// a built-in definition gets the suffix `_v2`.
     pub fn definition_name(&self, kind: &str) -> String {
         let labels: Vec<&str> = self.group.rsplit('.').collect();
-        format!("{}.{}.{kind}", labels.join("."), self.version)
+        let name = format!("{}.{}.{kind}", labels.join("."), self.version);
+        let is_taken = builtin::by_name(&name).is_some_and(|id| builtin::name(id) == name);
+        if is_taken { name + "_v2" } else { name }
     }
 
     fn extend(&self, kind: &str, out: &mut Map) {
