@@ -28,9 +28,10 @@ const LONG: u64 = 100_000;
 const OLD_SELF: usize = 1;
 
 /// The rules of a schema and its descendants, omitting nodes that have none.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct RuleTree {
     rules: Vec<Rule>,
+    /// The type of the values. Without one, rules cannot be evaluated.
     decl: Option<Arc<Decl>>,
     /// The schema's declared type, shown in errors instead of values; empty if it has none.
     type_name: Str,
@@ -49,6 +50,7 @@ struct Rule {
     text: Str,
     /// The failure message; empty if unset.
     message: Str,
+    message_expression: Str,
     reason: Option<Str>,
     /// The path of the offending field, relative to the rule.
     field_path: Vec<Segment>,
@@ -119,6 +121,7 @@ impl Rule {
         Some(Rule {
             text: text("rule"),
             message: text("message"),
+            message_expression: text("messageExpression"),
             reason: rule.get("reason").and_then(Value::as_shared_str).cloned(),
             field_path: if path.is_empty() { Vec::new() } else { field_path.unwrap_or_default() },
             optional_old: is_old_optional(rule),
@@ -135,7 +138,25 @@ impl Rule {
 impl RuleTree {
     /// Builds the rules of a schema, or `None` if there are none. `root` means the schema describes a whole object.
     pub(crate) fn of(schema: &Schema, root: bool) -> Option<RuleTree> {
-        RuleTree::counted(schema, root, 1)
+        RuleTree::counted(schema, &Value::Null, root, 1)
+    }
+
+    /// Like [`RuleTree::of`], for a whole object. `props` is the schema as written, in which a node that is no list may
+    /// have `items` too.
+    pub(crate) fn of_object(schema: &Schema, props: &Value) -> Option<RuleTree> {
+        RuleTree::counted(schema, props, true, 1)
+    }
+
+    /// Builds the tree below the `items` of a node that is no list. Its rules have no type, and reject every value.
+    fn misplaced(props: &Value) -> Option<Box<RuleTree>> {
+        let props = props.get("items")?;
+        let written = props.get("x-kubernetes-validations").and_then(Value::as_array).unwrap_or_default();
+        let (decl, schema) = (Arc::new(Decl::dynamic()), Schema::default());
+        let rules: Vec<Rule> = written.iter().take(1).filter_map(|rule| Rule::of(rule, &schema, &decl)).collect();
+        let items = RuleTree::misplaced(props);
+        let type_name = props.str_at(&["type"]).unwrap_or_default().into();
+        (!rules.is_empty() || items.is_some())
+            .then(|| Box::new(RuleTree { rules, items, type_name, ..RuleTree::default() }))
     }
 
     /// Returns whether evaluation may be slow even on a small object.
@@ -144,25 +165,40 @@ impl RuleTree {
     }
 
     /// Builds the tree; `count` is the maximum number of values of the schema in a small object.
-    fn counted(schema: &Schema, root: bool, count: u64) -> Option<RuleTree> {
+    fn counted(schema: &Schema, props: &Value, root: bool, count: u64) -> Option<RuleTree> {
         const MAX_ITEMS: u64 = offload::INLINE as u64; // one byte each
         let limits = schema.validation.as_deref();
-        let same = |schema: &Schema| RuleTree::counted(schema, schema.embedded_resource, count);
-        let each = |schema: &Schema, most: Option<i64>| {
+        let below = |path: &[&str]| props.at(path).unwrap_or(&Value::Null);
+        let same = |schema: &Schema, name: &str| {
+            RuleTree::counted(schema, below(&["properties", name]), schema.embedded_resource, count)
+        };
+        let each = |schema: &Schema, key: &str, most: Option<i64>| {
             let most = most.and_then(|most| u64::try_from(most).ok()).unwrap_or(MAX_ITEMS);
-            RuleTree::counted(schema, schema.embedded_resource, count.saturating_mul(most).min(MAX_ITEMS))
+            RuleTree::counted(
+                schema,
+                below(&[key]),
+                schema.embedded_resource,
+                count.saturating_mul(most).min(MAX_ITEMS),
+            )
         };
         let mut fields = Vec::new();
         let (mut values, mut items) = (None, None);
         let most_values = limits.and_then(|v| v.max_properties);
         match &schema.shape {
             Shape::Object(object) => {
-                fields.extend(object.fields.iter().filter_map(|f| Some((f.name.clone(), same(&f.schema)?))));
-                values = object.additional.as_deref().and_then(|values| each(values, most_values)).map(Box::new);
+                fields.extend(object.fields.iter().filter_map(|f| Some((f.name.clone(), same(&f.schema, &f.name)?))));
+                values = object
+                    .additional
+                    .as_deref()
+                    .and_then(|values| each(values, "additionalProperties", most_values))
+                    .map(Box::new);
             }
-            Shape::Map(of) => values = each(of, most_values).map(Box::new),
-            Shape::List(of) => items = each(of, limits.and_then(|v| v.max_items)).map(Box::new),
+            Shape::Map(of) => values = each(of, "additionalProperties", most_values).map(Box::new),
+            Shape::List(of) => items = each(of, "items", limits.and_then(|v| v.max_items)).map(Box::new),
             _ => {}
+        }
+        if !matches!(schema.shape, Shape::List(_)) {
+            items = RuleTree::misplaced(props);
         }
         let written = limits.map_or(&[][..], |v| &v.rules);
         let decl = if written.is_empty() { None } else { Decl::of_schema(schema, root, "self").map(Arc::new) };

@@ -5,7 +5,10 @@ use std::{collections::HashMap, sync::Arc, time::Instant};
 use apimachinery::{
     Value,
     codec::json,
-    meta::field_error::{BadValue, FieldError, FieldErrorKind, is_full},
+    meta::{
+        field_error::{BadValue, FieldError, FieldErrorKind, is_full},
+        go_text::quote,
+    },
     schema::ListType,
     value::{Path, Segment},
 };
@@ -44,8 +47,8 @@ impl Run {
         same: bool,
         at: &Path<'_>,
     ) -> Result<(), Stop> {
-        let nothing = new.is_null() && tree.decl.as_ref().is_some_and(|d| d.nullable);
-        if !nothing && !tree.rules.is_empty() {
+        let old = old.filter(|old| !old.is_null());
+        if !new.is_null() && !tree.rules.is_empty() {
             let begun = Instant::now();
             let ran = tree.rules.iter().try_for_each(|rule| self.rule(tree, rule, new, old, same, at));
             metrics::evaluated(begun.elapsed());
@@ -113,12 +116,11 @@ impl Run {
         same: bool,
         at: &Path<'_>,
     ) -> Result<(), Stop> {
-        let decl = tree.decl.as_ref().expect("where there are rules, the shape is known");
         let uses_old = rule.compiled.uses_old();
-        if uses_old && old.is_none() && !rule.optional_old {
+        if uses_old && tree.decl.is_some() && old.is_none() && !rule.optional_old {
             return Ok(());
         }
-        // Violations in unchanged values are reported as warnings.
+        // Violations in unchanged values are reported as warnings. Evaluation errors are not.
         let found = |error| FieldError { tolerated: !uses_old && (same || old == Some(new)), ..error };
         let kind = tree.type_name.as_str();
         if is_full(&self.findings) {
@@ -128,6 +130,11 @@ impl Run {
             }
             self.findings.truncate(self.findings.len() / 2);
         }
+        let Some(decl) = &tree.decl else {
+            let why = "rule compiler initialization error: failed to convert to declType for CEL validation rules";
+            self.findings.push(FieldError::invalid(at, kind, why));
+            return Ok(());
+        };
         let program = match &rule.compiled.rule {
             Ok(program) => program,
             Err(why) => {
@@ -157,8 +164,13 @@ impl Run {
             Ok(_) => {
                 // Upstream passes the plain old value to messages, even if the rule gets it as an optional.
                 let variables = variables.ok().map(|(new, old)| [new, old.unwrap_or(CelValue::Null)]);
-                let message = variables.and_then(|variables| self.message(rule, &variables));
-                self.findings.push(found(failed(rule, new, message, at)));
+                match variables.map_or(Ok(None), |variables| self.message(rule, &variables)) {
+                    Ok(message) => self.findings.push(found(failed(rule, new, message, at))),
+                    Err(why) => {
+                        self.findings.push(found(FieldError::invalid(below(at, &rule.field_path), kind, why)));
+                        return Err(Stop);
+                    }
+                }
             }
             Err(error) => {
                 let text = error.to_string();
@@ -168,7 +180,7 @@ impl Run {
                 } else {
                     format!("{text} evaluating rule: {}", rule.shown())
                 };
-                self.findings.push(found(FieldError::invalid(at, kind, detail)));
+                self.findings.push(FieldError::invalid(at, kind, detail));
             }
         }
         Ok(())
@@ -200,15 +212,27 @@ impl Run {
         Ok(result)
     }
 
-    /// Evaluates a rule's message expression and returns the result if it is usable.
-    fn message(&mut self, rule: &Rule, variables: &[CelValue]) -> Option<String> {
-        let program = rule.compiled.message.as_ref()?.as_ref().ok()?;
-        let (result, cost) = program.evaluate(variables, CALL_LIMIT.min(self.left));
-        self.left = self.left.saturating_sub(cost);
-        let Ok(CelValue::String(text)) = result else { return None };
+    /// Evaluates a rule's message expression and returns the result if it is usable. `Err` says which cost limit it
+    /// exceeded.
+    fn message(&mut self, rule: &Rule, variables: &[CelValue]) -> Result<Option<String>, String> {
+        let Some(Ok(program)) = &rule.compiled.message else { return Ok(None) };
+        let (result, cost) = program.evaluate(variables, CALL_LIMIT);
+        self.left = self.left.checked_sub(cost).ok_or(
+            "messageExpression evaluation failed due to running out of cost budget, no further validation rules will \
+             be run",
+        )?;
+        let text = match result {
+            Ok(CelValue::String(text)) => text,
+            Err(Error::CostLimit) => {
+                let why =
+                    "no further validation rules will be run due to call cost exceeds limit for messageExpression";
+                return Err(format!("{why}: {}", quote(&rule.message_expression)));
+            }
+            _ => return Ok(None),
+        };
         let text = text.trim();
         let fits = !text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n');
-        fits.then(|| text.to_owned())
+        Ok(fits.then(|| text.to_owned()))
     }
 }
 

@@ -44,11 +44,20 @@ impl Schemas {
         self.text.store(Arc::new(text));
     }
 
-    /// Parses a version's schema as written.
-    pub(super) fn parse(&self, version: &str) -> Schema {
+    /// Returns a version's schema as written.
+    pub(super) fn props(&self, version: &str) -> Option<Value> {
         let definition = json::decode(&self.text.load()).expect("the text was decoded or encoded before");
-        let found = Definition(&definition).versions().find(|v| v.name() == version);
-        found.and_then(|version| version.schema()).map(structural::parse).unwrap_or_default()
+        Definition(&definition).versions().find(|v| v.name() == version)?.schema().cloned()
+    }
+
+    /// Returns whether any version may have validation rules.
+    pub(super) fn mention_rules(&self) -> bool {
+        std::str::from_utf8(&self.text.load()).is_ok_and(|text| text.contains("x-kubernetes-validations"))
+    }
+
+    /// Parses a version's schema.
+    pub(super) fn parse(&self, version: &str) -> Schema {
+        self.props(version).as_ref().map(structural::parse).unwrap_or_default()
     }
 
     /// Returns a version's schema for the OpenAPI documents.

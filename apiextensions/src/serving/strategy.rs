@@ -45,6 +45,7 @@ struct Rules {
     row_schema: LazySchema,
     has_status: bool,
     scale: Option<Scale>,
+    source: Arc<Schemas>,
     /// Its `x-kubernetes-validations`, compiled on first use.
     rules: OnceLock<Option<RuleTree>>,
 }
@@ -78,6 +79,7 @@ impl CustomStrategy {
                 row_schema,
                 has_status: version.has_status(),
                 scale: version.scale().map(Scale::read),
+                source: schemas.clone(),
                 rules: OnceLock::new(),
             }
         };
@@ -209,7 +211,11 @@ impl Rules {
 
     /// Appends rule violations, unless the existing errors prevent evaluation.
     fn run_rules(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
-        let Some(tree) = self.rules.get_or_init(|| RuleTree::of(&self.schema, true)) else { return };
+        let compile = || {
+            let props = self.source.mention_rules().then(|| self.source.props(&self.version))??;
+            RuleTree::of_object(&self.schema, &props)
+        };
+        let Some(tree) = self.rules.get_or_init(compile) else { return };
         use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
         let blocks = |e: &FieldError| matches!(e.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid);
         if errors.iter().any(blocks) {
