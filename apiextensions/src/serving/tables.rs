@@ -8,6 +8,7 @@ use std::{
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry};
+use registry::resource::Resource;
 
 use super::Served;
 
@@ -66,11 +67,16 @@ impl Tables {
     }
 }
 
-/// Returns the table with a group's current rows. No request reaches a CRD in a built-in group, and its rows would
-/// shadow the built-in ones for other readers, so it gets none.
+/// Returns the table with a group's current rows. Built-in resources win: a CRD adds no rows to a group that an earlier
+/// server claims, where no request would reach them, nor to the versions and kinds of this server's own group.
 fn with(table: &ResourceTable, groups: &Groups, group: &Str) -> ResourceTable {
-    if table.is_reserved(group) {
+    let present = table.group(group).map_or(&[][..], |rows| rows.entries());
+    let built_in: Vec<&Arc<TableEntry>> = present.iter().filter(|entry| entry.row.built_in).collect();
+    if built_in.is_empty() && table.is_reserved(group) {
         return table.clone();
     }
-    table.with_group(group, groups.get(group).into_iter().flat_map(|g| g.values().flatten()).cloned().collect())
+    let overlaps =
+        |row: &Resource| built_in.iter().any(|own| own.row.version == row.version || own.row.kind == row.kind);
+    let custom = groups.get(group).into_iter().flat_map(|g| g.values().flatten()).filter(|entry| !overlaps(&entry.row));
+    table.with_group(group, built_in.iter().copied().chain(custom).cloned().collect())
 }
