@@ -4,7 +4,7 @@
 //! CRD and its objects again under the same keys. A pass therefore lists the objects first and reads the CRD second: if
 //! it is still the terminating one, nothing listed belongs to a successor. Deletions name the listed UIDs.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -25,6 +25,9 @@ use crate::{
 
 /// The number of concurrent deletions.
 const WORKERS: usize = 16;
+
+/// How long objects may wait for their finalizers before the CRD's status says so.
+const FINALIZER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cleanup of one CRD.
 pub(super) struct Cleanup {
@@ -109,7 +112,11 @@ impl Cleanup {
                 Ok(Next::Repeat) => {}
                 Ok(Next::Wait) => {
                     self.first_pass.cancel();
-                    self.wait_for_finalizers().await;
+                    if tokio::time::timeout(FINALIZER_TIMEOUT, self.wait_for_finalizers()).await.is_err() {
+                        let why = "could not confirm zero CustomResources remaining: context deadline exceeded";
+                        let _ = self.note(Condition::new(TERMINATING, true, "InstanceDeletionCheck", why)).await;
+                        self.wait_for_finalizers().await;
+                    }
                 }
                 Err(Status { message, .. }) => {
                     tracing::warn!(definition = self.name.as_str(), error = message, "cannot remove custom resources");
@@ -131,7 +138,10 @@ impl Cleanup {
             Stored::Other => Ok(Next::Stop),
             // These were created through a server that had not yet seen the CRD terminate.
             Stored::Absent => delete_all(registry, entries()).await.map(|_| Next::Stop),
-            Stored::Terminating(definition) if !is_true(&definition, ESTABLISHED) => self.finish().await,
+            // Differs: a CRD whose names are accepted is served, so it can have objects without being established.
+            Stored::Terminating(definition) if listed.is_empty() && !is_true(&definition, ESTABLISHED) => {
+                self.finish().await
+            }
             Stored::Terminating(definition) => {
                 let text = "CustomResource deletion is in progress";
                 self.note(Condition::new(TERMINATING, true, "InstanceDeletionInProgress", text)).await?;
@@ -186,6 +196,12 @@ impl Cleanup {
     /// Removes the finalizer, which completes the CRD's deletion.
     async fn finish(&self) -> Result<Next, Status> {
         let remove = |new: &mut Value| {
+            let (reason, message) = match (is_true(new, ESTABLISHED), &self.objects) {
+                (false, _) => ("NeverEstablished", "resource was never established"),
+                (true, None) => ("OverlappingBuiltInResource", "instances overlap with built-in resources in storage"),
+                (true, Some(_)) => ("InstanceDeletionCompleted", "removed all instances"),
+            };
+            set_condition(new, &Condition::new(TERMINATING, false, reason, message));
             MetaMut::of(new).remove_finalizer(CLEANUP);
         };
         self.edit(remove).await.map(|()| Next::Stop)

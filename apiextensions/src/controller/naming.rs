@@ -8,13 +8,15 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
-    schema::structural::Tolerance,
+    meta::field_error::{FieldError, aggregate, is_full},
+    schema::structural,
+    value::Path,
 };
 use storage::cache::Object;
 
 use crate::definition::{
     API_APPROVED, Approval, Condition, Definition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, Names, approval_of,
-    approval_problem, condition, is_true, set_condition,
+    approval_problem, condition, has_bad_ca_bundle, is_true, set_condition,
 };
 
 /// A change to a definition's status.
@@ -151,8 +153,8 @@ fn decide(asks: &Names, has: &Names, others: &[&Names]) -> Decision {
 pub(super) fn next(definition: &Value, names: &Decision) -> Step {
     naming(definition, names)
         .or_else(|| approval(definition))
+        .or_else(|| structure(definition))
         .or_else(|| establishing(definition))
-        .or_else(|| migrated(definition))
         .map_or(Step::Done, Step::Write)
 }
 
@@ -199,30 +201,61 @@ fn approval(definition: &Value) -> Option<Edit> {
             Condition::new(API_APPROVED, false, "MissingAnnotation", approval_problem(&approval).unwrap_or_default())
         }
     };
-    (!wanted.is_in(definition)).then(|| Box::new(move |new: &mut Value| set_condition(new, &wanted)) as Edit)
+    setting(definition, wanted)
 }
 
 fn establishing(definition: &Value) -> Option<Edit> {
     if !is_true(definition, NAMES_ACCEPTED) || is_true(definition, ESTABLISHED) {
         return None;
     }
-    let wanted = Condition::new(ESTABLISHED, true, "InitialNamesAccepted", "the initial names have been accepted");
-    Some(Box::new(move |new| set_condition(new, &wanted)))
+    let wanted = match has_bad_ca_bundle(definition) {
+        true => Condition::new(ESTABLISHED, false, "InvalidCABundle", "The conversion webhook CABundle is invalid"),
+        false => Condition::new(ESTABLISHED, true, "InitialNamesAccepted", "the initial names have been accepted"),
+    };
+    setting(definition, wanted)
 }
 
-/// Removes the condition that upstream sets on a v1beta1 CRD, once the CRD follows the rules of v1.
-fn migrated(definition: &Value) -> Option<Edit> {
-    condition(definition, NON_STRUCTURAL)?;
-    let view = Definition(definition);
-    let mut schemas = view.versions().filter_map(|version| version.schema());
-    if view.preserves_unknown_fields() || schemas.any(|props| Tolerance::of(props).structure) {
+/// Reports what a CRD from v1beta1 has that v1 forbids. Only one that preserves unknown fields could be stored so.
+fn structure(definition: &Value) -> Option<Edit> {
+    let is_reported = condition(definition, NON_STRUCTURAL).is_some();
+    if !is_reported && !Definition(definition).preserves_unknown_fields() {
         return None;
     }
-    Some(Box::new(|new| {
-        if let Some(conditions) = new.at_mut(&["status", "conditions"]).as_array_mut() {
-            conditions.retain(|condition| condition.str_at(&["type"]) != Some(NON_STRUCTURAL));
+    match non_structural(Definition(definition)) {
+        Some(wanted) => setting(definition, wanted),
+        None => Some(Box::new(|new| {
+            if let Some(conditions) = new.at_mut(&["status", "conditions"]).as_array_mut() {
+                conditions.retain(|condition| condition.str_at(&["type"]) != Some(NON_STRUCTURAL));
+            }
+        })),
+    }
+}
+
+fn non_structural(definition: Definition<'_>) -> Option<Condition> {
+    let mut errors = Vec::new();
+    if definition.preserves_unknown_fields() {
+        errors.push(FieldError::invalid("spec.preserveUnknownFields", true, "must be false"));
+    }
+    let spec = Path::ROOT.field("spec");
+    for (i, version) in definition.versions().enumerate() {
+        let Some(props) = version.schema().filter(|_| !is_full(&errors)) else { continue };
+        match structural::violations(props, &spec.field("versions").index(i).field("schema").field("openAPIV3Schema")) {
+            Ok(found) => errors.extend(found),
+            Err(member) => {
+                let message = format!(
+                    "failed to check validation schema for version {}: OpenAPIV3Schema '{member}' is not supported",
+                    version.name()
+                );
+                return Some(Condition { kind: NON_STRUCTURAL, status: "Unknown", reason: "StructuralError", message });
+            }
         }
-    }))
+    }
+    aggregate(&errors).map(|message| Condition::new(NON_STRUCTURAL, true, "Violations", message))
+}
+
+/// Returns the edit that sets a condition, unless the CRD has it.
+fn setting(definition: &Value, wanted: Condition) -> Option<Edit> {
+    (!wanted.is_in(definition)).then(|| Box::new(move |new: &mut Value| set_condition(new, &wanted)) as Edit)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ pub(crate) use conditions::{
     set_condition,
 };
 pub use row::row;
-pub(crate) use validate::{Approval, approval_of, approval_problem};
+pub(crate) use validate::{Approval, approval_of, approval_problem, has_bad_ca_bundle};
 pub(crate) use view::{Definition, Names, Version, storage_hash};
 
 /// The finalizer of a CRD whose objects have not been cleaned up yet.

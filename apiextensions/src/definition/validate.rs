@@ -20,6 +20,7 @@ use apimachinery::{
     schema::{structural, structural::Tolerance},
     value::Path,
 };
+pub(crate) use conversion::has_bad_ca_bundle;
 pub(super) use status::status;
 pub(crate) use status::{Approval, approval_of, approval_problem};
 

@@ -79,10 +79,13 @@ impl<'a> Definition<'a> {
         shared(self.0.at(&["metadata", "uid"]))
     }
 
+    pub(crate) fn is_deleting(self) -> bool {
+        self.0.at(&["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null())
+    }
+
     /// Returns whether the CRD is being deleted and its objects have yet to be removed.
     pub(crate) fn awaits_cleanup(self) -> bool {
-        let is_deleting = self.0.at(&["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null());
-        is_deleting && Meta::of(self.0).finalizers().any(|finalizer| finalizer == CLEANUP)
+        self.is_deleting() && Meta::of(self.0).finalizers().any(|finalizer| finalizer == CLEANUP)
     }
 
     /// Returns whether the CRD stored under this name says what to serve. Only a damaged one does not.

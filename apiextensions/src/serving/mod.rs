@@ -155,7 +155,7 @@ impl Served {
 }
 
 fn is_terminating(definition: Definition<'_>) -> bool {
-    is_true(definition.0, TERMINATING) || definition.awaits_cleanup()
+    is_true(definition.0, TERMINATING) || definition.is_deleting()
 }
 
 /// Adjusts how rows appear in discovery to this server's feature gates.

@@ -1,7 +1,9 @@
 //! CRDs and APIServices across starts, restores and lagging replicas, and as older releases stored them.
 
+mod conditions;
 mod deletion;
 mod loading;
+mod schemas;
 mod stored;
 
 use std::{
@@ -38,6 +40,13 @@ fn widget(group: &str, name: &str) -> Value {
 
 fn code(server: &Server, method: &str, path: &str) -> u16 {
     server.request(method, path, None).status
+}
+
+/// Returns the status, reason and message of a condition of the widgets' CRD.
+fn condition(server: &Server, group: &str, kind: &str) -> [String; 3] {
+    let definition = server.request("GET", &format!("{CRDS}/widgets.{group}"), None).json();
+    let found = definition["status"]["conditions"].as_array().into_iter().flatten().find(|c| c["type"] == kind);
+    ["status", "reason", "message"].map(|key| found.and_then(|found| found[key].as_str()).unwrap_or("").to_owned())
 }
 
 /// Sends a merge patch that must succeed, and returns the result.

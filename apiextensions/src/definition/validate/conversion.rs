@@ -33,7 +33,7 @@ pub(super) fn knows_a_review_version(definition: &Value) -> bool {
 }
 
 /// Returns whether the caBundle contains no parsable certificate.
-pub(super) fn has_bad_ca_bundle(definition: &Value) -> bool {
+pub(crate) fn has_bad_ca_bundle(definition: &Value) -> bool {
     ca_bundle(definition).is_some_and(|bundle| !is_pem(bundle))
 }
 
@@ -43,8 +43,7 @@ fn ca_bundle(definition: &Value) -> Option<&str> {
 
 fn is_pem(bundle: &str) -> bool {
     use base64::{Engine, engine::general_purpose::STANDARD};
-    let Ok(text) = STANDARD.decode(bundle) else { return false };
-    text.windows(27).any(|w| w == b"-----BEGIN CERTIFICATE-----")
+    STANDARD.decode(bundle).is_ok_and(|pem| x509::Roots::from_bundle(&pem).is_ok())
 }
 
 /// Validates the conversion. Field names in upstream's internal form differ from the API's.

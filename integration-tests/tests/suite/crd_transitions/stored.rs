@@ -3,7 +3,7 @@
 use integration_tests::{Etcd, Server, send};
 use serde_json::{Value, json};
 
-use super::{API_SERVICE_KEYS, API_SERVICES, CRD_KEYS, CRDS, code, crd, patch, server_on, widgets};
+use super::{API_SERVICE_KEYS, API_SERVICES, CRD_KEYS, CRDS, code, condition, crd, patch, server_on, widgets};
 
 /// Stores a v1beta1 CRD with these further members of its spec, and an object with this spec.
 fn store(etcd: &Etcd, group: &str, members: &Value, spec: &Value) {
@@ -77,6 +77,11 @@ fn preserved_fields_survive_every_write() {
     for kind in ["test.structural.v1.Widget", "test.loose.v1.Widget"] {
         assert!(v2["definitions"][kind].is_object() && v2["definitions"][kind]["properties"].is_null(), "{kind}");
     }
+
+    let preserves = "spec.preserveUnknownFields: Invalid value: true: must be false";
+    assert_eq!(condition(&server, "structural.test", "NonStructuralSchema"), ["True", "Violations", preserves]);
+    let [.., loose] = condition(&server, "loose.test", "NonStructuralSchema");
+    assert!(loose.contains("spec.versions[0].schema.openAPIV3Schema.type: Required value"), "{loose}");
 
     let definition = format!("{CRDS}/widgets.oldest.test");
     let versions = &crd("oldest.test")["spec"]["versions"];
