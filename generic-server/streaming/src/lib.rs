@@ -28,6 +28,7 @@
 //! # }
 //! ```
 
+mod linger;
 pub mod reader;
 pub mod remote_command;
 pub mod spdy;

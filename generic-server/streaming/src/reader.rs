@@ -1,16 +1,11 @@
 //! Sends a byte stream, such as a log, to a client over a WebSocket.
 
-use std::time::Duration;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::timeout,
-};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
-use crate::websocket::{Frame, Idle, NORMAL, WebSocketReader, sink};
+use crate::websocket::{Frame, Idle, WebSocketReader, close, sink};
 
 /// The encoding of outgoing messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,8 +22,6 @@ pub enum Encoding {
 const MESSAGE: usize = 2048;
 /// Maximum size in bytes of a client frame, whose content is ignored.
 const MAX_FRAME: u64 = 32 << 20;
-/// Timeout for the client to receive the final message.
-const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// Selects the client's first supported subprotocol (`binary.k8s.io` or `base64.binary.k8s.io`) and its encoding, or no
 /// subprotocol if none was requested. Returns `None` if all requested ones are unsupported.
@@ -87,11 +80,11 @@ where
     C: AsyncRead + AsyncWrite + Send + 'static,
     P: Pieces,
 {
-    let (read_half, write_half) = tokio::io::split(client);
+    let (mut read_half, write_half) = tokio::io::split(client);
     let (idle, gone) = (Idle::default(), CancellationToken::new());
     let (sink, writer) = sink(write_half, idle.clone(), gone.clone());
     let writer = AbortOnDropHandle::new(tokio::spawn(writer));
-    let mut reader = WebSocketReader::new(read_half, sink.clone(), idle, MAX_FRAME);
+    let mut reader = WebSocketReader::new(&mut read_half, sink.clone(), idle, MAX_FRAME);
     let sending = async {
         while let Some(piece) = pieces.next().await {
             let frame = match encoding {
@@ -110,12 +103,7 @@ where
         () = gone.cancelled() => {}
     }
     drop(reader);
-    let last_words = async {
-        sink.close(NORMAL).await;
-        drop(sink);
-        writer.await
-    };
-    let _ = timeout(LAST_WORDS, last_words).await;
+    close(None, sink, writer, read_half).await;
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Per-direction bandwidth limiting.
 
-use std::{io, num::NonZeroU64, time::Duration};
+use std::{io, num::NonZeroU64, pin::pin, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
-use crate::PIECE;
+use crate::{PIECE, linger, websocket::Idle};
 
 /// A rate in bytes per second.
 pub type Rate = NonZeroU64;
@@ -60,7 +60,16 @@ impl Throttle {
     ///
     /// # Errors
     /// Reading or writing fails.
-    pub async fn copy<R, W>(mut self, from: &mut R, to: &mut W) -> io::Result<()>
+    pub async fn copy<R, W>(self, from: &mut R, to: &mut W) -> io::Result<()>
+    where
+        R: AsyncRead + Unpin,
+        W: AsyncWrite + Unpin,
+    {
+        self.copy_noting(from, to, &Idle::default()).await
+    }
+
+    /// Copies until EOF, and reports progress to `idle`.
+    async fn copy_noting<R, W>(mut self, from: &mut R, to: &mut W, idle: &Idle) -> io::Result<()>
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
@@ -75,6 +84,7 @@ impl Throttle {
             while !rest.is_empty() {
                 let (now, later) = rest.split_at(self.some_of(rest.len()).await);
                 to.write_all(now).await?;
+                idle.touch();
                 rest = later;
             }
             to.flush().await?;
@@ -82,25 +92,45 @@ impl Throttle {
     }
 }
 
-/// Copies in both directions, each at the given rate, until either side reaches EOF. Then closes both, as upstream's
-/// proxy does.
-pub async fn join<A, B>(mut a: A, mut b: B, rate: Option<Rate>)
+/// Copies in both directions, each at the given rate. The end of one direction is passed on as a half-close, and the
+/// other continues until it ends too or is idle for 30 seconds.
+///
+/// Differs: upstream closes both connections at once, which loses whatever is still on its way.
+pub async fn join<A, B>(a: A, b: B, rate: Option<Rate>)
 where
     A: AsyncRead + AsyncWrite + Unpin,
     B: AsyncRead + AsyncWrite + Unpin,
 {
-    {
-        let (mut a_in, mut a_out) = tokio::io::split(&mut a);
-        let (mut b_in, mut b_out) = tokio::io::split(&mut b);
-        // These connections normally end with either side disconnecting.
-        tokio::select! {
-            _ = Throttle::new(rate).copy(&mut a_in, &mut b_out) => {}
-            _ = Throttle::new(rate).copy(&mut b_in, &mut a_out) => {}
-        }
+    let ((a_in, a_out), (b_in, b_out)) = (tokio::io::split(a), tokio::io::split(b));
+    let idle = Idle::default();
+    let (mut forth, mut back) = (pin!(relay(a_in, b_out, rate, &idle)), pin!(relay(b_in, a_out, rate, &idle)));
+    tokio::select! {
+        () = &mut forth => while_active(back, &idle).await,
+        () = &mut back => while_active(forth, &idle).await,
     }
-    let farewell = async { tokio::join!(a.shutdown(), b.shutdown()) };
-    // Give up if a peer does not accept the shutdown in time.
-    let _ = tokio::time::timeout(Duration::from_secs(10), farewell).await;
+}
+
+/// Copies one direction and closes it. If the receiver takes no more, the rest is discarded.
+async fn relay<R, W>(mut from: R, mut to: W, rate: Option<Rate>, idle: &Idle)
+where
+    R: AsyncRead + Unpin,
+    W: AsyncWrite + Unpin,
+{
+    let copied = Throttle::new(rate).copy_noting(&mut from, &mut to, idle).await;
+    // The receiver may be gone, or not read.
+    let _ = timeout(linger::LIMIT, to.shutdown()).await;
+    if copied.is_err() {
+        linger::drain(from).await;
+    }
+}
+
+/// Runs the remaining direction of a half-closed connection.
+async fn while_active(direction: impl Future<Output = ()>, idle: &Idle) {
+    idle.touch();
+    tokio::select! {
+        () = direction => {}
+        () = idle.lasted(linger::IDLE) => {}
+    }
 }
 
 #[cfg(test)]
@@ -129,7 +159,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn when_one_end_is_silent_for_good_the_other_is_let_go() {
         let ((client, server), (here, mut there)) = (duplex(64), duplex(64));
         let joined = tokio::spawn(join(server, here, None));
@@ -143,5 +173,30 @@ mod tests {
         client_in.read_to_end(&mut rest).await.expect("closed");
         assert_eq!((&hello, rest.as_slice()), (b"hello", &b"bye"[..]));
         joined.await.expect("it ends though the client is still there");
+    }
+
+    #[tokio::test]
+    async fn output_survives_unread_input() {
+        let ((mut client, server), (here, mut there)) = (duplex(64), duplex(1 << 20));
+        there.write_all(&vec![1; 100_000]).await.expect("sent");
+        drop(there);
+        tokio::spawn(join(server, here, None));
+        client.write_all(&vec![0; 100_000]).await.expect("discarded");
+        let mut output = Vec::new();
+        client.read_to_end(&mut output).await.expect("closed");
+        assert_eq!(output.len(), 100_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn half_close_is_passed_on() {
+        let ((mut client, server), (here, mut there)) = (duplex(64), duplex(64));
+        tokio::spawn(join(server, here, None));
+        client.shutdown().await.expect("closed");
+        assert_eq!(there.read(&mut [0]).await.expect("closed"), 0);
+        for byte in 0..10 {
+            sleep(linger::IDLE / 2).await;
+            there.write_u8(byte).await.expect("sent");
+            assert_eq!(client.read_u8().await.expect("received"), byte);
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Tunnels SPDY over binary WebSocket messages, which clients use for port forwarding.
 
-use std::{io, time::Duration};
+use std::io;
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -9,17 +9,14 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{
-    PIECE,
+    PIECE, linger,
     throttle::{Rate, Throttle},
-    websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, sink},
+    websocket::{Frame, Idle, WebSocketReader, WebSocketSink, close, sink},
 };
 
 /// The name prefix of subprotocols that tunnel SPDY.
 pub const PREFIX: &str = "SPDY/3.1+";
 const SUFFIX: &str = ".k8s.io";
-
-/// Timeout for the client to receive the final message.
-const LAST_WORDS: Duration = Duration::from_secs(10);
 
 /// Returns the stream protocol that a subprotocol tunnels, or `None` if it is not a tunnel.
 pub fn carried(subprotocol: &str) -> Option<&str> {
@@ -32,45 +29,39 @@ where
     C: AsyncRead + AsyncWrite + Send + 'static,
     T: AsyncRead + AsyncWrite + Unpin,
 {
-    let (read_half, write_half) = tokio::io::split(client);
+    let (mut read_half, write_half) = tokio::io::split(client);
     let (idle, gone) = (Idle::default(), CancellationToken::new());
     let (sink, writer) = sink(write_half, idle.clone(), gone.clone());
     let writer = AbortOnDropHandle::new(tokio::spawn(writer));
-    let reader = WebSocketReader::new(read_half, sink.clone(), idle, u64::MAX >> 1);
+    let reader = WebSocketReader::new(&mut read_half, sink.clone(), idle, u64::MAX >> 1);
     let (mut from, mut to) = tokio::io::split(backend);
     // These connections normally end with either side disconnecting.
     tokio::select! {
-        _ = unpack(reader, &mut to, rate) => {}
+        () = unpack(reader, &mut to, rate) => {}
         _ = pack(&mut from, &sink, rate) => {}
         () = gone.cancelled() => {}
     }
-    let last_words = async {
-        sink.close(NORMAL).await;
-        drop(sink);
-        tokio::join!(writer, to.shutdown())
-    };
-    let _ = timeout(LAST_WORDS, last_words).await;
+    let close_backend = async { tokio::join!(timeout(linger::LIMIT, to.shutdown()), linger::drain(from)) };
+    let _ = tokio::join!(close(None, sink, writer, read_half), close_backend);
 }
 
-async fn unpack<R, W>(mut reader: WebSocketReader<R>, to: &mut W, rate: Option<Rate>) -> io::Result<()>
+/// Forwards the client's messages until it closes. They are discarded once the backend takes no more, because what it
+/// has sent may still be on its way.
+async fn unpack<R, W>(mut reader: WebSocketReader<R>, to: &mut W, rate: Option<Rate>)
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let mut throttle = Throttle::new(rate);
-    while let Some(mut message) = reader.next().await {
-        if message.is_text {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        while !message.bytes.is_empty() {
+    let (mut throttle, mut is_open) = (Throttle::new(rate), true);
+    while let Some(mut message) = reader.next().await.filter(|message| !message.is_text) {
+        while is_open && !message.bytes.is_empty() {
             let some = throttle.some_of(message.bytes.len()).await;
-            to.write_all(&message.bytes.split_to(some)).await?;
+            is_open = to.write_all(&message.bytes.split_to(some)).await.is_ok();
         }
-        if message.ends {
-            to.flush().await?;
+        if is_open && message.ends {
+            is_open = to.flush().await.is_ok();
         }
     }
-    Ok(())
 }
 
 async fn pack<R: AsyncRead + Unpin>(from: &mut R, sink: &WebSocketSink, rate: Option<Rate>) -> io::Result<()> {
@@ -132,5 +123,19 @@ mod tests {
         let mut received = Vec::new();
         kubelet.read_to_end(&mut received).await.expect("closed");
         assert_eq!(received, b"");
+    }
+
+    #[tokio::test]
+    async fn output_survives_unread_input() {
+        let ((mut client, there), (mut kubelet, here)) = (duplex(64), duplex(1 << 20));
+        kubelet.write_all(&vec![b'x'; 200_000]).await.expect("sent");
+        drop(kubelet);
+        tokio::spawn(carry(there, here, None));
+        for _ in 0..1000 {
+            client.write_all(b"\x82\x81\x00\x00\x00\x00a").await.expect("discarded");
+        }
+        let mut received = Vec::new();
+        client.read_to_end(&mut received).await.expect("closed");
+        assert_eq!(received.into_iter().filter(|byte| *byte == b'x').count(), 200_000);
     }
 }

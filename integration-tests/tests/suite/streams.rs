@@ -352,6 +352,19 @@ fn kubectl_streams_over_websockets_and_over_spdy() {
     });
 }
 
+#[test]
+fn exit_code_survives_unread_input() {
+    let (server, _kubelet) = started(&[]);
+    let input = server.dir().join("input");
+    std::fs::write(&input, vec![b'x'; 20 << 20]).expect("written");
+    for speaks in ["true", "false"].repeat(3) {
+        let mut kubectl = server.kubectl_command(&["exec", "-i", "p", "--", "sh", "-c", "echo out; exit 3"]);
+        kubectl.env("KUBECTL_REMOTE_COMMAND_WEBSOCKETS", speaks).stdin(std::fs::File::open(&input).expect("a file"));
+        let output = kubectl.output().expect("kubectl runs");
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(3), &b"out\n"[..]), "{speaks}: {output:?}");
+    }
+}
+
 /// Tests kubectl cp in both directions. The container's files are local files.
 fn copied(server: &Server, kubectl: impl Fn(&[&str]) -> (Option<i32>, String, String)) {
     let path = |name: &str| server.dir().join(name).display().to_string();

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     spdy::Connection,
-    websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, sink},
+    websocket::{Frame, Idle, NORMAL, WebSocketReader, WebSocketSink, close, sink},
 };
 
 /// A kubelet connection that has been upgraded to SPDY.
@@ -38,11 +38,11 @@ where
     F: Future<Output = Result<Kubelet<K>, E>>,
     E: Error + Send + 'static,
 {
-    let (read_half, write_half) = tokio::io::split(client);
+    let (mut read_half, write_half) = tokio::io::split(client);
     let (idle, gone) = (Idle::default(), CancellationToken::new());
     let (sink, writer) = sink(write_half, idle.clone(), gone.clone());
     let writer = AbortOnDropHandle::new(tokio::spawn(writer));
-    let reader = WebSocketReader::new(read_half, sink.clone(), idle.clone(), MAX_FRAME);
+    let reader = WebSocketReader::new(&mut read_half, sink.clone(), idle.clone(), MAX_FRAME);
     let (stdin, typed) = mpsc::channel(1);
     let (sizes, resized) = mpsc::channel(1);
     let outcome = command(options, kubelet, Inputs { stdin: typed, sizes: resized }, &sink, &gone);
@@ -64,14 +64,7 @@ where
         never = listening => match never {},
         never = watching => match never {},
     };
-    let last_words = async {
-        // The error is ignored because the client is gone.
-        let _ = sink.send(Frame::Channel(ERROR, outcome.to_json().into())).await;
-        sink.close(NORMAL).await;
-        drop(sink);
-        writer.await
-    };
-    let _ = timeout(LAST_WORDS, last_words).await;
+    close(Some(Frame::Channel(ERROR, outcome.to_json().into())), sink, writer, read_half).await;
     outcome.code()
 }
 

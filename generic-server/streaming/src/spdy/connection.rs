@@ -20,6 +20,7 @@ use super::{
     reader::{Event, FrameReader},
     writer::{Outgoing, write},
 };
+use crate::linger;
 
 /// Timeout for the peer to accept or reject a stream (same as upstream).
 const REPLY: Duration = Duration::from_secs(30);
@@ -284,27 +285,27 @@ impl Control {
 }
 
 /// Reads and dispatches frames until the connection ends.
-async fn read<R: AsyncRead + Unpin>(io: R, opened: mpsc::Sender<Stream>, shared: Arc<Shared>) {
-    let mut frames = FrameReader::new(io);
+async fn read<R: AsyncRead + Unpin>(mut io: R, opened: mpsc::Sender<Stream>, shared: Arc<Shared>) {
     let work = async {
+        let mut frames = FrameReader::new(&mut io);
         while let Ok(Some(event)) = frames.next().await {
             if handle(event, &opened, &shared).await.is_break() {
                 break;
             }
         }
     };
-    tokio::select! {
-        () = work => {}
-        () = shared.gone.cancelled() => {}
-    }
+    let is_closed_here = shared.gone.run_until_cancelled(work).await.is_none();
     // Stream readers get the data received so far, then end of stream.
     let open = {
         let mut streams = shared.streams();
         streams.ended = true;
         std::mem::take(&mut streams.open)
     };
-    drop(open);
+    drop((open, opened));
     shared.gone.cancel();
+    if is_closed_here {
+        linger::drain(io).await;
+    }
 }
 
 async fn handle(event: Event, opened: &mpsc::Sender<Stream>, shared: &Arc<Shared>) -> std::ops::ControlFlow<()> {

@@ -67,6 +67,10 @@ pub(super) async fn write<W: AsyncWrite + Unpin>(io: W, mut outgoing: mpsc::Rece
     if written.is_ok() {
         // Give up if the peer does not read the final frames in time either.
         let _ = timeout(LAST_WORDS, writer.last_words(outgoing, &shared)).await;
+    } else {
+        // What the peer sent before it stopped reading, such as an exit status, has yet to be read.
+        drop(outgoing);
+        shared.gone.run_until_cancelled(closing.cancelled()).await;
     }
     shared.gone.cancel();
 }

@@ -1,10 +1,12 @@
 //! Server-side WebSockets (RFC 6455), without extensions.
 
+mod close;
 mod handshake;
 mod idle;
 mod reader;
 mod sink;
 
+pub(crate) use close::close;
 pub use handshake::{Handshake, Refusal, asked_protocols, is_websocket};
 pub use idle::Idle;
 pub use reader::{Message, WebSocketReader};

@@ -89,6 +89,10 @@ impl WebSocketSink {
         let _ = self.send(Frame::Close(why)).await;
     }
 
+    pub(super) fn is_gone(&self) -> bool {
+        self.gone.is_cancelled()
+    }
+
     /// Responds to a ping. If several are pending, only the last gets a pong (RFC 6455, 5.5.3).
     pub(super) fn pong(&self, bytes: Bytes) {
         *self.pong.bytes.lock().unwrap_or_else(PoisonError::into_inner) = Some(bytes);
