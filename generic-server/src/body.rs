@@ -56,8 +56,10 @@ enum Kind {
     Pieces(Joined),
     Kept(Vec<Arc<Piece>>, u64),
     Gzip(Box<gzip::Gzip>),
-    Other(Pin<Box<dyn http_body::Body<Data = Bytes, Error = BodyError> + Send>>),
+    Other(Proxied),
 }
+
+type Proxied = Pin<Box<dyn http_body::Body<Data = Bytes, Error = BodyError> + Send>>;
 
 impl Kind {
     fn of_chunks<const N: usize>(chunks: [Bytes; N]) -> Self {
@@ -138,6 +140,7 @@ impl Body {
         self.kind = match self.kind {
             Kind::Full(bytes) if bytes.len() as u64 >= deadline::WORTH_IT => Kind::of_chunks([bytes]),
             Kind::Line(bytes) if bytes.len() as u64 >= deadline::WORTH_IT => Kind::of_chunks([bytes, LINE_FEED]),
+            Kind::Other(body) => Kind::Other(deadline::limit(body, deadline)),
             kind => kind,
         };
         if let (Kind::Pieces(pieces), Some(deadline)) = (&mut self.kind, deadline)
@@ -147,6 +150,11 @@ impl Body {
             pieces.source = Source::Expiring(deadline::Expiring::new(source, deadline));
         }
         self
+    }
+
+    /// Returns whether this is another server's body, which [`Body::gzip`] leaves unchanged.
+    pub(crate) fn is_proxied(&self) -> bool {
+        matches!(self.kind, Kind::Other(_))
     }
 
     /// Compresses the body as it is consumed. A proxied body is left unchanged.

@@ -17,14 +17,13 @@ use crate::{
 };
 
 /// Hop-by-hop headers (RFC 9110, 7.6.1), including proxy credentials.
-const HOP_BY_HOP: [HeaderName; 8] = [
+const HOP_BY_HOP: [HeaderName; 7] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
     HeaderName::from_static("proxy-connection"),
     header::PROXY_AUTHENTICATE,
     header::PROXY_AUTHORIZATION,
     header::TE,
-    header::TRAILER,
     header::TRANSFER_ENCODING,
 ];
 
@@ -91,9 +90,16 @@ pub async fn forward_at(
     client: &HttpsClient,
     request: &mut Request,
     target: Uri,
-    headers: HeaderMap,
+    mut headers: HeaderMap,
     rate: Option<Rate>,
 ) -> Result<Response, ForwardError> {
+    // Without this, hyper takes a GET of unknown length to have no body.
+    if request.method == Method::GET
+        && request.body.is_some()
+        && request.headers.contains_key(header::TRANSFER_ENCODING)
+    {
+        headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
     let upgrade = headers.contains_key(header::UPGRADE);
     let body = request.body.take().map_or_else(Body::empty, Body::wrap);
     let mut response = send(client, request.method.clone(), target, headers, body).await?;

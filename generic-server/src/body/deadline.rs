@@ -2,18 +2,22 @@
 //! its bodies, so a separate task enforces the deadline.
 
 use std::{
+    pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
     time::Instant,
 };
 
 use bytes::Bytes;
-use tokio::task::AbortHandle;
+use http_body::{Body, Frame, SizeHint};
+use tokio::{task::AbortHandle, time::Sleep};
 
-use super::{BodyError, Source};
+use super::{BodyError, Proxied, Source};
 
 /// The size below which a body is negligible, even on all hundred streams of a connection.
 pub(super) const WORTH_IT: u64 = 64 << 10;
+
+const EXPIRED: &str = "the time for the request is over";
 
 /// A source that is dropped at its deadline.
 pub(super) struct Expiring {
@@ -39,7 +43,7 @@ impl Expiring {
         let mut source = self.source.lock().unwrap_or_else(PoisonError::into_inner);
         match &mut *source {
             Some(source) => source.poll(cx),
-            None => Poll::Ready(Some(Err("the time for the request is over".into()))),
+            None => Poll::Ready(Some(Err(EXPIRED.into()))),
         }
     }
 }
@@ -47,6 +51,39 @@ impl Expiring {
 impl Drop for Expiring {
     fn drop(&mut self) {
         self.timer.abort();
+    }
+}
+
+/// Makes a proxied body fail if it is still waiting for its server at the deadline.
+pub(super) fn limit(body: Proxied, deadline: Option<Instant>) -> Proxied {
+    match deadline {
+        Some(deadline) => Box::pin(Limited { body, timer: Box::pin(tokio::time::sleep_until(deadline.into())) }),
+        None => body,
+    }
+}
+
+struct Limited {
+    body: Proxied,
+    timer: Pin<Box<Sleep>>,
+}
+
+impl Body for Limited {
+    type Data = Bytes;
+    type Error = BodyError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
+        match self.body.as_mut().poll_frame(cx) {
+            Poll::Pending => self.timer.as_mut().poll(cx).map(|()| Some(Err(EXPIRED.into()))),
+            ready => ready,
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
     }
 }
 
@@ -87,5 +124,12 @@ mod tests {
         let deadline = (tokio::time::Instant::now() + Duration::from_secs(60)).into_std();
         let taken = body(&held, deadline).collect().await.expect("no error").to_bytes();
         assert_eq!((taken.len(), Arc::strong_count(&held)), (1_000_000, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_backend_times_out() {
+        let deadline = (tokio::time::Instant::now() + Duration::from_secs(60)).into_std();
+        let stalled = Body::stream(futures_util::stream::pending::<Result<Bytes, BodyError>>());
+        assert!(Body::wrap(stalled).until(Some(deadline)).collect().await.is_err());
     }
 }

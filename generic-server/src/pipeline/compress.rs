@@ -22,11 +22,10 @@ fn takes_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|encoding| encoding.trim() == "gzip")
 }
 
-/// Compresses a response known to be large. Bodies of unknown size (endless streams, proxied responses) are left
-/// unchanged.
+/// Compresses a response known to be large. Endless streams and proxied responses are left unchanged.
 pub(super) fn compress(response: Response) -> Response {
     let large = response.body().size_hint().lower() > THRESHOLD;
-    if !large || response.headers().contains_key(header::CONTENT_ENCODING) {
+    if !large || response.body().is_proxied() || response.headers().contains_key(header::CONTENT_ENCODING) {
         return response;
     }
     let mut response = response.map(Body::gzip);
@@ -69,6 +68,7 @@ mod tests {
         check(Body::chunks([vec![b'x'; 200_000].into()], None), false);
         check(Body::large(futures_util::stream::empty(), None, 200_000), true);
         check(Body::large(futures_util::stream::empty(), None, 100_000), false);
+        check(Body::wrap(Body::full(vec![b'x'; 200_000])), false);
         check(Body::empty(), false);
     }
 }

@@ -42,6 +42,7 @@ mod metrics;
 mod object_controllers;
 mod peers;
 mod protobuf;
+mod proxies;
 mod races;
 mod readme;
 mod reloads;
