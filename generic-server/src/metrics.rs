@@ -328,6 +328,10 @@ pub(crate) struct Turn {
     pub(crate) served: bool,
 }
 
+/// A response extension for a server error with which this component ended a request rather than serve it.
+#[derive(Clone, Copy, Debug)]
+pub struct Terminated(pub &'static str);
+
 /// One request's labels.
 pub(crate) struct Label {
     metrics: Arc<Metrics>,
@@ -378,6 +382,12 @@ impl Label {
             }
         });
         if turn.ended {
+            let with_code = [verb, group, version, resource, subresource, scope, component, key.code.as_str()];
+            metrics.terminations.with_label_values(&with_code).inc();
+        }
+        if key.code.is_server_error()
+            && let Some(Terminated(component)) = response.extensions().get()
+        {
             let with_code = [verb, group, version, resource, subresource, scope, component, key.code.as_str()];
             metrics.terminations.with_label_values(&with_code).inc();
         }

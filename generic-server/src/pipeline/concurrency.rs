@@ -2,7 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError, Weak},
     time::{Duration, Instant},
 };
 
@@ -54,6 +54,19 @@ pub(super) struct Admitted {
 
 /// A seat or permit held while a request runs, and released on drop.
 type Place = Box<dyn std::any::Any + Send + Sync>;
+
+/// A request extension with which a watch gives up its seat before it responds.
+#[derive(Clone)]
+pub struct WatchSeat(Weak<Mutex<Option<Place>>>);
+
+impl WatchSeat {
+    /// Releases the seat.
+    pub fn release(&self) {
+        if let Some(seat) = self.0.upgrade() {
+            seat.lock().unwrap_or_else(PoisonError::into_inner).take();
+        }
+    }
+}
 
 impl Concurrency {
     /// Creates in-flight limits, where 0 means unlimited.
@@ -117,6 +130,15 @@ async fn counted<T>(turn: impl Future<Output = T>, request: &Request, metrics: &
 }
 
 impl Admitted {
+    /// Lets a watch's handler release the seat early.
+    pub(super) fn share_with(&mut self, request: &mut Request) {
+        if self.watch {
+            let seat = Arc::new(Mutex::new(self.place.take()));
+            request.extensions.insert(WatchSeat(Arc::downgrade(&seat)));
+            self.place = Some(Box::new(seat));
+        }
+    }
+
     /// Adds the response headers that identify the request's flow.
     pub(super) fn mark(&self, headers: &mut HeaderMap) {
         if let Some(flow) = &self.flow {

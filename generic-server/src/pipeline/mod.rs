@@ -34,7 +34,7 @@ use auth::{Authorizer, Decision, User, header_text};
 pub use authenticate::{Anonymous, Authentication};
 pub use authentication_metrics::AuthenticationMetrics;
 use authn::TokenNotes;
-pub use concurrency::Concurrency;
+pub use concurrency::{Concurrency, WatchSeat};
 pub use cors::{Cors, OriginError};
 use http::{HeaderName, HeaderValue, header::CONNECTION};
 use hyper::body::Incoming;
@@ -280,7 +280,8 @@ impl Pipeline {
         }
         let (found, refused) = self.concurrency.admit(&request, received, &self.metrics).await;
         let waited = laps.next();
-        if let Some(found) = found {
+        if let Some(mut found) = found {
+            found.share_with(&mut request);
             seen.admitted.get_or_init(|| found);
         }
         if let Some(refused) = refused {
