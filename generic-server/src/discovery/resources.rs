@@ -1,5 +1,7 @@
 //! The resources of one group version, in both discovery formats.
 
+use std::collections::HashMap;
+
 use apimachinery::{
     Map, Str, Value,
     meta::GroupVersionKind,
@@ -35,21 +37,20 @@ impl Resources {
 
     /// Reads the `resources` of another server's APIResourceList, dropping unnamed entries.
     pub fn from_list(list: &Value) -> Self {
-        let mut aggregated: Vec<Value> = Vec::new();
-        for entry in list.as_array().unwrap_or_default() {
-            let Some(name) = entry.str_at(&["name"]) else { continue };
-            match name.split_once('/') {
-                None => aggregated.push(lifted(entry, name)),
-                Some((parent, sub)) => {
-                    let found = aggregated.iter().position(|r| r.str_at(&["resource"]) == Some(parent));
-                    let at = found.unwrap_or_else(|| {
-                        // A server may serve a subresource without its parent.
-                        aggregated.push(object! { "resource" => parent, "scope" => scope(entry) });
-                        aggregated.len() - 1
-                    });
-                    push(&mut aggregated[at], lifted_sub(entry, sub));
-                }
-            }
+        let named = || list.as_array().unwrap_or_default().iter().filter_map(|e| Some((e.str_at(&["name"])?, e)));
+        let (mut aggregated, mut places) = (Vec::new(), HashMap::new());
+        for (name, entry) in named().filter(|(name, _)| !name.contains('/')) {
+            places.insert(name, aggregated.len());
+            aggregated.push(lifted(entry, name));
+        }
+        for ((parent, sub), entry) in named().filter_map(|(name, entry)| Some((name.split_once('/')?, entry))) {
+            let at = *places.entry(parent).or_insert_with(|| {
+                // A server may serve a subresource without its parent.
+                let kind = lifted_kind(&Value::Null);
+                aggregated.push(object! { "resource" => parent, "responseKind" => kind, "scope" => scope(entry) });
+                aggregated.len() - 1
+            });
+            push(&mut aggregated[at], lifted_sub(entry, sub));
         }
         Resources { list: list.clone(), aggregated: aggregated.into() }
     }
@@ -244,7 +245,7 @@ mod tests {
             json::decode(
                 br#"[{"resource":"things","responseKind":{"group":"","version":"","kind":"Thing"},"scope":"Namespaced","singularResource":"thing","verbs":["get"],"shortNames":["th"],
                      "subresources":[{"subresource":"scale","responseKind":{"group":"autoscaling","version":"v1","kind":"Scale"},"verbs":["get"]}]},
-                    {"resource":"nodes","scope":"Cluster","subresources":[{"subresource":"stats","responseKind":{"group":"","version":"","kind":"Stats"},"verbs":["get"]}]}]"#
+                    {"resource":"nodes","responseKind":{"group":"","version":"","kind":""},"scope":"Cluster","subresources":[{"subresource":"stats","responseKind":{"group":"","version":"","kind":"Stats"},"verbs":["get"]}]}]"#
             )
             .expect("valid")
         );
