@@ -10,6 +10,7 @@ mod gnostic;
 pub(crate) mod members;
 mod parameters;
 pub(crate) mod paths;
+pub(crate) mod remote;
 pub(crate) mod row;
 pub(crate) mod schemas;
 mod shared;
@@ -17,4 +18,5 @@ pub(crate) mod v2;
 pub(crate) mod v3;
 
 pub use envelope::Described;
+pub use remote::{InvalidDocument, RemoteSpec};
 pub use row::{Published, RowParts};

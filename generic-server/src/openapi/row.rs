@@ -69,11 +69,6 @@ impl RowParts {
         usize::from(flavor == Flavor::V3) * 2 + usize::from(encoding == Encoding::Protobuf)
     }
 
-    /// Returns the parts if they have already been built.
-    pub(crate) fn known(&self, flavor: Flavor, encoding: Encoding) -> Option<&Added> {
-        self.added[Self::place(flavor, encoding)].get()
-    }
-
     /// Returns the parts, building them on first use.
     pub(crate) fn added(&self, row: &Resource, published: &Published, flavor: Flavor, encoding: Encoding) -> &Added {
         self.added[Self::place(flavor, encoding)].get_or_init(|| {

@@ -96,7 +96,7 @@ impl Schemas {
     }
 
     /// Builds a built-in definition. Two kinds belong to every group version that Kubernetes ever registered.
-    fn definition(&self, id: TypeId, described: Described) -> Value {
+    pub(super) fn definition(&self, id: TypeId, described: Described) -> Value {
         let telling = Telling { flavor: self.flavor, enums: described.enums };
         let mut schema = openapi::definition(id, telling, &prose);
         let kind = builtin::type_name(id);
@@ -152,6 +152,11 @@ impl Schemas {
         };
         object! { "$ref" => format!("{root}{name}") }
     }
+}
+
+/// Returns the names of the definitions of a custom kind and its list kind.
+pub(crate) fn custom_names(row: &Resource) -> [String; 2] {
+    [&row.kind, &row.list_kind].map(|kind| custom(row.gvk(), "", "").definition_name(kind))
 }
 
 fn custom<'a>(GvkRef { group, version, kind }: GvkRef<'a>, list_kind: &'a str, plural: &'a str) -> CustomKind<'a> {

@@ -11,6 +11,7 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 
 use super::ResourceTable;
+use crate::openapi::RemoteSpec;
 
 /// What a reader looked for in a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +60,11 @@ pub trait TableSource: Send + Sync {
     /// # Errors
     /// The store or a definition that may cover the lookup cannot be read.
     async fn refresh(&self, lookup: Lookup<'_>) -> Result<bool, Status>;
+
+    /// Returns the OpenAPI documents of the group versions that the definitions hand to other servers, by priority.
+    fn remote_specs(&self) -> Vec<RemoteSpec> {
+        Vec::new()
+    }
 }
 
 /// Returns the current state of these tables. A row may still be missing because the server lags; see [`confirm`].
@@ -114,6 +120,11 @@ impl ResourceTable {
     /// Returns whether the table's source has loaded it. Until then, a missing row means nothing.
     pub fn is_loaded(&self) -> bool {
         !self.loading
+    }
+
+    /// See [`TableSource::remote_specs`].
+    pub(crate) fn remote_specs(&self) -> Vec<RemoteSpec> {
+        self.source.as_ref().map(|source| source.remote_specs()).unwrap_or_default()
     }
 
     pub(crate) fn check_loaded(&self) -> Result<(), Status> {

@@ -62,18 +62,51 @@ const fn extensions(number: u32) -> Field {
     many(EXTENSIONS, number, &Type::Any)
 }
 
-/// Appends a member of a document's paths or definitions, as encoded in the enclosing message.
-pub(super) fn put_member(out: &mut Vec<u8>, flavor: Flavor, part: Part, name: &str, value: &Value) {
-    let of = match (flavor, part) {
+/// Returns the type of a document's section.
+fn section(flavor: Flavor, part: Part) -> &'static Type {
+    match (flavor, part) {
         (Flavor::V2, Part::Paths) => &v2::PATHS,
         (Flavor::V2, Part::Definitions) => &v2::SCHEMAS,
         (Flavor::V2, Part::Parameters) => &v2::PARAMETERS,
         (Flavor::V3, Part::Paths) => &v3::PATHS,
         (Flavor::V3, Part::Definitions) => &v3::SCHEMAS,
         (Flavor::V3, Part::Parameters) => unreachable!("documents of v3 share no parameters"),
-    };
-    if let Type::Named(number, of) = of {
+    }
+}
+
+/// Appends a member of a document's paths or definitions, as encoded in the enclosing message.
+pub(super) fn put_member(out: &mut Vec<u8>, flavor: Flavor, part: Part, name: &str, value: &Value) {
+    if let Type::Named(number, of) = section(flavor, part) {
         put_named(out, *number, of, name, value);
+    }
+}
+
+/// Returns whether a value can be a member of this section of a v2 document: all its known fields have their types.
+pub(super) fn is_v2_member(part: Part, value: &Value) -> bool {
+    matches!(section(Flavor::V2, part), Type::Named(_, of) if fits(of, value))
+}
+
+fn fits(of: &Type, value: &Value) -> bool {
+    let all = |of, items: &[Value]| items.iter().all(|item| fits(of, item));
+    match (of, value) {
+        (Type::Any, _)
+        | (_, Value::Null)
+        | (Type::Text, Value::String(_))
+        | (Type::Flag, Value::Bool(_))
+        | (Type::Integer, Value::Int(_))
+        | (Type::Number, Value::Int(_) | Value::Float(_)) => true,
+        (Type::Message(fields), Value::Object(members)) => fields.iter().all(|field| match members.get(field.member) {
+            None | Some(Value::Null) => true,
+            Some(held) if field.repeated => held.as_array().is_some_and(|items| all(field.of, items)),
+            Some(held) => fits(field.of, held),
+        }),
+        (Type::Choice(choose), _) => choose(value).is_some_and(|(_, of)| fits(of, value)),
+        (Type::Named(_, of), Value::Object(members)) => {
+            let is_extension = |name: &str, held: &Value| name.starts_with(EXTENSIONS) && held.as_object().is_none();
+            members.iter().all(|(name, held)| is_extension(name, held) || fits(of, held))
+        }
+        (Type::List(_, of), _) => all(of, value.as_array().unwrap_or(std::slice::from_ref(value))),
+        _ => false,
     }
 }
 

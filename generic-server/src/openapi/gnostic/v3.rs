@@ -121,8 +121,12 @@ static CONTENT: Type = Named(1, &MEDIA_TYPE);
 
 static MEDIA_TYPE: Type = Message(&[one("schema", 1, &SCHEMA_OR_REFERENCE), one("example", 2, &Any), extensions(5)]);
 
-pub(in super::super) static COMPONENTS: Type =
-    Message(&[one("schemas", SCHEMAS_FIELD, &SCHEMAS), one("securitySchemes", 7, &SECURITY_SCHEMES), extensions(10)]);
+pub(in super::super) static COMPONENTS: Type = Message(&[
+    one("schemas", SCHEMAS_FIELD, &SCHEMAS),
+    one("parameters", 3, &Named(1, &PARAMETER)),
+    one("securitySchemes", 7, &SECURITY_SCHEMES),
+    extensions(10),
+]);
 
 static SECURITY_REQUIREMENT: Type = Named(1, &List(1, &Text));
 

@@ -8,6 +8,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::json,
+    meta::GroupVersion,
     object,
     schema::{TypeId, openapi::Flavor},
 };
@@ -20,8 +21,9 @@ use crate::{
         cbor,
         envelope::{Described, Frame},
         members::{Encoding, Members, Part, Parts},
+        remote::{DEFINITIONS, Local, Merged, PARAMETERS, RemoteDocument, RemoteSpec},
         row::{Added, Published, hash_with},
-        schemas::Schemas,
+        schemas::{Schemas, custom_names},
         v2, v3,
     },
     table::{ResourceTable, TableEntry},
@@ -57,7 +59,14 @@ enum Source {
 struct BuiltIn {
     described: Described,
     entries: Vec<Arc<TableEntry>>,
-    parts: [OnceLock<(Parts, BTreeSet<TypeId>)>; 2],
+    parts: [OnceLock<BuiltInParts>; 2],
+}
+
+struct BuiltInParts {
+    parts: Parts,
+    types: BTreeSet<TypeId>,
+    /// The other definitions and the shared parameters, by reference.
+    others: HashMap<Str, Value>,
 }
 
 /// Built-in definitions for custom resource documents. Kinds with the same subresources reference the same set.
@@ -115,12 +124,37 @@ impl Documents {
     }
 
     /// Returns a v3 document by name.
-    pub(super) fn document(&self, name: &str) -> Option<&Document> {
-        self.by_name.get(name).map(|document| &**document)
+    pub(super) fn document(&self, name: &str) -> Option<Arc<Document>> {
+        self.by_name.get(name).cloned()
+    }
+
+    /// Returns the documents of the aggregated group versions. One that also has rows is described by those.
+    pub(super) fn remote_specs(&self) -> Vec<RemoteSpec> {
+        let is_local = |of: &GroupVersion| self.tables.iter().any(|table| table.has_version(&of.group, &of.version));
+        self.tables.iter().flat_map(|table| table.remote_specs()).filter(|spec| !is_local(spec.version())).collect()
+    }
+
+    /// Returns an aggregated server's v3 document by name.
+    pub(super) fn remote_document(&self, name: &str) -> Option<Arc<RemoteDocument>> {
+        self.remote_specs().iter().find(|spec| spec.name() == name)?.v3().cloned()
     }
 
     /// Returns the v3 index.
     pub(super) fn index(&self) -> Bytes {
+        let (own, specs) = (self.own_index(), self.remote_specs());
+        if specs.is_empty() {
+            return own;
+        }
+        let mut text = own[..own.len() - b"}}".len()].to_vec();
+        for (spec, document) in specs.iter().filter_map(|spec| Some((spec, spec.v3()?))) {
+            text.push(b',');
+            text.extend(index_line(&spec.name(), &document.hash));
+        }
+        text.extend_from_slice(b"}}");
+        text.into()
+    }
+
+    fn own_index(&self) -> Bytes {
         let write = || {
             let length: usize = self.by_name.values().map(|document| document.line.len() + 1).sum();
             let mut text = Vec::with_capacity(length + 16);
@@ -138,7 +172,7 @@ impl Documents {
     }
 
     /// Returns the custom resource rows.
-    pub(super) fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
+    fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
         self.tables.iter().flat_map(|t| t.entries()).filter(|entry| !entry.row.built_in)
     }
 
@@ -154,13 +188,24 @@ impl Documents {
         })
     }
 
-    /// Returns the v2 document.
-    pub(super) fn v2(&self, encoding: Encoding, shared: &Shared, published: &Published) -> Vec<Arc<Piece>> {
-        let (base, known) = self.built_in.parts(encoding);
+    /// Returns the v2 document, with the aggregated servers' members last.
+    pub(super) fn v2(
+        &self,
+        encoding: Encoding,
+        shared: &Shared,
+        published: &Published,
+        remote: Option<&Merged>,
+    ) -> Vec<Arc<Piece>> {
+        let BuiltInParts { parts: base, types: known, others } = self.built_in.parts(encoding);
+        let local = || {
+            let names = self.customs().flat_map(|entry| custom_names(&entry.row));
+            let customs = names.map(|name| format!("{DEFINITIONS}{name}").into()).collect();
+            Local { described: shared.described, others, customs }
+        };
         let mut parts = base.clone();
         let (mut missing, mut last) = (BTreeSet::new(), &[][..]);
-        for entry in self.customs() {
-            let added = entry.openapi.added(&entry.row, published, Flavor::V2, encoding);
+        let customs = self.customs().map(|entry| entry.openapi.added(&entry.row, published, Flavor::V2, encoding));
+        for added in customs.chain(remote.map(|remote| remote.added(encoding, local))) {
             parts.add(added);
             if added.needs != last {
                 missing.extend(added.needs.iter().filter(|id| !known.contains(id)).copied());
@@ -178,6 +223,7 @@ impl Parts {
     fn add(&mut self, added: &Added) {
         self.paths.extend_from_slice(&added.parts.paths);
         self.definitions.extend_from_slice(&added.parts.definitions);
+        self.parameters.extend_from_slice(&added.parts.parameters);
     }
 }
 
@@ -253,11 +299,6 @@ impl Document {
         Document { line: index_line(name, &hash), hash, source, pieces: Default::default() }
     }
 
-    /// Returns the custom resource rows that the document is built from.
-    pub(super) fn customs(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
-        self.source.customs().unwrap_or_default().iter()
-    }
-
     /// Returns the encoded document.
     pub(super) fn pieces(&self, encoding: Encoding, shared: &Shared, published: &Published) -> Vec<Arc<Piece>> {
         if let Some(rows) = self.source.customs() {
@@ -313,7 +354,7 @@ impl BuiltIn {
         BuiltIn { described, entries: entries.collect(), parts: Default::default() }
     }
 
-    fn parts(&self, encoding: Encoding) -> &(Parts, BTreeSet<TypeId>) {
+    fn parts(&self, encoding: Encoding) -> &BuiltInParts {
         self.parts[usize::from(encoding == Encoding::Protobuf)].get_or_init(|| {
             let rows: Vec<_> = self.entries.iter().map(|entry| &entry.row).collect();
             let mut members = Members::first(Flavor::V2, encoding, Part::Paths);
@@ -325,7 +366,10 @@ impl BuiltIn {
                 definitions: definitions(Flavor::V2, encoding, &schemas, self.described),
                 parameters: parameters.finish(),
             };
-            (parts, schemas.built_ins().collect())
+            let definitions = schemas.others().map(|(name, schema)| (format!("{DEFINITIONS}{name}"), schema));
+            let others = definitions.chain(shared.iter().map(|(name, value)| (format!("{PARAMETERS}{name}"), value)));
+            let others = others.map(|(reference, value)| (reference.into(), value.clone())).collect();
+            BuiltInParts { parts, types: schemas.built_ins().collect(), others }
         })
     }
 }

@@ -3,23 +3,24 @@
 mod documents;
 
 use std::{
+    future::ready,
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use apimachinery::{meta::Status, schema::openapi::Flavor};
+use apimachinery::meta::Status;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
-use self::documents::{Document, Documents, Shared};
+use self::documents::{Documents, Shared};
 use crate::{
     body::{Body, Piece},
     endpoint::Endpoint,
-    openapi::{Described, members::Encoding, row::Published},
+    openapi::{Described, members::Encoding, remote::Merged, row::Published},
     request::Request,
     response::Response,
-    table::{Lookup, ResourceTable, TableEntry, confirm, loaded},
+    table::{Lookup, ResourceTable, confirm, loaded},
 };
 
 /// OpenAPI of a chain of servers.
@@ -28,7 +29,9 @@ pub struct OpenApi {
     published: Published,
     described: Described,
     made: ArcSwapOption<Documents>,
-    shared: Shared,
+    shared: Arc<Shared>,
+    /// The aggregated servers' part of the last v2 document.
+    merged: ArcSwapOption<Merged>,
 }
 
 impl OpenApi {
@@ -40,12 +43,12 @@ impl OpenApi {
         described: impl Into<Described>,
     ) -> Arc<Self> {
         let described = described.into();
-        let (made, shared) = (ArcSwapOption::empty(), Shared::new(described));
-        Arc::new(OpenApi { tables, published, described, made, shared })
+        let (made, shared) = (ArcSwapOption::empty(), Arc::new(Shared::new(described)));
+        Arc::new(OpenApi { tables, published, described, made, shared, merged: ArcSwapOption::empty() })
     }
 
     /// Returns the documents for the current rows, reusing those whose rows are unchanged.
-    fn made(&self) -> Result<Arc<Documents>, Status> {
+    async fn made(&self) -> Result<Arc<Documents>, Status> {
         let tables = loaded(&self.tables)?;
         let before = self.made.load_full();
         if let Some(made) = &before
@@ -53,29 +56,31 @@ impl OpenApi {
         {
             return Ok(made.clone());
         }
-        let made = Arc::new(Documents::after(before.as_deref(), tables, &self.published, self.described));
+        let described = self.described;
+        let build =
+            move |_: &Shared, published: &Published| Documents::after(before.as_deref(), tables, published, described);
+        let made = Arc::new(self.build(build).await?);
         self.made.store(Some(made.clone()));
         Ok(made)
     }
 
-    /// Builds any missing document parts of these custom resources, yielding after each.
-    async fn make<'a>(&self, entries: impl Iterator<Item = &'a Arc<TableEntry>>, flavor: Flavor, encoding: Encoding) {
-        for entry in entries {
-            if entry.openapi.known(flavor, encoding).is_none() {
-                entry.openapi.added(&entry.row, &self.published, flavor, encoding);
-                tokio::task::yield_now().await;
-            }
-        }
+    /// Runs work on another thread. Building a document takes up to seconds, and a request runs in its connection's
+    /// task, where it would hold up the connection's other requests even if the reactor were handed over.
+    async fn build<T, F>(&self, work: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Shared, &Published) -> T + Send + 'static,
+    {
+        let (shared, published) = (self.shared.clone(), self.published.clone());
+        tokio::task::spawn_blocking(move || work(&shared, &published)).await.map_err(Status::internal_error)
     }
 
-    async fn v3(&self, document: &Document, encoding: Encoding) -> Vec<Arc<Piece>> {
-        self.make(document.customs(), Flavor::V3, encoding).await;
-        document.pieces(encoding, &self.shared, &self.published)
-    }
-
-    async fn v2(&self, made: &Documents, encoding: Encoding) -> Vec<Arc<Piece>> {
-        self.make(made.customs(), Flavor::V2, encoding).await;
-        made.v2(encoding, &self.shared, &self.published)
+    /// Returns what the aggregated servers add to the v2 document with this hash, reusing the last result if possible.
+    fn merged(&self, made: &Documents, own: &str) -> Option<Arc<Merged>> {
+        let reused = |new: Merged| self.merged.load_full().filter(|old| old.hash == new.hash).unwrap_or(Arc::new(new));
+        let merged = Merged::new(&made.remote_specs(), own).map(reused);
+        self.merged.store(merged.clone());
+        merged
     }
 }
 
@@ -178,55 +183,63 @@ impl Endpoint for OpenApi {
 
 impl OpenApi {
     async fn answer(&self, request: &Request) -> Result<Response, Status> {
-        let mut made = self.made()?;
+        let mut made = self.made().await?;
         let name = match request.uri.path().strip_prefix("/openapi/").unwrap_or_default() {
-            "v2" => return Ok(self.answer_v2(request, &made).await),
+            "v2" => return self.answer_v2(request, made).await,
             "v3" => return Ok(response(StatusCode::OK, Some("text/plain; charset=utf-8"), Body::full(made.index()))),
             path => path.strip_prefix("v3/").unwrap_or_default(),
         };
         if made.document(name).is_none()
             && let Some((group, version)) = name.strip_prefix("apis/").and_then(|rest| rest.split_once('/'))
         {
-            confirm(&self.tables, Lookup::Version(group, version)).await?;
-            made = self.made()?;
-        }
-        Ok(match made.document(name) {
-            Some(document) => self.answer_v3(request, document).await,
-            None => empty(StatusCode::NOT_FOUND),
-        })
-    }
-
-    async fn answer_v2(&self, request: &Request, made: &Documents) -> Response {
-        let Some((encoding, media)) = negotiate(&request.headers, &V2) else {
-            return empty(StatusCode::NOT_ACCEPTABLE);
-        };
-        let hash = made.v2_hash(&self.published, self.described);
-        if has(request, hash) {
-            return hashed(empty(StatusCode::NOT_MODIFIED), hash, false);
-        }
-        let body = Body::pieces(self.v2(made, encoding).await);
-        hashed(response(StatusCode::OK, Some(media), body), hash, false)
-    }
-
-    async fn answer_v3(&self, request: &Request, document: &Document) -> Response {
-        let Some((encoding, media)) = negotiate(&request.headers, &V3) else {
-            return empty(StatusCode::NOT_ACCEPTABLE);
-        };
-        let asked = request.query.get("hash");
-        if asked.is_some_and(|asked| asked != document.hash) {
-            let mut out = response(StatusCode::MOVED_PERMANENTLY, Some(JSON), Body::empty());
-            let to = format!("{}?hash={}", request.uri.path(), document.hash);
-            if let Ok(to) = HeaderValue::from_str(&to) {
-                out.headers_mut().insert(header::LOCATION, to);
+            if let Some(remote) = made.remote_document(name) {
+                return answer_v3(request, &remote.hash, |encoding| ready(Ok(remote.pieces(encoding)))).await;
             }
-            return out;
+            confirm(&self.tables, Lookup::Version(group, version)).await?;
+            made = self.made().await?;
         }
-        if has(request, &document.hash) {
-            return hashed(empty(StatusCode::NOT_MODIFIED), &document.hash, asked.is_some());
-        }
-        let body = Body::pieces(self.v3(document, encoding).await);
-        hashed(response(StatusCode::OK, Some(media), body), &document.hash, asked.is_some())
+        let Some(document) = made.document(name) else { return Ok(empty(StatusCode::NOT_FOUND)) };
+        let hash = document.hash.clone();
+        let pieces = |encoding| self.build(move |shared, published| document.pieces(encoding, shared, published));
+        answer_v3(request, &hash, pieces).await
     }
+
+    async fn answer_v2(&self, request: &Request, made: Arc<Documents>) -> Result<Response, Status> {
+        let Some((encoding, media)) = negotiate(&request.headers, &V2) else {
+            return Ok(empty(StatusCode::NOT_ACCEPTABLE));
+        };
+        let own = made.v2_hash(&self.published, self.described);
+        let remote = self.merged(&made, own);
+        let hash = remote.as_ref().map_or_else(|| own.into(), |remote| remote.hash.clone());
+        if has(request, &hash) {
+            return Ok(hashed(empty(StatusCode::NOT_MODIFIED), &hash, false));
+        }
+        let pieces = self.build(move |shared, published| made.v2(encoding, shared, published, remote.as_deref()));
+        Ok(hashed(response(StatusCode::OK, Some(media), Body::pieces(pieces.await?)), &hash, false))
+    }
+}
+
+/// Responds with the v3 document that has this hash, and that `pieces` encodes.
+async fn answer_v3<F>(request: &Request, hash: &str, pieces: impl FnOnce(Encoding) -> F) -> Result<Response, Status>
+where
+    F: Future<Output = Result<Vec<Arc<Piece>>, Status>>,
+{
+    let Some((encoding, media)) = negotiate(&request.headers, &V3) else {
+        return Ok(empty(StatusCode::NOT_ACCEPTABLE));
+    };
+    let asked = request.query.get("hash");
+    if asked.is_some_and(|asked| asked != hash) {
+        let mut out = response(StatusCode::MOVED_PERMANENTLY, Some(JSON), Body::empty());
+        if let Ok(to) = HeaderValue::from_str(&format!("{}?hash={hash}", request.uri.path())) {
+            out.headers_mut().insert(header::LOCATION, to);
+        }
+        return Ok(out);
+    }
+    if has(request, hash) {
+        return Ok(hashed(empty(StatusCode::NOT_MODIFIED), hash, asked.is_some()));
+    }
+    let body = Body::pieces(pieces(encoding).await?);
+    Ok(hashed(response(StatusCode::OK, Some(media), body), hash, asked.is_some()))
 }
 
 #[cfg(test)]
