@@ -1,7 +1,11 @@
 //! Registers APIServices for the groups that the server chain serves locally: at startup for built-in groups,
 //! continuously for custom ones.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::HashSet,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use apimachinery::{
     Str, Value,
@@ -17,7 +21,10 @@ use generic_server::{
 };
 use registry::{Registry, options::DeleteOptions, read_error};
 use storage::cache::{Everything, Followed, Object, Scope, Snapshot, WatchEvent};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, MissedTickBehavior},
+};
 
 use crate::row::GROUP;
 
@@ -55,12 +62,16 @@ struct Local {
     /// The group versions that are always served.
     built_in: HashSet<GroupVersion>,
     custom: Arc<ArcSwap<ResourceTable>>,
+    /// The revision at which the APIServices were first read.
+    started_at: OnceLock<u64>,
+    /// Set once all CRDs have been read.
+    definitions_read: OnceCell<bool>,
 }
 
 impl Local {
     fn new(registry: Arc<Registry>, core: &ArcSwap<ResourceTable>, custom: Arc<ArcSwap<ResourceTable>>) -> Self {
         let built_in = versions(&core.load()).chain([GroupVersion::new("apiextensions.k8s.io", "v1")]).collect();
-        Local { registry, built_in, custom }
+        Local { registry, built_in, custom, started_at: OnceLock::new(), definitions_read: OnceCell::new() }
     }
 
     /// Follows the APIServices and the table of custom resources.
@@ -111,8 +122,18 @@ impl Local {
     /// Returns every group version that has or needs a managed APIService.
     fn all(&self, snapshot: &Snapshot) -> HashSet<GroupVersion> {
         let ours = snapshot.range(self.registry.prefix(), None).filter_map(|e| e.object());
-        let ours = ours.filter(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)).map(|o| group_version(o.name()));
+        self.started_at.get_or_init(|| snapshot.revision());
+        let ours = ours.filter(|o| self.may_delete(o)).map(|o| group_version(o.name()));
         ours.chain(versions(&self.custom.load())).chain(self.built_in.iter().cloned()).collect()
+    }
+
+    /// Returns whether an APIService goes if nothing here serves its group version. One for a built-in group version
+    /// does only if it was there at startup: a later one is from a server with other APIs.
+    fn may_delete(&self, service: &Object) -> bool {
+        match service.labels().get(AUTOMANAGED) {
+            Some(BUILT_IN) => self.started_at.get().is_some_and(|start| service.create_revision() <= *start),
+            label => label == Some(CUSTOM),
+        }
     }
 
     /// Creates, repairs or deletes the APIService of a group version as needed. Returns false if it has to be checked
@@ -126,11 +147,14 @@ impl Local {
             return self.ensure(wanted, CUSTOM).await.map(|()| true);
         }
         let name = format!("{version}.{group}");
-        let Some(found) = self.cached(&name)?.filter(|o| o.labels().get(AUTOMANAGED) == Some(CUSTOM)) else {
+        let Some(found) = self.cached(&name)?.filter(|o| self.may_delete(o)) else {
             return Ok(true);
         };
+        let custom = std::slice::from_ref(&self.custom);
+        // As upstream, nothing is deleted before every CRD has been read.
+        self.definitions_read.get_or_try_init(|| confirm(custom, Lookup::All)).await?;
         // The table may lag. As upstream, a CRD keeps its APIService even if its names are not accepted.
-        if confirm(std::slice::from_ref(&self.custom), Lookup::Version(group, version)).await? {
+        if confirm(custom, Lookup::Version(group, version)).await? {
             return Ok(false);
         }
         let options = DeleteOptions {
