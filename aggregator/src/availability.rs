@@ -1,116 +1,114 @@
-//! Checks remote servers and maintains the `Available` condition, on every change and periodically.
+//! The `Available` condition: probes of remote servers, and the controller for local APIServices.
 
 use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value,
-    meta::{TimeForm, Timestamp},
+    codec::{json, scan},
+    meta::{TimeForm, Timestamp, status::Status},
     object,
 };
-use generic_server::tasks::Task;
+use futures_util::future::select_ok;
+use generic_server::tasks::{Task, TaskResult};
 use outbound::Unavailable;
 use registry::Registry;
+use storage::cache::{CacheEntry, Everything, Followed, Object, Scope, WatchEvent};
 
-use crate::{
-    backends::{Backend, Backends},
-    metrics, remote_discovery,
-};
+use crate::{backends::Backend, download::Get, remote_discovery, rules::local_condition};
 
-/// The cache polling interval.
-const TICK: Duration = Duration::from_millis(200);
-/// The number of ticks between full rechecks.
-const PERIOD: u64 = 50;
-/// The timeout of an availability check.
-const TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Returns the task that maintains the conditions.
-pub(crate) fn control(registry: Arc<Registry>, backends: Arc<Backends>) -> Task {
-    Task::new("apiservice-status-remote-available-controller", move |cx| {
-        let (registry, backends) = (registry.clone(), backends.clone());
-        async move {
-            registry.cache().ready().await?;
-            cx.ready();
-            let mut seen = 0;
-            for tick in 0_u64.. {
-                let all = backends.all();
-                let now = all.first().map_or(0, |b| {
-                    let resolver = &b.resolver;
-                    resolver.services.metrics().changes + resolver.slices.metrics().changes
-                });
-                let now = now + backends.generation();
-                if now != seen || tick % PERIOD == 0 {
-                    seen = now;
-                    for backend in all {
-                        let (registry, backends) = (registry.clone(), backends.clone());
-                        // A hung server must not block the checks of the others.
-                        tokio::spawn(async move { check(&registry, &backends, &backend).await });
-                    }
-                }
-                tokio::select! {
-                    () = cx.cancelled() => break,
-                    () = tokio::time::sleep(TICK) => {}
-                }
-            }
-            Ok(())
-        }
-    })
-}
-
-async fn check(registry: &Arc<Registry>, backends: &Backends, backend: &Backend) {
-    let Ok(_alone) = backend.checking.try_lock() else { return };
-    if backend.resolver.ready().await.is_err() {
-        return; // the service is unknown, not missing
-    }
-    let found = probe(backend).await;
-    if let (Err(why), Ok(())) = (&found, &**backend.state.load()) {
-        metrics::lost(&backend.name(), why.reason);
-    }
-    let mut changed = found.is_ok() != backend.state.load().is_ok();
-    if found.is_ok()
-        && (changed || backend.resources.load().is_none())
-        && let Some(resources) = remote_discovery::fetch(backend).await
-    {
-        backend.resources.store(Some(Arc::new(resources)));
-        changed = true;
-    }
-    let condition = condition(&found);
-    backend.state.store(Arc::new(found));
-    if changed {
-        backends.changed();
-    }
-    write(registry, backend, condition).await;
-}
+/// The reason if the service has endpoints, but they do not serve the group version.
+pub(crate) const PROBE_FAILED: &str = "FailedDiscoveryCheck";
+/// As upstream, a probe asks for no media type.
+const PROBE: Get = Get { accept: None, ..remote_discovery::GET };
+/// The number of requests of a check, of which one must succeed. Each may reach another endpoint.
+const ATTEMPTS: u32 = 5;
+/// The delay between their starts, so that a working server usually gets only one.
+const STAGGER: Duration = Duration::from_millis(100);
 
 /// Probes the server by requesting its group version.
-async fn probe(backend: &Backend) -> Result<(), Unavailable> {
+pub(crate) async fn probe(backend: &Backend) -> Result<(), Unavailable> {
     backend.resolver.check(&backend.service)?;
-    let failed = |message| Unavailable { reason: "FailedDiscoveryCheck", message };
-    let (host, port) = backend.resolver.resolve(&backend.service).map_err(|why| failed(why.to_string()))?;
-    let path = format!("/apis/{}/{}", backend.group, backend.version);
-    let shown = format!("https://{host}:{port}{path}");
-    let missing = |why: String| failed(format!("failing or missing response from {shown}: {why}"));
-    let response = remote_discovery::get(backend, &path, "application/json", TIMEOUT).await;
-    match response {
-        Err(error) => Err(missing(error)),
-        Ok(response) if response.status().is_success() => Ok(()),
-        Ok(response) => Err(missing(format!("bad status from {shown}: {}", response.status().as_u16()))),
-    }
+    let attempts = (0..ATTEMPTS).map(|n| {
+        Box::pin(async move {
+            tokio::time::sleep(STAGGER * n).await;
+            attempt(backend).await
+        })
+    });
+    select_ok(attempts).await.map(drop).map_err(|message| Unavailable { reason: PROBE_FAILED, message })
 }
 
-fn condition(found: &Result<(), Unavailable>) -> Value {
+async fn attempt(backend: &Backend) -> Result<(), String> {
+    let (authority, path) = (backend.authority()?, backend.path());
+    let shown = format!("https://{authority}{path}");
+    let why = match PROBE.send(backend, &authority, &path, None).await {
+        Ok(response) if response.status().is_success() => return Ok(()),
+        Ok(response) => format!("bad status from {shown}: {}", response.status().as_u16()),
+        Err(why) => why,
+    };
+    Err(format!("failing or missing response from {shown}: {why}"))
+}
+
+/// Writes the result of a probe. Returns whether that succeeded.
+pub(crate) async fn report(registry: &Arc<Registry>, backend: &Backend, found: &Result<(), Unavailable>) -> bool {
     let (status, reason, message) = match found {
         Ok(()) => ("True", "Passed", "all checks passed"),
+        Err(why) if why.reason == "ServiceAccessError" => ("Unknown", why.reason, why.message.as_str()),
         Err(why) => ("False", why.reason, why.message.as_str()),
     };
-    object! { "type" => "Available", "status" => status, "reason" => reason, "message" => message }
+    let condition = object! { "type" => "Available", "status" => status, "reason" => reason, "message" => message };
+    let name = backend.name();
+    let written = write(registry, &name, &backend.spec, &condition).await;
+    written.inspect_err(|error| tracing::warn!(apiservice = name, %error, "cannot write the condition")).is_ok()
 }
 
-/// Writes the condition if it has changed, and if the APIService still names the server that was checked.
-async fn write(registry: &Arc<Registry>, backend: &Backend, condition: Value) {
-    let name = &backend.name();
+/// Returns the task that keeps local APIServices available, such as one whose service has been removed.
+pub(crate) fn local(registry: Arc<Registry>) -> Task {
+    let task = Task::new("apiservice-status-local-available-controller", move |cx| {
+        let registry = registry.clone();
+        cx.ready();
+        async move { cx.cancel_token().run_until_cancelled(follow_local(&registry)).await.unwrap_or(Ok(())) }
+    });
+    task.after_readiness()
+}
+
+/// Follows the APIServices. After a failed write, the task starts over.
+async fn follow_local(registry: &Arc<Registry>) -> TaskResult {
+    let mut follower = registry.cache().follow(Scope::All, Arc::new(Everything));
+    while let Some(followed) = follower.next().await {
+        let objects: Vec<Arc<Object>> = match followed {
+            Followed::Reset(all) => {
+                all.range(registry.prefix(), None).filter_map(CacheEntry::object).cloned().collect()
+            }
+            Followed::Event(WatchEvent::Object { object, .. }) => vec![object],
+            Followed::Event(WatchEvent::Bookmark { .. }) => continue,
+        };
+        let mut outcome = Ok(());
+        for object in objects.iter().filter(|object| lacks_local_condition(object.bytes())) {
+            if let Some(Ok(spec)) = scan::field(object.bytes(), &["spec"]).map(json::decode) {
+                outcome = outcome.and(write(registry, object.name(), &spec, &local_condition()).await);
+            }
+        }
+        outcome?;
+    }
+    Ok(())
+}
+
+fn lacks_local_condition(service: &[u8]) -> bool {
+    let conditions = scan::field(service, &["status", "conditions"]).and_then(|text| json::decode(text).ok());
+    let is_local = |condition: &Value| {
+        [("type", "Available"), ("status", "True"), ("reason", "Local")]
+            .into_iter()
+            .all(|(name, wanted)| condition.str_at(&[name]) == Some(wanted))
+    };
+    scan::field(service, &["spec", "service"]).is_none_or(|text| text == b"null")
+        && !conditions.as_ref().and_then(Value::as_array).unwrap_or_default().iter().any(is_local)
+}
+
+/// Writes the condition if it has changed, and if the APIService still has this spec.
+async fn write(registry: &Arc<Registry>, name: &str, spec: &Value, condition: &Value) -> Result<(), Status> {
     let edit = |current: &Value| {
         let mut new = current.clone();
-        if current.get("spec") != Some(&backend.spec) {
+        if current.get("spec") != Some(spec) {
             return Ok(new);
         }
         let mut conditions: Vec<Value> =
@@ -130,8 +128,7 @@ async fn write(registry: &Arc<Registry>, backend: &Backend, condition: Value) {
         Ok(new)
     };
     match registry.edit("", name, "status", edit).await {
-        Ok(_) => {}
-        Err(status) if status.is_not_found() => {} // concurrently deleted
-        Err(status) => tracing::warn!(apiservice = name, error = %status, "cannot write the condition"),
+        Err(status) if !status.is_not_found() => Err(status),
+        _ => Ok(()), // it may have been deleted
     }
 }

@@ -4,17 +4,18 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
 use apimachinery::{Str, Value, meta::GroupVersion};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use generic_server::{discovery::Resources, endpoint::Endpoint};
+use generic_server::{discovery::Resources, endpoint::Endpoint, openapi::RemoteSpec};
 use outbound::{
     Asker, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable, egress::Network,
 };
+use tokio::sync::Notify;
 
 use crate::autoregister::group_version;
 
@@ -37,8 +38,10 @@ pub(crate) struct Backend {
     pub(crate) state: ArcSwap<Result<(), Unavailable>>,
     /// The resources it advertises.
     pub(crate) resources: ArcSwapOption<Resources>,
-    /// Held during a check, so that checks of a slow server do not overlap.
-    pub(crate) checking: tokio::sync::Mutex<()>,
+    /// Whether the last request for them succeeded.
+    pub(crate) fresh: AtomicBool,
+    /// Its OpenAPI documents.
+    pub(crate) openapi: ArcSwap<RemoteSpec>,
 }
 
 impl Backend {
@@ -63,8 +66,38 @@ impl Backend {
             proxied: all.proxied,
             state: ArcSwap::from_pointee(Err(unknown)),
             resources: ArcSwapOption::empty(),
-            checking: tokio::sync::Mutex::new(()),
+            fresh: AtomicBool::new(false),
+            openapi: ArcSwap::from_pointee(RemoteSpec::new(GroupVersion::new(
+                text(spec, "group"),
+                text(spec, "version"),
+            ))),
         })
+    }
+
+    /// Takes over what is known of the same service, so that a new CA bundle or priority causes no outage.
+    fn succeeding(self, before: Option<&Backend>) -> Self {
+        if let Some(before) = before.filter(|before| before.service == self.service) {
+            self.state.store(before.state.load_full());
+            self.resources.store(before.resources.load_full());
+            self.fresh.store(before.is_fresh(), Ordering::Release);
+            self.openapi.store(before.openapi.load_full());
+        }
+        self
+    }
+
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.fresh.load(Ordering::Acquire)
+    }
+
+    /// Returns a host and port at which to reach it, as in a URL.
+    pub(crate) fn authority(&self) -> Result<String, String> {
+        let (host, port) = self.resolver.resolve(&self.service).map_err(|why| why.to_string())?;
+        Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+    }
+
+    /// Returns the path of its group version.
+    pub(crate) fn path(&self) -> String {
+        format!("/apis/{}/{}", self.group, self.version)
     }
 
     /// Returns the APIService's name.
@@ -92,6 +125,8 @@ pub(crate) struct Backends {
     local: ArcSwap<Vec<LocalVersion>>,
     unreadable: ArcSwap<Vec<GroupVersion>>,
     generation: AtomicU64,
+    /// Notified when backends come or go.
+    pub(crate) replaced: Notify,
 }
 
 /// A user-managed local APIService. Its group version is listed as specified, even if nothing serves it.
@@ -119,7 +154,16 @@ impl LocalVersion {
 impl Backends {
     pub(crate) fn new(resolver: Arc<Resolver>, proxy: Identity, proxied: Proxied) -> Self {
         let (all, local, generation) = (ArcSwap::default(), ArcSwap::default(), AtomicU64::new(0));
-        Backends { resolver, proxy, proxied, all, local, unreadable: ArcSwap::default(), generation }
+        Backends {
+            resolver,
+            proxy,
+            proxied,
+            all,
+            local,
+            unreadable: ArcSwap::default(),
+            generation,
+            replaced: Notify::new(),
+        }
     }
 
     /// Returns the remote server for a group version, if any.
@@ -134,6 +178,15 @@ impl Backends {
     /// Returns all backends.
     pub(crate) fn all(&self) -> Vec<Arc<Backend>> {
         self.all.load().values().cloned().collect()
+    }
+
+    /// Returns the paths of the user-managed groups and versions.
+    pub(crate) fn paths(&self) -> Vec<String> {
+        let (remote, local) = (self.all.load(), self.local.load());
+        let all =
+            remote.keys().map(|of| (&of.group, &of.version)).chain(local.iter().map(|of| (&of.group, &of.version)));
+        let all = all.filter(|(group, _)| !group.is_empty());
+        all.flat_map(|(group, version)| [format!("/apis/{group}"), format!("/apis/{group}/{version}")]).collect()
     }
 
     /// Returns whether the named APIService was user-managed or unreadable at the last sync.
@@ -186,7 +239,8 @@ impl Backends {
             let text = |key: &str| spec.str_at(&[key]).unwrap_or_default();
             let key = GroupVersion::new(text("group"), text("version"));
             let kept = before.get(&key).filter(|b| b.spec == *spec).cloned();
-            if let Some(backend) = kept.or_else(|| Backend::new(spec, self).map(Arc::new)) {
+            let new = || Some(Arc::new(Backend::new(spec, self)?.succeeding(before.get(&key).map(|b| &**b))));
+            if let Some(backend) = kept.or_else(new) {
                 after.insert(key, backend);
             }
         }
@@ -194,6 +248,7 @@ impl Backends {
             && after.iter().all(|(k, b)| before.get(k).is_some_and(|old| Arc::ptr_eq(old, b)));
         if !same {
             self.all.store(Arc::new(after));
+            self.replaced.notify_one();
             self.changed();
         }
     }

@@ -2,8 +2,9 @@
 //! chain.
 //!
 //! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves;
-//! `registered` reads the remote servers into `backends`, `proxy` forwards requests to them, `availability` probes them,
-//! and `remote_discovery` fetches what they serve; `peers` covers the other API servers on the same store.
+//! `registered` reads the remote servers into `backends`, and `proxy` forwards requests to them. `monitor` runs a task
+//! for each, in which `availability` probes it, and `remote_discovery` and `remote_openapi` `download` what it serves.
+//! `peers` covers the other API servers on the same store.
 //!
 //! ```
 //! let row = aggregator::api_services();
@@ -14,12 +15,15 @@
 mod autoregister;
 mod availability;
 mod backends;
+mod download;
 mod metrics;
+mod monitor;
 mod peers;
 mod printer;
 mod proxy;
 mod registered;
 mod remote_discovery;
+mod remote_openapi;
 mod row;
 mod rules;
 
@@ -116,7 +120,8 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
     let mut tasks = vec![
         autoregister::registration(registry.clone(), options.core, options.custom),
         registered.follow(options.table.clone()),
-        availability::control(registry.clone(), backends.clone()),
+        availability::local(registry.clone()),
+        monitor::task(registry.clone(), backends.clone()),
     ];
     let peers =
         options.peers.map(|peers| peers::build((peers, peer_ca), options.backing, tables.clone(), backends.clone()));
@@ -173,5 +178,9 @@ impl VersionEndpoints for Versions {
             return Some(peer);
         }
         self.discovery.endpoint(request)
+    }
+
+    fn listed(&self) -> Vec<String> {
+        self.backends.paths()
     }
 }

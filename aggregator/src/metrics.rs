@@ -45,7 +45,7 @@ impl Availability {
 fn is_unavailable(service: &Value) -> bool {
     let conditions = service.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
     let mut available = conditions.iter().filter(|condition| condition.str_at(&["type"]) == Some("Available"));
-    available.any(|condition| condition.str_at(&["status"]) == Some("False"))
+    available.any(|condition| condition.str_at(&["status"]) != Some("True"))
 }
 
 impl Collector for Availability {

@@ -7,6 +7,8 @@ use auth::User;
 use generic_server::{
     Body,
     endpoint::Endpoint,
+    metrics::Terminated,
+    pipeline::WatchSeat,
     proxy::ForwardError,
     request::Request,
     response::{Response, text},
@@ -14,7 +16,7 @@ use generic_server::{
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header::LOCATION, uri::PathAndQuery};
 use outbound::ClientSpan;
 
-use crate::backends::Backend;
+use crate::{backends::Backend, download::TIMED_OUT, remote_discovery};
 
 #[async_trait]
 impl Endpoint for Backend {
@@ -24,7 +26,7 @@ impl Endpoint for Backend {
         }
         let client = match &self.client {
             Ok(client) => client,
-            Err(why) => return Ok(text(StatusCode::INTERNAL_SERVER_ERROR, format!("{why}\n"))),
+            Err(why) => return Ok(terminated(StatusCode::INTERNAL_SERVER_ERROR, why)),
         };
         let Ok((host, port)) = self.resolver.resolve(&self.service) else { return Ok(unavailable()) };
         let host = if host.contains(':') { format!("[{host}]") } else { host };
@@ -47,7 +49,16 @@ impl Endpoint for Backend {
         };
         let audit = request.audit.clone();
         let annotate = |key: String, why: &'static str| audit.annotate(key, why);
-        match generic_server::proxy::forward(client, &mut request, uri, headers).await {
+        // There is no telling when a remote watch is initialized, and a server that hangs must not hold seats.
+        request.extensions.get::<WatchSeat>().into_iter().for_each(WatchSeat::release);
+        // Clients request every group version's resources in turn, so one server must not keep them waiting.
+        let is_discovery = !request.info.is_resource && request.info.path.trim_end_matches('/') == self.path();
+        let forwarding = generic_server::proxy::forward(client, &mut request, uri, headers);
+        let forwarded = match is_discovery {
+            true => tokio::time::timeout(remote_discovery::GET.timeout, forwarding).await,
+            false => Ok(forwarding.await),
+        };
+        match forwarded.unwrap_or_else(|_| Err(ForwardError::Unreachable(TIMED_OUT.to_owned()))) {
             Ok(response) => {
                 span.answered(response.status());
                 self.certificates.answered(&host, annotate);
@@ -84,7 +95,14 @@ fn redirected() -> Response {
 
 /// Builds the 503 for a backend known to be unavailable.
 fn unavailable() -> Response {
-    text(StatusCode::SERVICE_UNAVAILABLE, "service unavailable\n")
+    terminated(StatusCode::SERVICE_UNAVAILABLE, "service unavailable")
+}
+
+/// Builds the response to a request that is not forwarded.
+fn terminated(code: StatusCode, why: &str) -> Response {
+    let mut response = text(code, format!("{why}\n"));
+    response.extensions_mut().insert(Terminated("aggregator"));
+    response
 }
 
 /// Builds the 503 for a backend that is unexpectedly unreachable.

@@ -1,6 +1,6 @@
 //! Reads the user-managed APIServices into the backends, and confirms that a group version without one has none.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use apimachinery::{
     Value,
@@ -10,6 +10,7 @@ use apimachinery::{
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use generic_server::{
+    openapi::RemoteSpec,
     table::{Lookup, ResourceTable, TableSource},
     tasks::Task,
 };
@@ -140,5 +141,11 @@ impl TableSource for Registered {
             }
         }
         Ok(covered)
+    }
+
+    fn remote_specs(&self) -> Vec<RemoteSpec> {
+        let mut all = self.backends.all();
+        all.sort_by_cached_key(|b| (Reverse(b.group_priority), b.group.clone(), b.version.clone()));
+        all.iter().map(|backend| RemoteSpec::clone(&backend.openapi.load())).collect()
     }
 }

@@ -24,6 +24,11 @@ pub trait Endpoint: Send + Sync {
 pub trait VersionEndpoints: Send + Sync {
     /// Returns the endpoint for everything under this path's `/apis/GROUP/VERSION`, or `None` if there is none here.
     fn endpoint(&self, request: &Request) -> Option<Arc<dyn Endpoint>>;
+
+    /// Returns the paths that the index lists in addition to those of the rows.
+    fn listed(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A hook that runs after a write, before the client receives the response.

@@ -252,7 +252,8 @@ impl GenericServer {
         for this in self.chain() {
             all.extend(this.paths.keys().filter(|path| !this.unlisted.contains(*path)).cloned());
             all.extend(this.prefixes.iter().flat_map(|(_, endpoint)| endpoint.listed()).map(Str::from));
-            if this.versions.is_some() {
+            if let Some(versions) = &this.versions {
+                all.extend(versions.listed().into_iter().map(Str::from));
                 all.extend(["/api", "/apis", "/apis/"].map(Str::new_static));
             }
             for entry in this.table.load().entries() {

@@ -20,7 +20,7 @@ use storage::cache::{Everything, Scope};
 use super::{PROXIED, Peer, Peers};
 
 /// The maximum size of a discovery document, in bytes.
-const LIMIT: usize = 8 << 20;
+const LIMIT: usize = crate::download::LIMIT;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The refresh interval of peer discovery data.
 const AGAIN: Duration = Duration::from_secs(30);

@@ -1,5 +1,7 @@
 //! A real aggregated server behind the chain: it is proxied and discovered, and its outage affects nothing else.
 
+mod documents;
+
 use std::{
     io::{BufRead, BufReader},
     path::PathBuf,
@@ -104,6 +106,9 @@ fn an_aggregated_server_is_part_of_the_api() {
     wait_for("unavailable", || condition()["status"] == "False");
     assert_eq!(condition()["reason"], "FailedDiscoveryCheck");
     assert_eq!(get("/apis/sample.test/v1/widgets").status, 503);
+    let ended =
+        |line: &str| line.starts_with("apiserver_request_terminations_total") && line.contains("\"aggregator\"");
+    assert!(get("/metrics").text().lines().any(ended));
     assert_eq!(get("/apis").status, 200);
     assert_eq!(get("/api/v1/namespaces").status, 200);
 }

@@ -1,0 +1,96 @@
+//! Downloads the OpenAPI documents of remote servers. The last usable ones are kept while a server is down or sends
+//! others that are not.
+
+use std::{sync::Arc, time::Duration};
+
+use apimachinery::codec::json;
+use generic_server::{
+    offload,
+    openapi::{InvalidDocument, RemoteSpec},
+};
+use http::{HeaderValue, StatusCode};
+use tokio::{sync::watch, time::timeout};
+
+use crate::{
+    backends::Backend,
+    download::{Download, Failures, Get},
+};
+
+const GET: Get =
+    Get { user: "system:aggregator", group: None, accept: Some("application/json"), timeout: Duration::from_secs(60) };
+/// The time after which documents are requested again although the server's resources have not changed.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// Keeps a server's documents up to date. `changes` signals that it has become available or has other resources.
+pub(crate) async fn follow(backend: &Backend, changes: watch::Receiver<()>) {
+    tokio::join!(Version::V2.follow(backend, changes.clone()), Version::V3.follow(backend, changes));
+}
+
+#[derive(Clone, Copy)]
+enum Version {
+    V2,
+    V3,
+}
+
+impl Version {
+    async fn follow(self, backend: &Backend, mut changes: watch::Receiver<()>) {
+        let (mut etag, mut failures) = (None, Failures::default());
+        while !matches!(timeout(failures.delay(INTERVAL), changes.changed()).await, Ok(Err(_))) {
+            if backend.state.load().is_ok() {
+                failures.note(backend, self.name(), self.refresh(backend, &mut etag).await);
+            }
+        }
+    }
+
+    async fn refresh(self, backend: &Backend, etag: &mut Option<HeaderValue>) -> Result<(), String> {
+        let download = match self {
+            Version::V2 => GET.download(backend, "/openapi/v2", etag.as_ref()).await?,
+            Version::V3 => download_v3(backend, etag.as_ref()).await?,
+        };
+        let (text, new_etag) = match download {
+            Download::Unchanged => return Ok(()),
+            Download::Changed(text, etag) => (Some(text), etag),
+            Download::Refused(StatusCode::NOT_FOUND) => (None, None),
+            Download::Refused(status) => return Err(format!("the server answered {status}")),
+        };
+        // Both versions are updated in one task, so neither overwrites the other. Any update may convert a document.
+        let spec = offload::once(usize::MAX, || self.with(&backend.openapi.load_full(), text.as_deref()));
+        backend.openapi.store(Arc::new(spec.map_err(|why| why.to_string())?));
+        *etag = new_etag;
+        Ok(())
+    }
+
+    fn with(self, spec: &RemoteSpec, text: Option<&[u8]>) -> Result<RemoteSpec, InvalidDocument> {
+        match self {
+            Version::V2 => spec.with_v2(text),
+            Version::V3 => spec.with_v3(text),
+        }
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Version::V2 => "OpenAPI v2",
+            Version::V3 => "OpenAPI v3",
+        }
+    }
+}
+
+/// Downloads the v3 document that the server's index names for the group version.
+async fn download_v3(backend: &Backend, etag: Option<&HeaderValue>) -> Result<Download, String> {
+    let index = match GET.download(backend, "/openapi/v3", None).await? {
+        Download::Changed(index, _) => index,
+        refused => return Ok(refused),
+    };
+    let index = offload::once(index.len(), || json::decode(&index)).map_err(|error| format!("/openapi/v3: {error}"))?;
+    match index.str_at(&["paths", &format!("apis/{}/{}", backend.group, backend.version), "serverRelativeURL"]) {
+        Some(path) if !path.starts_with('/') => Err(format!("/openapi/v3: {path:?} is not a path")),
+        Some(path) => match GET.download(backend, path, etag).await? {
+            // The document has changed since the index was read, or another replica has answered.
+            Download::Refused(StatusCode::MOVED_PERMANENTLY) => {
+                GET.download(backend, path.split_once('?').map_or(path, |(path, _)| path), etag).await
+            }
+            download => Ok(download),
+        },
+        None => Ok(Download::Refused(StatusCode::NOT_FOUND)),
+    }
+}
