@@ -435,7 +435,9 @@ fn nothing_that_is_deep_or_long_overflows() {
 fn evaluation_ends_when_it_has_cost_too_much() {
     for text in [
         "lists.range(100000).all(x, lists.range(100000).all(y, x >= 0))",
-        "'aaaaaaaaaa'.replace('', 'bbbbbbbbbb').replace('', 'cccccccccccccccccccc').replace('', 'dddddddddddddddddddddddddd').replace('', 'eeeeeeeeeeeeeeeeeeeeeeeeeeeee').replace('', 'ffffffffffffffffffffffffffffffffffffffff').size() > 0",
+        "'aaaaaaaaaa'.replace('', 'bbbbbbbbbb').replace('', 'cccccccccccccccccccc').replace('', \
+         'dddddddddddddddddddddddddd').replace('', 'eeeeeeeeeeeeeeeeeeeeeeeeeeeee').replace('', \
+         'ffffffffffffffffffffffffffffffffffffffff').size() > 0",
     ] {
         fails(text, "operation cancelled: actual cost limit exceeded");
     }

@@ -20,7 +20,7 @@ pub(super) fn format(form: &str, items: &[Value]) -> Result<String> {
     expand(form, items.len(), |verb, digits, i| clause(verb, digits, &items[i])).map(|(text, _)| text)
 }
 
-/// Validates a format string for a number of arguments at compile time. `argument` checks one against its clause's verb.
+/// Validates a format string for a number of arguments at compile time. `argument` checks one against its verb.
 pub(crate) fn check(form: &str, count: usize, mut argument: impl FnMut(char, usize) -> Result<()>) -> Result<()> {
     let (_, used) = expand(form, count, |verb, _, i| argument(verb, i).map(|()| String::new()))?;
     if used < count {

@@ -376,7 +376,7 @@ impl Value {
         Some(keys.len() == others.len() && keys.iter().all(same))
     }
 
-    /// Compares numbers of any type, an integer with a double as doubles. Returns `None` if either is non-numeric or NaN.
+    /// Compares numbers of any type, an integer with a double as doubles. Returns `None` for other values and NaN.
     pub(crate) fn compare_numbers(&self, other: &Value) -> Option<Ordering> {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => Some(a.cmp(b)),
