@@ -3,7 +3,7 @@
 use std::{collections::HashMap, convert::Infallible, path::Path, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::{
@@ -117,6 +117,7 @@ async fn what_a_proxy_refuses_is_told_in_upstreams_words() {
             "SSH-2.0\r\n\r\n",
             "reading HTTP response from CONNECT to a:1 via proxy SOCKET failed: malformed HTTP response \"SSH-2.0\"",
         ),
+        ("HTTP/1.0 403 No\n\n", "proxy error from SOCKET while dialing a:1, code 403: 403 No"),
         ("HTTP/1.1 200", "reading HTTP response from CONNECT to a:1 via proxy SOCKET failed: unexpected EOF"),
     ]
     .into_iter()
@@ -220,13 +221,13 @@ fn konnectivity(socket: &Path) -> Arc<std::sync::atomic::AtomicU64> {
 
 type Frames = Result<Frame<Bytes>, Infallible>;
 
-/// Serves one packet stream.
+/// Serves one packet stream. Like every grpc-go server, it sends no headers before its first message.
 async fn proxied(
     request: Request<Incoming>,
     closed: Arc<std::sync::atomic::AtomicU64>,
 ) -> Result<Response<StreamBody<impl futures_util::Stream<Item = Frames>>>, Infallible> {
     assert_eq!(request.uri().path(), "/ProxyService/Proxy");
-    let (answers, waiting) = mpsc::channel::<Frame<Bytes>>(16);
+    let (answers, mut waiting) = mpsc::channel::<Frame<Bytes>>(16);
     tokio::spawn(async move {
         let mut body = request.into_body();
         let mut buffer = BytesMut::new();
@@ -238,8 +239,9 @@ async fn proxied(
             }
         }
     });
+    let first = stream::iter(waiting.recv().await.map(Ok));
     let frames = stream::unfold(waiting, |mut waiting| async move { Some((Ok(waiting.recv().await?), waiting)) });
-    let mut response = Response::new(StreamBody::new(frames));
+    let mut response = Response::new(StreamBody::new(first.chain(frames)));
     response.headers_mut().insert("content-type", HeaderValue::from_static("application/grpc"));
     Ok(response)
 }
@@ -290,6 +292,9 @@ async fn answer(
                                 return;
                             }
                         }
+                        // An agent reports the end of the target's output unasked.
+                        let ended = CloseResponse { error: String::new(), connect_id: ID };
+                        let _ = answers.send(frame(Payload::CloseResponse(ended))).await;
                     });
                 }
                 Err(_) => {
@@ -328,6 +333,21 @@ async fn a_konnectivity_server_carries_a_connection() {
         tokio::task::yield_now().await;
     }
     assert_eq!((count(&metrics, "grpc", None), count(&metrics, "grpc", Some("proxy"))), (1, 0));
+}
+
+#[tokio::test]
+async fn tunnel_ends_with_target() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let socket = folder.path().join("server");
+    konnectivity(&socket);
+    let (egress, _) = egress(Proxy::Konnectivity(socket));
+    let target = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let dial = egress.to(Network::Cluster).expect("a proxy");
+    let mut stream = dial(target.local_addr().expect("an address").to_string()).await.expect("a connection");
+    target.accept().await.expect("a client").0.write_all(b"last").await.expect("it is taken");
+    let mut received = String::new();
+    stream.read_to_string(&mut received).await.expect("an end");
+    assert_eq!(received, "last");
 }
 
 #[tokio::test]

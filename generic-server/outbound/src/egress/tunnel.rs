@@ -3,7 +3,7 @@
 use std::{io, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{FutureExt as _, future::BoxFuture, stream};
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -34,12 +34,17 @@ const PIECE: usize = 32 << 10;
 /// A stream to the server that has not dialed a target yet.
 pub(super) struct Tunnel {
     packets: mpsc::Sender<Packet>,
-    answers: Streaming<Packet>,
+    /// Starts the call when first polled. A gRPC server sends its headers with its first message, so this completes
+    /// only after the server has answered a dial request.
+    call: BoxFuture<'static, Result<Streaming<Packet>, tonic::Status>>,
     state: Connection,
 }
 
+/// A failed dial: a metric label and a message.
+type DialFailure = (&'static str, String);
+
 impl Tunnel {
-    /// Opens the stream.
+    /// Connects to the server.
     pub(super) async fn begin(socket: TokioIo<UnixStream>, metrics: &EgressMetrics) -> io::Result<Self> {
         let mut socket = Some(socket);
         // The connector is called once: the stream lives as long as its connection.
@@ -54,17 +59,14 @@ impl Tunnel {
         let channel = channel.map_err(|error| unreachable(crate::root_cause(&error)))?;
         let (packets, waiting) = mpsc::channel::<Packet>(WAITING);
         let sent = stream::unfold(waiting, |mut waiting| async move { Some((waiting.recv().await?, waiting)) });
-        let opening = async {
-            let mut client = tonic::client::Grpc::new(channel);
-            client.ready().await.map_err(|error| crate::root_cause(&error))?;
+        let mut client = tonic::client::Grpc::new(channel);
+        client.ready().await.map_err(|error| unreachable(crate::root_cause(&error)))?;
+        let call = async move {
             let codec: tonic_prost::ProstCodec<Packet, Packet> = tonic_prost::ProstCodec::default();
-            let path = PathAndQuery::from_static(PROXY);
-            let answer = client.streaming(tonic::Request::new(sent), path, codec).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+            let answer = client.streaming(tonic::Request::new(sent), PathAndQuery::from_static(PROXY), codec).await;
+            answer.map(tonic::Response::into_inner)
         };
-        let answers = timeout(DIAL, opening).await.map_err(|_| unreachable("i/o timeout".to_owned()))?;
-        let answers = answers.map_err(unreachable)?;
-        Ok(Tunnel { packets, answers, state: metrics.connection("created") })
+        Ok(Tunnel { packets, call: call.boxed(), state: metrics.connection("created") })
     }
 
     /// Asks the server to connect to an address.
@@ -72,23 +74,19 @@ impl Tunnel {
         self.state = metrics.connection("dialing");
         let random = uuid::Uuid::new_v4().as_u64_pair().0 as i64 & i64::MAX;
         let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random };
-        let dialing = async {
-            self.send(Payload::DialRequest(request), metrics).await?;
-            self.dialed(random, metrics).await
-        };
-        let opened = match timeout(DIAL, dialing).await {
+        let opened = match timeout(DIAL, self.dial(request, metrics)).await {
             Ok(opened) => opened,
             Err(_) => {
                 let _ = self.packets.try_send(Packet::new(Payload::CloseDial(CloseDial { random })));
                 Err(("timeout", "dial timeout, backstop".to_owned()))
             }
         };
-        let connect_id = opened.map_err(|(reason, why)| {
+        let (answers, connect_id) = opened.map_err(|(reason, why)| {
             metrics.not_dialed(reason);
             failed(why)
         })?;
         let (ours, theirs) = duplex(PIECE);
-        let open = Open { packets: self.packets, answers: self.answers, connect_id, metrics: metrics.clone() };
+        let open = Open { packets: self.packets, answers, connect_id, metrics: metrics.clone() };
         let state = metrics.connection("ok");
         tokio::spawn(async move {
             open.run(theirs).await;
@@ -97,26 +95,32 @@ impl Tunnel {
         Ok(Box::new(ours))
     }
 
-    async fn send(&self, payload: Payload, metrics: &EgressMetrics) -> Result<(), (&'static str, String)> {
-        let packet = Packet::new(payload);
-        metrics.sent(packet.r#type());
-        self.packets.send(packet).await.map_err(|_| ("tunnelclosed", "tunnel closed".to_owned()))
-    }
-
-    /// Waits for the connection and returns its ID. An error holds a metric label and a message.
-    async fn dialed(&mut self, random: i64, metrics: &EgressMetrics) -> Result<i64, (&'static str, String)> {
-        while let Some(packet) = next(&mut self.answers, metrics).await {
+    /// Sends the request and waits for the connection. Returns the server's packets and the connection's ID.
+    async fn dial(
+        &mut self,
+        request: DialRequest,
+        metrics: &EgressMetrics,
+    ) -> Result<(Streaming<Packet>, i64), DialFailure> {
+        let closed = || ("tunnelclosed", "tunnel closed".to_owned());
+        let random = request.random;
+        metrics.sent(PacketType::DialReq);
+        self.packets.send(Packet::new(Payload::DialRequest(request))).await.map_err(|_| closed())?;
+        let mut answers = self.call.as_mut().await.map_err(|status| {
+            metrics.broken(status.code());
+            ("tunnelclosed", format!("tunnel closed: {}", status.message()))
+        })?;
+        while let Some(packet) = next(&mut answers, metrics).await {
             match packet.payload {
                 Some(Payload::DialResponse(answer)) if answer.random != random => break,
                 Some(Payload::DialResponse(answer)) if !answer.error.is_empty() => {
                     return Err(("endpoint", answer.error));
                 }
-                Some(Payload::DialResponse(answer)) => return Ok(answer.connect_id),
+                Some(Payload::DialResponse(answer)) => return Ok((answers, answer.connect_id)),
                 Some(Payload::CloseDial(_)) => return Err(("dialclosed", "dial closed".to_owned())),
                 _ => {}
             }
         }
-        Err(("tunnelclosed", "tunnel closed".to_owned()))
+        Err(closed())
     }
 }
 
