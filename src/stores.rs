@@ -95,7 +95,7 @@ async fn connect(
         compaction_interval: storage.compaction_interval,
         lease_reuse: storage.lease_reuse,
         health_timeout: storage.health_timeout.max(storage.ready_timeout),
-        dial: egress.to(Network::Etcd).cloned(),
+        dial: outbound::grpc_proxy(egress.to(Network::Etcd))?,
         traced: config.tracing.is_some(),
     };
     Ok(Etcd::connect(options).await?)

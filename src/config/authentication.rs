@@ -10,7 +10,7 @@ use apimachinery::meta::go_url::GoUrl;
 use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
-use outbound::Kubeconfig;
+use outbound::KubeconfigWebhook;
 use registry::features::GateState;
 
 use super::{Authorization, Findings, IdentityProviders};
@@ -124,7 +124,7 @@ impl Authentication {
 fn token_webhook(flags: &Parsed, findings: &mut Findings) -> Option<TokenWebhook> {
     let flag = "authentication-token-webhook-config-file";
     let file = PathBuf::from(Some(flags.text(flag)).filter(|text| !text.is_empty())?);
-    let read = Kubeconfig::load(&file).map(|_| ()).map_err(|why| format!("--{flag}: {why}"));
+    let read = KubeconfigWebhook::validate(&file).map_err(|why| format!("--{flag}: {why}"));
     let version = webhook::check_version(&flags.text("authentication-token-webhook-version"));
     let version = version.map_err(|why| why.to_string());
     let cache_ttl = flags.duration("authentication-token-webhook-cache-ttl").positive();

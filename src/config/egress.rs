@@ -239,7 +239,7 @@ fn tls(tls: &Value) -> Result<ProxyTls, String> {
     let identity = Identity {
         certificate: read("clientCert").map_err(unread)?,
         key: read("clientKey").map_err(unread)?,
-        files: None,
+        files: Some((certificate.into(), key.into())),
     };
     let bundle = match said(tls, &["caBundle"]) {
         "" => Vec::new(),

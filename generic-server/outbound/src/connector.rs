@@ -1,138 +1,131 @@
-//! Opens connections to other servers, directly or through a proxy.
+//! Opens connections to other servers. The layers are those of Go's transport: a dialer (TCP or an egress proxy), an
+//! optional forward proxy, and TLS.
 
 use std::{
-    future::Future,
     io,
-    pin::Pin,
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use http::Uri;
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::{
-    client::legacy::connect::{Connected, Connection, HttpConnector},
-    rt::TokioIo,
-};
-use tokio::net::TcpStream;
+use hyper_util::rt::TokioIo;
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 use tower::Service;
 use traces::{Dial, Stream};
 
-use crate::failure::EgressError;
+use crate::{
+    connection::{Connection, Protocol},
+    failure::{EgressError, transport},
+    forward_proxy::{Proxies, ProxyUrl, Scheme},
+    tcp::{self, host_and_port, unbracketed},
+    tls::server_name,
+};
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+/// The time that a proxy has to open a connection.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(60);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connector for direct and proxied connections.
+// ALPN protocol names.
+pub(crate) const HTTP1: &[u8] = b"http/1.1";
+pub(crate) const HTTP2: &[u8] = b"h2";
+
+/// The way to a set of servers.
 #[derive(Clone)]
 pub(crate) struct Connector {
-    tcp: HttpConnector,
-    dial: Option<Dial>,
-    patience: Duration,
+    /// Replaces TCP, also for connections to a forward proxy.
+    pub(crate) dial: Option<Dial>,
+    pub(crate) proxies: Arc<Proxies>,
+    /// The TLS settings. As in Go, they also apply to a forward proxy.
+    pub(crate) tls: Arc<ClientConfig>,
+    /// The name required in certificates; `None` uses the host.
+    pub(crate) server_name: Option<ServerName<'static>>,
+    /// The protocols offered to servers.
+    pub(crate) alpn: &'static [&'static [u8]],
+    /// Whether URLs without TLS are allowed.
+    pub(crate) allows_plain: bool,
 }
 
 impl Connector {
-    /// Creates a connector that uses `dial` if given, and otherwise connects directly within `patience`.
-    pub(crate) fn new(dial: Option<Dial>, patience: Duration) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(patience));
-        Connector { tcp, dial, patience }
+    async fn connect(&self, uri: &Uri) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        match (uri.scheme_str().unwrap_or_default(), self.proxies.select(uri)) {
+            ("https", _) => self.secure(self.tunnel(uri).await?, host_and_port(uri).0, self.alpn).await,
+            ("http", Some(proxy)) if self.allows_plain && proxy.scheme != Scheme::Socks5 => {
+                Ok((self.reach(proxy).await?, Protocol::Http1Proxy))
+            }
+            ("http", _) if self.allows_plain => Ok((self.tunnel(uri).await?, Protocol::Http1)),
+            (scheme, _) => Err(failed(format!("unsupported protocol scheme {scheme:?}"))),
+        }
+    }
+
+    /// Opens a byte stream to a URL's server.
+    pub(crate) async fn tunnel(&self, uri: &Uri) -> io::Result<Box<dyn Stream>> {
+        let (host, port) = host_and_port(uri);
+        let Some(proxy) = self.proxies.select(uri) else { return self.open(&format!("{host}:{port}")).await };
+        let mut stream = self.reach(proxy).await?;
+        let opened = timeout(PROXY_TIMEOUT, proxy.tunnel(&mut stream, host, port)).await;
+        opened.unwrap_or_else(|_| Err("proxyconnect tcp: i/o timeout".to_owned())).map_err(failed)?;
+        Ok(stream)
+    }
+
+    /// Connects to a forward proxy itself.
+    async fn reach(&self, proxy: &ProxyUrl) -> io::Result<Box<dyn Stream>> {
+        let unreachable =
+            |error: io::Error| failed(format!("proxyconnect tcp: {}", transport(&error, &proxy.host, &proxy.address)));
+        let stream = self.open(&proxy.address).await.map_err(unreachable)?;
+        if proxy.scheme != Scheme::Https {
+            return Ok(stream);
+        }
+        Ok(self.secure(stream, &proxy.host, &[HTTP1]).await.map_err(unreachable)?.0)
+    }
+
+    async fn open(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+        let Some(dial) = &self.dial else { return Ok(Box::new(tcp::connect(address).await?)) };
+        let dialed = timeout(PROXY_TIMEOUT, dial(address.to_owned())).await;
+        dialed.map_err(|_| failed(format!("dial tcp {address}: i/o timeout")))?
+    }
+
+    /// Starts TLS on a stream to `host`.
+    pub(crate) async fn secure(
+        &self,
+        stream: Box<dyn Stream>,
+        host: &str,
+        alpn: &[&[u8]],
+    ) -> io::Result<(Box<dyn Stream>, Protocol)> {
+        let name = match &self.server_name {
+            Some(name) => name.clone(),
+            None => server_name(unbracketed(host)).map_err(io::Error::other)?,
+        };
+        let mut config = ClientConfig::clone(&self.tls);
+        config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
+        let handshake = timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
+        let stream = handshake.map_err(|_| failed("net/http: TLS handshake timeout".to_owned()))??;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(HTTP2);
+        Ok((Box::new(stream), if is_http2 { Protocol::Http2 } else { Protocol::Http1 }))
     }
 }
 
-/// A direct or proxied connection.
-pub(crate) enum Connecting {
-    /// A direct connection.
-    Direct(TokioIo<TcpStream>),
-    /// A connection through a proxy.
-    Proxied(TokioIo<Box<dyn Stream>>),
+fn failed(why: String) -> io::Error {
+    io::Error::other(EgressError(why))
 }
 
 impl Service<Uri> for Connector {
-    type Response = Connecting;
-    type Error = BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Connecting, BoxError>> + Send>>;
+    type Response = Connection;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Connection>>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        match &self.dial {
-            Some(_) => Poll::Ready(Ok(())),
-            None => self.tcp.poll_ready(cx).map_err(Into::into),
-        }
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Some(dial) = &self.dial else {
-            let connecting = self.tcp.call(uri);
-            return Box::pin(async move { Ok(Connecting::Direct(connecting.await?)) });
-        };
-        let default = if uri.scheme_str() == Some("http") { 80 } else { 443 };
-        let address = format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default));
-        // Double the timeout for the extra hop through the proxy.
-        let (dialing, patience) = (dial(address.clone()), self.patience * 2);
+        let connector = self.clone();
         Box::pin(async move {
-            let dialed = tokio::time::timeout(patience, dialing).await;
-            let late = |_| io::Error::other(EgressError(format!("dial tcp {address}: i/o timeout")));
-            Ok(Connecting::Proxied(TokioIo::new(dialed.map_err(late)??)))
+            let (stream, protocol) = connector.connect(&uri).await?;
+            Ok(Connection(TokioIo::new(stream), protocol))
         })
-    }
-}
-
-impl Connection for Connecting {
-    fn connected(&self) -> Connected {
-        match self {
-            Connecting::Direct(stream) => stream.connected(),
-            Connecting::Proxied(_) => Connected::new(),
-        }
-    }
-}
-
-impl Read for Connecting {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Connecting::Direct(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Connecting::Proxied(stream) => Pin::new(stream).poll_read(cx, buffer),
-        }
-    }
-}
-
-impl Write for Connecting {
-    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Connecting::Direct(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Connecting::Proxied(stream) => Pin::new(stream).poll_write(cx, bytes),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Connecting::Direct(stream) => Pin::new(stream).poll_flush(cx),
-            Connecting::Proxied(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Connecting::Direct(stream) => Pin::new(stream).poll_shutdown(cx),
-            Connecting::Proxied(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        match self {
-            Connecting::Direct(stream) => stream.is_write_vectored(),
-            Connecting::Proxied(stream) => stream.is_write_vectored(),
-        }
-    }
-
-    fn poll_write_vectored(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        pieces: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Connecting::Direct(stream) => Pin::new(stream).poll_write_vectored(cx, pieces),
-            Connecting::Proxied(stream) => Pin::new(stream).poll_write_vectored(cx, pieces),
-        }
     }
 }

@@ -52,7 +52,7 @@ impl CallError {
     /// Creates an error for a transport failure.
     pub(super) fn of_transport(text: impl Into<String>, error: &(dyn Error + 'static)) -> Self {
         let kind = match () {
-            () if is_io(error, io::ErrorKind::ConnectionReset) => ErrorKind::Transient,
+            () if is_io(error, io::ErrorKind::ConnectionReset) || is_lost(error) => ErrorKind::Transient,
             () if is_io(error, io::ErrorKind::TimedOut) => ErrorKind::Timeout,
             () => ErrorKind::Final,
         };
@@ -120,6 +120,12 @@ fn is_io(error: &(dyn Error + 'static), kind: io::ErrorKind) -> bool {
     false
 }
 
+/// Returns whether an HTTP/2 connection has failed its health check.
+fn is_lost(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| (*error).source())
+        .any(|error| error.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_timeout))
+}
+
 /// Returns a response's retry delay, where clients honor it: on too many requests or a server error.
 pub(super) fn retry_after<B>(answer: &Response<B>) -> Option<Duration> {
     let code = answer.status().as_u16();
@@ -143,6 +149,9 @@ pub(crate) struct EgressError(pub(crate) String);
 
 /// Describes a transport error that occurred while reaching `address`.
 pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> String {
+    if is_lost(error) {
+        return "http2: client connection lost".to_owned();
+    }
     let mut cause = Some(error);
     while let Some(error) = cause {
         if let Some(tls) = error.downcast_ref::<rustls::Error>() {
@@ -150,6 +159,10 @@ pub fn transport(error: &(dyn Error + 'static), host: &str, address: &str) -> St
         }
         if let Some(EgressError(why)) = error.downcast_ref() {
             return why.clone();
+        }
+        if let Some(io) = error.downcast_ref::<h2::Error>().and_then(h2::Error::get_io) {
+            cause = Some(io);
+            continue;
         }
         if let Some(io) = error.downcast_ref::<io::Error>() {
             // TLS also reports this when the peer disconnects abruptly.

@@ -5,11 +5,14 @@ use std::time::Duration;
 use apimachinery::meta::go_text::quote;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::body::Incoming;
 use tokio::time::Instant;
 
-use super::{HttpsClient, failure, full, redirect, webhook::Call};
+use crate::{
+    body::{self, ReadError},
+    client::{HttpsClient, ResponseBody},
+    failure, redirect,
+    webhook::Call,
+};
 
 /// A fetched response.
 #[derive(Clone, Debug)]
@@ -119,7 +122,7 @@ async fn send(
     url: &str,
     token: Option<&str>,
     deadline: Instant,
-) -> Result<Response<Incoming>, GetError> {
+) -> Result<Response<ResponseBody>, GetError> {
     let uri: Uri = url.parse().map_err(|e: http::uri::InvalidUri| failed(url, GetFailure::Place(e.to_string())))?;
     let scheme = uri.scheme_str().unwrap_or_default();
     if scheme != "https" {
@@ -127,27 +130,33 @@ async fn send(
     }
     let host = uri.host().unwrap_or_default().to_owned();
     let dialled = format!("{host}:{}", uri.port_u16().unwrap_or(443));
-    let mut request = Request::get(uri).header(header::USER_AGENT, "Go-http-client/1.1");
+    let mut request =
+        Request::get(uri).header(header::USER_AGENT, "Go-http-client/1.1").header(header::ACCEPT_ENCODING, "gzip");
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
     }
-    let request = request.body(full(Bytes::new())).map_err(|e| failed(url, GetFailure::Place(e.to_string())))?;
-    match tokio::time::timeout_at(deadline, client.request(request)).await {
+    let request = request.body(Bytes::new()).map_err(|e| failed(url, GetFailure::Place(e.to_string())))?;
+    match tokio::time::timeout_at(deadline, client.send_buffered(request)).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(url, GetFailure::Transport(failure::transport(&error, &host, &dialled)))),
         Err(_) => Err(failed(url, GetFailure::Timeout)),
     }
 }
 
-async fn read(response: Response<Incoming>, url: &str, limit: usize, deadline: Instant) -> Result<Fetched, GetError> {
+async fn read(
+    response: Response<ResponseBody>,
+    url: &str,
+    limit: usize,
+    deadline: Instant,
+) -> Result<Fetched, GetError> {
     let text = |name| response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let (status, content_type) = (response.status().as_u16(), text(header::CONTENT_TYPE).to_owned());
     let max_age = max_age(text(header::CACHE_CONTROL), text(header::AGE));
     let unread = |failure| Err(GetError::Body { url: url.to_owned(), failure });
-    match tokio::time::timeout_at(deadline, Limited::new(response.into_body(), limit).collect()).await {
-        Ok(Ok(body)) => Ok(Fetched { status, content_type, max_age, body: body.to_bytes() }),
-        Ok(Err(error)) if error.is::<LengthLimitError>() => unread(GetFailure::TooLarge(limit)),
-        Ok(Err(error)) => unread(GetFailure::Transport(failure::root_cause(&*error))),
+    match tokio::time::timeout_at(deadline, body::read(response.map(body::boxed), limit)).await {
+        Ok(Ok(body)) => Ok(Fetched { status, content_type, max_age, body }),
+        Ok(Err(ReadError::TooLarge)) => unread(GetFailure::TooLarge(limit)),
+        Ok(Err(ReadError::Failed(error))) => unread(GetFailure::Transport(failure::root_cause(&*error))),
         Err(_) => unread(GetFailure::Timeout),
     }
 }

@@ -1,16 +1,20 @@
 //! Loads kubeconfig files: the server address, trusted CAs and client credentials (client-go's clientcmd).
 
+mod cluster;
 mod error;
 mod file;
+mod user;
 
 use std::{
     fmt,
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, meta::go_url::GoUrl};
+use apimachinery::Value;
 use base64::{Engine, engine::general_purpose::STANDARD};
 pub use error::{KubeconfigError, KubeconfigFault};
+
+use crate::{exec_plugin::ExecConfig, forward_proxy::ProxyUrl};
 
 /// The settings of a kubeconfig file's current context.
 #[derive(Clone, PartialEq, Eq)]
@@ -65,27 +69,62 @@ impl Kubeconfig {
     /// Reads a file. Paths in it are relative to its directory.
     ///
     /// # Errors
-    /// The file is unusable. The error includes its name.
+    /// The file is unusable, or has an `exec` plugin or a `proxy-url`, which this type cannot describe (see
+    /// [`KubeconfigWebhook`](crate::KubeconfigWebhook)). The error includes the file's name.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
+        load(path, |document, directory| match Settings::of(document, directory)? {
+            Settings { proxy: Some(_), cluster, .. } => Err(KubeconfigFault::Proxy(cluster).invalid()),
+            Settings { exec: Some(_), user, .. } => Err(KubeconfigFault::Plugin { plugin: "exec", user }.invalid()),
+            settings => Ok(settings.config),
+        })
+    }
+}
+
+/// Everything that a cluster and a user say.
+pub(crate) struct Settings {
+    pub(crate) config: Kubeconfig,
+    /// The names of the entries.
+    cluster: String,
+    pub(crate) user: String,
+    pub(crate) proxy: Option<ProxyUrl>,
+    pub(crate) disables_compression: bool,
+    /// The cluster as a credential plugin sees it, without the CAs.
+    pub(crate) cluster_info: Value,
+    pub(crate) exec: Option<ExecConfig>,
+    /// The token to use while a token file is unusable.
+    pub(crate) fallback_token: Option<String>,
+    /// What has no effect, as in client-go, and why.
+    ignored: Vec<&'static str>,
+}
+
+impl Settings {
+    /// Reads a file's current context.
+    pub(crate) fn load(path: &Path) -> Result<Self, KubeconfigError> {
         load(path, Self::of)
     }
 
-    /// Reads all of a file's users, and the name of the current context's user. Paths are relative to the file's
-    /// directory.
-    pub(crate) fn users(path: &Path) -> Result<(Vec<(String, Self)>, String), KubeconfigError> {
+    /// Reads all of a file's users, and the name of the current context's user.
+    pub(crate) fn users(path: &Path) -> Result<(Vec<Self>, String), KubeconfigError> {
         load(path, Self::users_of)
     }
 
-    fn users_of(document: &Value, directory: &Path) -> Result<(Vec<(String, Self)>, String), KubeconfigFault> {
+    /// Logs what has no effect.
+    pub(crate) fn warn(&self, path: &Path) {
+        for what in &self.ignored {
+            tracing::warn!(file = %path.display(), user = self.user, "ignoring part of a kubeconfig: {what}");
+        }
+    }
+
+    fn users_of(document: &Value, directory: &Path) -> Result<(Vec<Self>, String), KubeconfigFault> {
         let root = Part { value: document, name: "config", of: "", directory };
         let mut users = Vec::new();
         for entry in root.list("users")? {
             let name = entry.str_at(&["name"]).unwrap_or_default();
-            let mut config = Self::of_nobody();
+            let mut settings = Self::of_user(name);
             if let Some(user) = root.named("users", "user", name)? {
-                user.user(name, &mut config)?;
+                user.user(&mut settings)?;
             }
-            users.push((name.to_owned(), config));
+            users.push(settings);
         }
         let context_name = root.text("current-context")?;
         let context = root.named("contexts", "context", &context_name)?;
@@ -93,9 +132,9 @@ impl Kubeconfig {
         Ok((users, current))
     }
 
-    /// Returns a configuration with no server or user.
-    fn of_nobody() -> Self {
-        Kubeconfig {
+    /// Returns settings with no server or credentials.
+    fn of_user(name: &str) -> Self {
+        let config = Kubeconfig {
             server: String::new(),
             server_name: None,
             insecure: false,
@@ -103,15 +142,18 @@ impl Kubeconfig {
             identity: None,
             credentials: Credentials::None,
             impersonation: Vec::new(),
+        };
+        Settings {
+            config,
+            cluster: String::new(),
+            user: name.to_owned(),
+            proxy: None,
+            disables_compression: false,
+            cluster_info: Value::Null,
+            exec: None,
+            fallback_token: None,
+            ignored: Vec::new(),
         }
-    }
-
-    /// Returns whether it references other files, which may change.
-    pub(crate) fn names_files(&self) -> bool {
-        let is_file = |source: &ContentSource| matches!(source, ContentSource::File(_));
-        self.authorities.as_ref().is_some_and(is_file)
-            || self.identity.as_ref().is_some_and(|(certificate, key)| is_file(certificate) || is_file(key))
-            || matches!(self.credentials, Credentials::TokenFile(_))
     }
 
     /// Resolves the current context of a decoded file.
@@ -127,13 +169,14 @@ impl Kubeconfig {
         let Some(cluster) = root.named("clusters", "cluster", &cluster_name)? else {
             return Err(KubeconfigFault::NoCluster.invalid());
         };
-        let user = root.named("users", "user", &user_name)?;
-        let mut config = cluster.cluster(&cluster_name).map_err(KubeconfigFault::invalid)?;
-        // User credentials are sent only over TLS.
-        if let Some(user) = user.filter(|_| config.server.starts_with("https://")) {
-            user.user(&user_name, &mut config).map_err(KubeconfigFault::invalid)?;
+        let mut settings = Self::of_user(&user_name);
+        match root.named("users", "user", &user_name)? {
+            Some(user) => user.user(&mut settings).map_err(KubeconfigFault::invalid)?,
+            None if user_name.is_empty() => {}
+            None => settings.ignored.push("the context's user, which is not defined"),
         }
-        Ok(config)
+        cluster.cluster(&mut settings).map_err(KubeconfigFault::invalid)?;
+        Ok(settings)
     }
 }
 
@@ -226,114 +269,12 @@ impl<'a> Part<'a> {
         }
         Ok(Some(ContentSource::File(path)))
     }
-
-    fn cluster(&self, name: &str) -> Result<Kubeconfig, KubeconfigFault> {
-        let server = self.text("server")?;
-        if server.is_empty() {
-            return Err(KubeconfigFault::NoServer(name.to_owned()));
-        }
-        if !self.text("proxy-url")?.is_empty() {
-            return Err(KubeconfigFault::Proxy(name.to_owned()));
-        }
-        let (insecure, authorities) = (
-            self.flag("insecure-skip-tls-verify")?,
-            self.source("certificate-authority", "certificate-authority-data")?,
-        );
-        if insecure && authorities.is_some() {
-            return Err(KubeconfigFault::InsecureAuthorities);
-        }
-        Ok(Kubeconfig {
-            server: url(&server, insecure || authorities.is_some())?,
-            server_name: Some(self.text("tls-server-name")?).filter(|name| !name.is_empty()),
-            insecure,
-            authorities,
-            ..Kubeconfig::of_nobody()
-        })
-    }
-
-    fn user(&self, name: &str, config: &mut Kubeconfig) -> Result<(), KubeconfigFault> {
-        for plugin in ["exec", "auth-provider"] {
-            if self.member(plugin).is_some() {
-                return Err(KubeconfigFault::Plugin { plugin, user: name.to_owned() });
-            }
-        }
-        let (token, file) = (self.text("token")?, self.text("tokenFile")?);
-        let (user, password) = (self.text("username")?, self.text("password")?);
-        let has_password = !user.is_empty() || !password.is_empty();
-        if !token.is_empty() && has_password {
-            return Err(KubeconfigFault::SeveralMethods(name.to_owned()));
-        }
-        config.credentials = match (file.is_empty(), token.is_empty()) {
-            (false, _) => Credentials::TokenFile(self.directory.join(file)),
-            (true, false) => Credentials::Token(token),
-            (true, true) if has_password => Credentials::Basic(user, password),
-            (true, true) => Credentials::None,
-        };
-        let certificate = self.source("client-certificate", "client-certificate-data")?;
-        let key = self.source("client-key", "client-key-data")?;
-        config.identity = match (certificate, key) {
-            (Some(certificate), Some(key)) => Some((certificate, key)),
-            (Some(_), None) => return Err(KubeconfigFault::NoKey(name.to_owned())),
-            (None, _) => None,
-        };
-        config.impersonation = self.impersonation(name)?;
-        Ok(())
-    }
-
-    fn impersonation(&self, name: &str) -> Result<Vec<(String, String)>, KubeconfigFault> {
-        let (user, uid) = (self.text("act-as")?, self.text("act-as-uid")?);
-        let groups = self.list("act-as-groups")?;
-        let extra = self.member("act-as-user-extra").and_then(Value::as_object);
-        let mut headers = Vec::new();
-        if user.is_empty() {
-            let alone =
-                !uid.is_empty() || !groups.is_empty() || extra.is_some_and(|extra| extra.keys().next().is_some());
-            return if alone { Err(KubeconfigFault::ImpersonatesNobody(name.to_owned())) } else { Ok(headers) };
-        }
-        headers.push(("Impersonate-User".to_owned(), user));
-        if !uid.is_empty() {
-            headers.push(("Impersonate-Uid".to_owned(), uid));
-        }
-        headers.extend(groups.iter().filter_map(Value::as_str).map(|g| ("Impersonate-Group".to_owned(), g.to_owned())));
-        for (key, values) in extra.into_iter().flatten() {
-            let key: String = key.bytes().map(header_byte).collect();
-            let values = values.as_array().unwrap_or_default().iter().filter_map(Value::as_str);
-            headers.extend(values.map(|value| (format!("Impersonate-Extra-{key}"), value.to_owned())));
-        }
-        Ok(headers)
-    }
 }
 
 /// Formats an OS error as Go does.
 fn plain(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
-}
-
-/// Encodes one byte of a header name, escaping it if it is not allowed.
-fn header_byte(byte: u8) -> String {
-    let plain = byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte);
-    if plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-}
-
-/// Parses a URL that has a scheme and a host.
-fn whole(text: &str) -> Option<GoUrl<'_>> {
-    GoUrl::parse(text).ok().filter(|url| !url.scheme.is_empty() && !url.host.is_empty())
-}
-
-/// Builds the URL of a server, which may be given as just a host and port.
-fn url(server: &str, tls: bool) -> Result<String, KubeconfigFault> {
-    if let Some(url) = whole(server) {
-        if !matches!(url.scheme.as_str(), "http" | "https") {
-            return Err(KubeconfigFault::Scheme(url.scheme.to_string()));
-        }
-        let path = url.path.trim_end_matches('/');
-        return Ok(format!("{}://{}{path}", url.scheme, url.host));
-    }
-    let with_scheme = format!("{}://{server}", if tls { "https" } else { "http" });
-    let url = whole(&with_scheme).filter(|url| matches!(url.path, "" | "/"));
-    let url = url.ok_or_else(|| KubeconfigFault::Server(server.to_owned()))?;
-    Ok(format!("{}://{}", url.scheme, url.host))
 }
 
 #[cfg(test)]
@@ -343,12 +284,16 @@ mod tests {
     use super::*;
 
     fn read(cluster: &str, user: &str) -> Result<Kubeconfig, KubeconfigFault> {
+        settings(cluster, user).map(|settings| settings.config)
+    }
+
+    fn settings(cluster: &str, user: &str) -> Result<Settings, KubeconfigFault> {
         let text = format!(
             "clusters: [{{name: c, cluster: {{{cluster}}}}}, {{name: d, cluster: {{server: 'https://d'}}}}]\n\
              users: [{{name: u, user: {{{user}}}}}]\n\
              contexts: [{{name: x, context: {{cluster: c, user: u}}}}]\ncurrent-context: x\n"
         );
-        Kubeconfig::of(&yaml::decode(text.as_bytes()).expect("YAML"), Path::new("/nowhere"))
+        Settings::of(&yaml::decode(text.as_bytes()).expect("YAML"), Path::new("/nowhere"))
     }
 
     #[test]
@@ -365,6 +310,8 @@ mod tests {
         check("h:8080", Ok("http://h:8080"));
         check("10.0.0.1:8080", Ok("http://10.0.0.1:8080"));
         check("h:8080/a", Err("host must be a URL or a host:port pair: \"h:8080/a\""));
+        check("https://a:b@h/c d", Ok("https://h/c%20d"));
+        check("https://a:se cret@h/c", Err("host must be a URL or a host:port pair: \"xxxxx@h/c\""));
         check("ftp://h", Err("unsupported protocol scheme \"ftp\""));
         check("", Err("no server found for cluster \"c\""));
         let config = read("server: 'h:1', insecure-skip-tls-verify: true, tls-server-name: name", "").expect("valid");
@@ -384,16 +331,37 @@ mod tests {
         check("https://h", "token: t, tokenFile: f", Credentials::TokenFile("/nowhere/f".into()));
         check("https://h", "username: a, password: b", Credentials::Basic("a".to_owned(), "b".to_owned()));
         check("http://h", "token: t", Credentials::None);
+        check("http://a:b%2F@h", "token: t", Credentials::Basic("a".to_owned(), "b/".to_owned()));
+        check("https://a@h", "token: t", Credentials::Basic("a".to_owned(), String::new()));
         let headers = |user: &str| read("server: 'https://h'", user).map(|config| config.impersonation);
         let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         assert_eq!(
-            headers("act-as: a, act-as-groups: [g], act-as-user-extra: {'x/y': [z]}"),
+            headers("as: a, as-uid: '1', as-groups: [g], as-user-extra: {'x/y': [z]}"),
             Ok(vec![
                 header("Impersonate-User", "a"),
+                header("Impersonate-Uid", "1"),
                 header("Impersonate-Group", "g"),
                 header("Impersonate-Extra-x%2Fy", "z")
             ])
         );
+        assert_eq!(headers("act-as: a"), Ok(vec![header("Impersonate-User", "a")]));
+    }
+
+    #[test]
+    fn unused_settings_are_noted() {
+        let exec = "exec: {command: bin/x, apiVersion: client.authentication.k8s.io/v1beta1}";
+        let used = settings("server: 'https://h'", exec).expect("valid");
+        assert!(used.ignored.is_empty() && used.exec.is_some_and(|exec| exec.command == Path::new("/nowhere/bin/x")));
+        for (server, user) in [
+            ("https://h", &*format!("token: t, {exec}")),
+            ("http://h", exec),
+            ("https://h?key=1", ""),
+            ("https://a:b@h", "token: t"),
+            ("https://h", "client-key: missing"),
+        ] {
+            let found = settings(&format!("server: '{server}'"), user).expect("valid");
+            assert!(found.ignored.len() == 1 && found.exec.is_none(), "{server} {user}");
+        }
     }
 
     #[test]
@@ -414,7 +382,19 @@ mod tests {
             "client-certificate-data: YQ==",
             "client-key-data or client-key must be specified for u to use the clientCert authentication method.",
         );
-        check(https, "exec: {command: x}", "exec of user \"u\" is not run by this server");
+        check(https, "auth-provider: {name: oidc}", "auth-provider of user \"u\" is not run by this server");
+        check(https, "exec: {command: x}", "apiVersion must be specified for u to use exec authentication plugin");
+        check(https, "exec: {command: x, apiVersion: v1}", "exec plugin: invalid apiVersion \"v1\"");
+        check(
+            https,
+            "exec: {command: x, apiVersion: client.authentication.k8s.io/v1}",
+            "interactiveMode must be specified for u to use exec authentication plugin",
+        );
+        check(
+            "server: 'https://h', proxy-url: 'ftp://a:secret@p'",
+            "",
+            "invalid 'proxy-url' \"xxxxx@p\" for cluster \"c\": must be an http, https, or socks5 URL",
+        );
         check("server: 1", "", "cluster.server is no string");
         check(
             "server: 'https://h', certificate-authority-data: '%'",
@@ -433,11 +413,11 @@ mod tests {
                     such file or directory",
             "{missing}"
         );
-        let empty = Kubeconfig::of(&Value::object(), Path::new("")).expect_err("wrong");
+        let empty = Settings::of(&Value::object(), Path::new("")).err().expect("wrong");
         assert_eq!(empty, KubeconfigFault::NoCluster.invalid());
         assert!(empty.to_string().starts_with("invalid configuration: no configuration has been provided"), "{empty}");
         let lost = yaml::decode(b"current-context: z").expect("YAML");
-        let lost = Kubeconfig::of(&lost, Path::new("")).expect_err("wrong");
+        let lost = Settings::of(&lost, Path::new("")).err().expect("wrong");
         assert_eq!(lost.to_string(), "invalid configuration: context was not found for specified context: z");
     }
 }

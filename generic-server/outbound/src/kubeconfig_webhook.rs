@@ -1,50 +1,30 @@
 //! A webhook configured by a kubeconfig file. The files that the kubeconfig refers to may change at runtime.
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::path::Path;
 
-use arc_swap::ArcSwap;
-use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, header};
-use tokio::time::Instant;
 use traces::Dial;
 
 use crate::{
-    Call, CallError, ContentSource, Credentials, Identity, Kubeconfig, KubeconfigError, Webhook, WebhookTarget,
-    webhook::Access,
+    authenticator::{Authenticator, follow},
+    failure::CallError,
+    kubeconfig::{ContentSource, KubeconfigError, Settings},
+    tls::{Trust, tls_config},
+    webhook::{Access, Call, Webhook, WebhookTarget},
 };
 
-/// The reload interval for files that the kubeconfig references (client-go reloads tokens once a minute).
-const READ_INTERVAL: Duration = Duration::from_secs(60);
-
 /// A webhook client configured by a kubeconfig file.
-pub struct KubeconfigWebhook {
-    config: Kubeconfig,
-    dial: Option<Dial>,
-    current: ArcSwap<Loaded>,
-    /// When the files were last read.
-    read: Mutex<Instant>,
-}
-
-/// The file contents and the webhook built from them.
-struct Loaded {
-    files: Files,
-    webhook: Webhook,
-}
-
-/// The contents of all settings that can come from a file.
-#[derive(PartialEq, Eq)]
-pub(crate) struct Files {
-    bundle: Vec<u8>,
-    pub(crate) identity: Option<Identity>,
-    token: Option<String>,
-}
+pub struct KubeconfigWebhook(Webhook);
 
 impl KubeconfigWebhook {
+    /// Checks a kubeconfig file, without reading the files it references.
+    ///
+    /// # Errors
+    /// The file is unusable.
+    pub fn validate(path: &Path) -> Result<(), KubeconfigError> {
+        Settings::load(path).map(drop)
+    }
+
     /// Reads a kubeconfig file and the files it references.
     ///
     /// # Errors
@@ -58,11 +38,25 @@ impl KubeconfigWebhook {
     /// # Errors
     /// One of the files is unusable.
     pub fn load_through(path: &Path, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
-        let config = Kubeconfig::load(path)?;
-        let files = Files::read(&config)?;
-        let loaded = Loaded::new(&config, files, dial)?;
-        let dial = dial.cloned();
-        Ok(KubeconfigWebhook { config, dial, current: ArcSwap::from_pointee(loaded), read: Mutex::new(Instant::now()) })
+        let settings = Settings::load(path)?;
+        settings.warn(path);
+        let authenticator = Authenticator::load(&settings)?;
+        let Settings { config, proxy, disables_compression, cluster_info, .. } = settings;
+        let authorities = config.authorities.unwrap_or(ContentSource::Inline(Vec::new()));
+        let check = |pem: &Vec<u8>| tls_config(Trust::Bundle(pem), None, None).map(drop);
+        let access = Access {
+            bundle: follow("CA bundle of a kubeconfig", [authorities], |[pem]| pem, check)?,
+            insecure: config.insecure,
+            server_name: config.server_name,
+            dial: dial.cloned(),
+            proxy,
+            allows_http2: true,
+            accepts_gzip: !disables_compression,
+        };
+        let webhook = Webhook::with_access(WebhookTarget::Url(config.server.as_str().into()), access, None);
+        let webhook = webhook.authenticated(authenticator, cluster_info);
+        webhook.check()?;
+        Ok(KubeconfigWebhook(webhook))
     }
 
     /// Sends a document and returns the response body.
@@ -70,9 +64,7 @@ impl KubeconfigWebhook {
     /// # Errors
     /// The call fails.
     pub async fn call(&self, document: impl Into<Bytes>, call: Call) -> Result<Bytes, CallError> {
-        self.reread().await;
-        let current = self.current.load_full();
-        current.webhook.call(document, call).await
+        self.0.call(document, call).await
     }
 
     /// Sends a document for which a successful status is enough, with or without a body.
@@ -85,123 +77,12 @@ impl KubeconfigWebhook {
             _ => Ok(()),
         }
     }
-
-    /// Reloads the files periodically, keeping the previous contents if the new ones are unusable.
-    async fn reread(&self) {
-        let is_due = {
-            let mut read = self.read.lock().unwrap_or_else(PoisonError::into_inner);
-            let is_due = self.config.names_files() && read.elapsed() >= READ_INTERVAL;
-            if is_due {
-                *read = Instant::now();
-            }
-            is_due
-        };
-        if !is_due {
-            return;
-        }
-        let (config, dial) = (self.config.clone(), self.dial.clone());
-        let current = self.current.load_full();
-        let again = move || {
-            let files = Files::read(&config)?;
-            if files == current.files { Ok(None) } else { Loaded::new(&config, files, dial.as_ref()).map(Some) }
-        };
-        match tokio::task::spawn_blocking(again).await {
-            Ok(Ok(Some(loaded))) => self.current.store(Arc::new(loaded)),
-            Ok(Ok(None)) => {}
-            Ok(Err(why)) => {
-                tracing::error!(server = %self.config.server, %why, "the old files of a kubeconfig stay in use")
-            }
-            Err(why) => tracing::error!(%why, "reading files of a kubeconfig was given up"),
-        }
-    }
-}
-
-impl Files {
-    pub(crate) fn read(config: &Kubeconfig) -> Result<Self, KubeconfigError> {
-        let bundle = config.authorities.as_ref().map(content).transpose()?.unwrap_or_default();
-        let identity = match &config.identity {
-            Some((certificate, key)) => {
-                let files = match (certificate, key) {
-                    (ContentSource::File(certificate), ContentSource::File(key)) => {
-                        Some((certificate.clone(), key.clone()))
-                    }
-                    _ => None,
-                };
-                Some(Identity { certificate: content(certificate)?, key: content(key)?, files })
-            }
-            None => None,
-        };
-        let token = match &config.credentials {
-            Credentials::Token(token) => Some(token.clone()),
-            Credentials::TokenFile(path) => {
-                let text = std::fs::read_to_string(path).map_err(|error| unread(path, &error))?;
-                let token = text.trim();
-                if token.is_empty() {
-                    return Err(KubeconfigError::EmptyToken(path.clone()));
-                }
-                Some(token.to_owned())
-            }
-            Credentials::None | Credentials::Basic(..) => None,
-        };
-        Ok(Files { bundle, identity, token })
-    }
-}
-
-fn unread(path: &Path, error: &std::io::Error) -> KubeconfigError {
-    KubeconfigError::Content { path: path.to_owned(), why: error.to_string() }
-}
-
-fn content(source: &ContentSource) -> Result<Vec<u8>, KubeconfigError> {
-    match source {
-        ContentSource::Inline(bytes) => Ok(bytes.clone()),
-        ContentSource::File(path) => std::fs::read(path).map_err(|error| unread(path, &error)),
-    }
-}
-
-impl Loaded {
-    fn new(config: &Kubeconfig, files: Files, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
-        let access = Access {
-            bundle: files.bundle.clone(),
-            insecure: config.insecure,
-            server_name: config.server_name.clone(),
-            identity: files.identity.clone(),
-            dial: dial.cloned(),
-            headers: headers_of(config, &files)?,
-        };
-        let target = WebhookTarget::Url(config.server.as_str().into());
-        let webhook = Webhook::with_access(target, access, None);
-        webhook.check()?;
-        Ok(Loaded { files, webhook })
-    }
-}
-
-/// Builds the headers that identify the caller.
-pub(crate) fn headers_of(config: &Kubeconfig, files: &Files) -> Result<HeaderMap, KubeconfigError> {
-    let mut headers = HeaderMap::new();
-    let authorization = match (&config.credentials, &files.token) {
-        (_, Some(token)) => Some(format!("Bearer {token}")),
-        (Credentials::Basic(user, password), None) => {
-            Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
-        }
-        _ => None,
-    };
-    if let Some(text) = authorization {
-        let mut value = HeaderValue::from_str(&text).map_err(|_| KubeconfigError::Credentials)?;
-        value.set_sensitive(true);
-        headers.insert(header::AUTHORIZATION, value);
-    }
-    for (name, value) in &config.impersonation {
-        let wrong = |name: String, why: String| KubeconfigError::Impersonation { name, why };
-        let name =
-            HeaderName::from_bytes(name.as_bytes()).map_err(|error| wrong(format!("{name:?}"), error.to_string()))?;
-        let value = HeaderValue::from_str(value).map_err(|error| wrong(name.to_string(), error.to_string()))?;
-        headers.append(name, value);
-    }
-    Ok(headers)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::{sync::Arc, time::Duration};
+
     use http_body_util::{BodyExt as _, Full};
     use hyper::{Request, Response, body::Incoming, service::service_fn};
     use hyper_util::rt::TokioIo;
@@ -283,6 +164,23 @@ mod tests {
         });
         let hook = webhook(dir.path(), &format!("http://{}", server.await), "token: secret");
         assert_eq!(hook.call(b"{}".to_vec(), CALL).await.as_deref(), Ok(&b"false"[..]));
+    }
+
+    #[tokio::test]
+    async fn credentials_stay_with_origin() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let echo = |_, request: &Request<Incoming>| match request.uri().path().strip_prefix("/to/") {
+            Some(host) => {
+                let location = if host == "self" { "/".to_owned() } else { format!("http://{host}/") };
+                Response::builder().status(307).header("location", location).body(Full::default()).expect("a response")
+            }
+            None => Response::new(Full::new(request.headers().contains_key("authorization").to_string().into())),
+        };
+        let (first, second) = (serve(echo).await, serve(echo).await);
+        for (to, expect) in [("self", "true"), (second.as_str(), "false")] {
+            let hook = webhook(dir.path(), &format!("http://ann:word@{first}/to/{to}"), "");
+            assert_eq!(hook.call("{}", CALL).await.as_deref(), Ok(expect.as_bytes()));
+        }
     }
 
     #[test]

@@ -1,10 +1,11 @@
 //! Outbound requests to aggregated API servers, webhooks, kubelets, pods and services.
 //!
-//! `client` builds HTTPS clients, `egress` routes their connections through configured proxies, and `resolve` finds
-//! services. `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's error
-//! messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig` file,
-//! `webhook_users` selects credentials for other webhooks, and `backoff` schedules retries. `redirect` follows
-//! redirects, and `answer` reads a response's kind.
+//! `client` builds HTTPS clients on one `connector`, which reaches servers directly, through a `forward_proxy` (from
+//! the `environment` or a kubeconfig) or through configured `egress` proxies; `grpc` dials for gRPC clients. `resolve`
+//! finds services. `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
+//! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
+//! file, `webhook_users` selects the `authenticator` for other webhooks, and `backoff` schedules retries. `redirect`
+//! follows redirects, and `answer` reads a response's kind.
 //!
 //! ```
 //! use std::{cell::Cell, time::Duration};
@@ -23,22 +24,30 @@
 //! ```
 
 mod answer;
+mod authenticator;
 mod backoff;
+mod body;
 mod certificates;
 mod client;
 mod client_span;
+mod connection;
 mod connector;
 pub mod egress;
+mod environment;
+mod exec_plugin;
 mod failure;
+mod forward_proxy;
 mod get;
+mod grpc;
 mod kubeconfig;
 mod kubeconfig_webhook;
-mod lenient_eof;
+mod loopback;
 mod metrics;
 mod redirect;
 mod reloading;
 mod resolve;
 mod rotation;
+mod tcp;
 mod tls;
 mod webhook;
 mod webhook_users;
@@ -48,11 +57,14 @@ pub use answer::{
     read_by as read_review_by, stated_kind,
 };
 pub use backoff::Backoff;
+pub use body::{OutboundBody, full};
 pub use certificates::{Asker, ServerCertificates};
-pub use client::{HttpsClient, OutboundBody, client, client_noting, client_through, full, plain_client};
+pub use client::{HttpsClient, ResponseBody, client, client_noting, client_through, plain_client};
 pub use client_span::ClientSpan;
+pub use environment::read_environment;
 pub use failure::{CallError, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
+pub use grpc::{grpc_dialer, grpc_proxy, grpc_tls_dialer};
 pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault};
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;

@@ -3,25 +3,16 @@
 
 use std::{collections::HashMap, fmt, path::Path};
 
-use http::HeaderMap;
-
 use crate::{
-    Identity, Kubeconfig, KubeconfigError,
-    kubeconfig_webhook::{Files, headers_of},
+    authenticator::Authenticator,
+    kubeconfig::{KubeconfigError, Settings},
 };
 
 /// The kubeconfig users, by name.
 pub struct WebhookUsers {
-    by_name: HashMap<String, WebhookUser>,
+    by_name: HashMap<String, Authenticator>,
     /// The user of the file's current context.
     current: String,
-}
-
-/// The credentials presented to a webhook.
-#[derive(Clone, Default)]
-pub(crate) struct WebhookUser {
-    pub(crate) identity: Option<Identity>,
-    pub(crate) headers: HeaderMap,
 }
 
 impl fmt::Debug for WebhookUsers {
@@ -37,19 +28,18 @@ impl WebhookUsers {
     /// # Errors
     /// One of the files is unusable.
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
-        let (users, current) = Kubeconfig::users(path)?;
+        let (users, current) = Settings::users(path)?;
         let mut by_name = HashMap::with_capacity(users.len());
-        for (name, config) in users {
-            let files = Files::read(&config)?;
-            let headers = headers_of(&config, &files)?;
-            by_name.insert(name, WebhookUser { identity: files.identity, headers });
+        for settings in users {
+            settings.warn(path);
+            by_name.insert(settings.user.clone(), Authenticator::load(&settings)?);
         }
         Ok(WebhookUsers { by_name, current })
     }
 
     /// Returns the user for a host. Tries the exact name and then the closest `*.` wildcard, first with the port and,
     /// for 443, without it; then `*`; then the current user.
-    pub(crate) fn of(&self, host: &str, port: u16) -> Option<&WebhookUser> {
+    pub(crate) fn of(&self, host: &str, port: u16) -> Option<&Authenticator> {
         let with_port = format!("{host}:{port}");
         let targets = std::iter::once(with_port.as_str()).chain((port == 443).then_some(host));
         targets
@@ -67,6 +57,8 @@ fn names_of(target: &str) -> impl Iterator<Item = String> {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     #[test]
@@ -83,8 +75,10 @@ mod tests {
         };
         let check = |names: &[&str], (host, port): (&str, u16), expect: Option<&str>| {
             let users = load(names);
-            let found =
-                users.of(host, port).map(|user| user.headers["authorization"].to_str().expect("text").to_owned());
+            let found = users.of(host, port).map(|user| {
+                let presented = user.present().now_or_never().expect("no plugin runs").expect("a token");
+                presented.headers["authorization"].to_str().expect("text").to_owned()
+            });
             assert_eq!(found, expect.map(|name| format!("Bearer t-{name}")), "{host}:{port}");
         };
         check(&names, ("a.b.c", 8443), Some("a.b.c:8443"));
@@ -94,8 +88,8 @@ mod tests {
         check(&names, ("x.b.c", 444), Some("*"));
         check(&["own"], ("x", 443), Some("own"));
         check(&["other"], ("x", 443), None);
-        std::fs::write(&path, "users: [{name: a, user: {exec: {command: x}}}]").expect("written");
+        std::fs::write(&path, "users: [{name: a, user: {auth-provider: {name: x}}}]").expect("written");
         let why = WebhookUsers::load(&path).expect_err("it is not run");
-        assert!(why.to_string().contains("exec of user \"a\" is not run by this server"), "{why}");
+        assert!(why.to_string().contains("auth-provider of user \"a\" is not run by this server"), "{why}");
     }
 }

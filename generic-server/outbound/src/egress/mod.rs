@@ -6,17 +6,28 @@ mod metrics;
 mod packet;
 mod tunnel;
 
-use std::{fmt, io, path::PathBuf, sync::Arc, time::Instant};
+use std::{
+    fmt, io,
+    path::PathBuf,
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
 
+use bytes::Bytes;
+use http::{Request, Response};
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
-use tokio::net::{TcpStream, UnixStream};
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 pub use traces::{Dial, Stream};
 
 pub use self::metrics::EgressMetrics;
 use crate::{
-    failure::EgressError,
+    body::BoxError,
+    failure::{EgressError, transport},
+    loopback::Loopback,
+    rotation::Rotating,
+    tcp,
     tls::{ClientError, Identity, Trust, server_name, tls_config},
 };
 
@@ -108,6 +119,8 @@ pub struct Egress {
     /// The dialer of each configured network. An inner `None` connects directly; an outer `None` means nothing is
     /// configured.
     selections: Option<Arc<[Selection]>>,
+    /// The route to this server itself, which exists only once the server is built.
+    loopback: Arc<OnceLock<Loopback>>,
 }
 
 impl Egress {
@@ -121,7 +134,22 @@ impl Egress {
             let dialer = proxy.clone().map(|proxy| Dialer::new(proxy, metrics.clone())).transpose().map_err(failed)?;
             Ok((*network, dialer.map(Dialer::dial)))
         });
-        Ok(Egress { selections: Some(selections.collect::<Result<_, EgressConfigError>>()?) })
+        let selections = Some(selections.collect::<Result<_, EgressConfigError>>()?);
+        Ok(Egress { selections, loopback: Arc::default() })
+    }
+
+    /// Sets the handler for calls to webhooks at the service `default/kubernetes`, in all clones. It serves a request
+    /// as this server's own user, or returns `None` once the server is gone. Only the first call has an effect.
+    pub fn set_loopback<F, B>(&self, handle: impl Fn(Request<Bytes>) -> Option<F> + Send + Sync + 'static)
+    where
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: http_body::Body<Data = Bytes, Error = BoxError> + Send + 'static,
+    {
+        self.loopback.get_or_init(|| Loopback::new(handle));
+    }
+
+    pub(crate) fn loopback(&self) -> Option<&Loopback> {
+        self.loopback.get()
     }
 
     fn selection(&self, network: Network) -> Option<Option<&Dial>> {
@@ -152,9 +180,12 @@ fn failed(why: impl Into<String>) -> io::Error {
 
 struct Dialer {
     proxy: Proxy,
-    tls: Option<(TlsConnector, ServerName<'static>)>,
+    tls: Option<(TlsConfig, ServerName<'static>)>,
     metrics: EgressMetrics,
 }
+
+/// Returns the TLS configuration with the latest client certificate.
+type TlsConfig = Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
 
 impl Dialer {
     fn new(proxy: Proxy, metrics: EgressMetrics) -> Result<Arc<Self>, ClientError> {
@@ -165,7 +196,17 @@ impl Dialer {
                 let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
                 let host = host.trim_start_matches('[').trim_end_matches(']');
                 let name = server_name(tls.server_name.as_deref().unwrap_or(host))?;
-                Some((TlsConnector::from(Arc::new(config)), name))
+                let current: TlsConfig = match tls.identity.files.clone() {
+                    Some(files) => {
+                        let rotating = Rotating::new(&tls.identity, files, config, Arc::new);
+                        Box::new(move || rotating.current())
+                    }
+                    None => {
+                        let fixed = Arc::new(config);
+                        Box::new(move || fixed.clone())
+                    }
+                };
+                Some((current, name))
             }
             _ => None,
         };
@@ -227,14 +268,14 @@ impl Dialer {
         };
         Ok(match &self.proxy {
             Proxy::ConnectTcp { address, .. } => {
-                let stream = TcpStream::connect(address).await;
-                let stream = stream.map_err(|error| failed(format!("dial tcp {address}: {}", go_io_error(&error))))?;
-                stream.set_nodelay(true)?;
+                let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+                let unreachable = |error: io::Error| failed(transport(&error, host, address));
+                let stream = tcp::connect(address).await.map_err(unreachable)?;
                 let stream: Box<dyn Stream> = match &self.tls {
-                    Some((tls, name)) => Box::new(tls.connect(name.clone(), stream).await.map_err(|error| {
-                        let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
-                        failed(crate::failure::transport(&error, host, address))
-                    })?),
+                    Some((config, name)) => {
+                        let connecting = TlsConnector::from(config()).connect(name.clone(), stream);
+                        Box::new(connecting.await.map_err(unreachable)?)
+                    }
                     None => Box::new(stream),
                 };
                 Reached::Proxy(stream, address.clone())

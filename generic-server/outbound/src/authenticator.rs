@@ -1,0 +1,162 @@
+//! The credentials that a kubeconfig's user presents to a webhook. Those in files follow their files.
+
+use std::{path::Path, sync::Arc};
+
+use apimachinery::Value;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use reload::Watched;
+
+use crate::{
+    exec_plugin::{ExecPlugin, Issued, secret_header},
+    kubeconfig::{ContentSource, Credentials, KubeconfigError, Settings},
+    tls::{ClientError, Identity, Trust, tls_config},
+};
+
+/// The source of one user's credentials. The default is anonymous.
+#[derive(Clone, Default)]
+pub(crate) struct Authenticator {
+    authorization: Option<Watched<HeaderValue>>,
+    identity: Option<Watched<Identity>>,
+    plugin: Option<ExecPlugin>,
+    impersonation: HeaderMap,
+}
+
+/// The credentials of one request.
+pub(crate) struct Presented {
+    pub(crate) headers: HeaderMap,
+    /// The client certificate. It is the same pointer until it is replaced.
+    pub(crate) identity: Option<Arc<Identity>>,
+    /// The plugin's output, if any.
+    pub(crate) issued: Option<Arc<Issued>>,
+}
+
+impl Authenticator {
+    /// Reads the files of a user.
+    pub(crate) fn load(settings: &Settings) -> Result<Self, KubeconfigError> {
+        let config = &settings.config;
+        let authorization = match &config.credentials {
+            Credentials::None => None,
+            Credentials::Token(token) => Some(Watched::fixed(bearer(token)?)),
+            Credentials::TokenFile(path) => Some(token_file(path, settings.fallback_token.as_deref())?),
+            Credentials::Basic(user, password) => {
+                let text = format!("Basic {}", STANDARD.encode(format!("{user}:{password}")));
+                secret_header(&text).map(Watched::fixed)
+            }
+        };
+        let identity = config.identity.clone().map(|(certificate, key)| {
+            let build = |[certificate, key]: [Vec<u8>; 2]| Identity { certificate, key, files: None };
+            let check = |own: &Identity| tls_config(Trust::Anybody, Some(own), None).map(drop);
+            follow("client certificate of a kubeconfig", [certificate, key], build, check)
+        });
+        Ok(Authenticator {
+            authorization,
+            identity: identity.transpose()?,
+            plugin: settings.exec.clone().map(ExecPlugin::new),
+            impersonation: impersonation(&config.impersonation)?,
+        })
+    }
+
+    /// Returns the authenticator for one server, given the description that a plugin may ask for.
+    pub(crate) fn for_cluster(self, cluster: Value) -> Self {
+        Authenticator { plugin: self.plugin.map(|plugin| plugin.for_cluster(cluster)), ..self }
+    }
+
+    /// Returns the client certificate that needs no plugin.
+    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
+        self.identity.as_ref().map(Watched::current)
+    }
+
+    /// Returns the current credentials.
+    ///
+    /// # Errors
+    /// The plugin fails.
+    pub(crate) async fn present(&self) -> Result<Presented, String> {
+        let issued = match &self.plugin {
+            Some(plugin) => Some(plugin.credentials().await.map_err(|why| format!("getting credentials: {why}"))?),
+            None => None,
+        };
+        let mut headers = self.impersonation.clone();
+        let own = self.authorization.as_ref().map(|value| HeaderValue::clone(&value.current()));
+        if let Some(value) = own.or_else(|| issued.as_ref()?.authorization.clone()) {
+            headers.insert(header::AUTHORIZATION, value);
+        }
+        let identity = self.identity().or_else(|| issued.as_ref()?.identity.clone());
+        Ok(Presented { headers, identity, issued })
+    }
+}
+
+/// Builds a value from contents that are inline or in files. Changed files replace it if `check` agrees.
+pub(crate) fn follow<T: Send + Sync + 'static, const N: usize>(
+    what: &'static str,
+    sources: [ContentSource; N],
+    build: fn([Vec<u8>; N]) -> T,
+    check: fn(&T) -> Result<(), ClientError>,
+) -> Result<Watched<T>, KubeconfigError> {
+    let (mut paths, mut contents) = (Vec::new(), Vec::new());
+    for source in &sources {
+        if let ContentSource::File(path) = source {
+            contents.push(read(path)?);
+            paths.push(path.clone());
+        }
+    }
+    let assemble = move |files: &[Vec<u8>]| {
+        let mut files = files.iter();
+        build(sources.each_ref().map(|source| match source {
+            ContentSource::Inline(bytes) => bytes.clone(),
+            ContentSource::File(_) => files.next().cloned().unwrap_or_default(),
+        }))
+    };
+    let value = assemble(&contents);
+    if paths.is_empty() {
+        return Ok(Watched::fixed(value));
+    }
+    let parse = move |files: &[Vec<u8>]| -> Result<T, String> {
+        // A file that is being rewritten must not read as "no certificate" or "the system's roots".
+        if files.iter().any(Vec::is_empty) {
+            return Err("a file is empty".to_owned());
+        }
+        let value = assemble(files);
+        check(&value).map_err(|error| error.to_string())?;
+        Ok(value)
+    };
+    Ok(Watched::new(what, paths.into_iter().zip(contents).collect(), value, parse))
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, KubeconfigError> {
+    std::fs::read(path).map_err(|error| KubeconfigError::Content { path: path.to_owned(), why: error.to_string() })
+}
+
+fn bearer(token: &str) -> Result<HeaderValue, KubeconfigError> {
+    secret_header(&format!("Bearer {token}")).ok_or(KubeconfigError::Credentials)
+}
+
+/// Follows a token file. `fallback` is used until the file has a token.
+fn token_file(path: &Path, fallback: Option<&str>) -> Result<Watched<HeaderValue>, KubeconfigError> {
+    let own = path.to_owned();
+    let parse = move |files: &[Vec<u8>]| match String::from_utf8_lossy(&files[0]).trim() {
+        "" => Err(KubeconfigError::EmptyToken(own.clone())),
+        token => bearer(token),
+    };
+    let first = read(path).and_then(|content| Ok((parse(std::slice::from_ref(&content))?, content)));
+    let (value, content) = match (first, fallback) {
+        (Err(error), Some(token)) => {
+            tracing::warn!(%error, "using a kubeconfig's token until its tokenFile is usable");
+            (bearer(token)?, Vec::new())
+        }
+        (first, _) => first?,
+    };
+    Ok(Watched::new("token of a kubeconfig", vec![(path.to_owned(), content)], value, parse))
+}
+
+fn impersonation(pairs: &[(String, String)]) -> Result<HeaderMap, KubeconfigError> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in pairs {
+        let wrong = |name: String, why: String| KubeconfigError::Impersonation { name, why };
+        let name =
+            HeaderName::from_bytes(name.as_bytes()).map_err(|error| wrong(format!("{name:?}"), error.to_string()))?;
+        let value = HeaderValue::from_str(value).map_err(|error| wrong(name.to_string(), error.to_string()))?;
+        headers.append(name, value);
+    }
+    Ok(headers)
+}

@@ -1,0 +1,140 @@
+//! The connection pools of one client.
+
+use std::{
+    pin::Pin,
+    sync::{Arc, Mutex, PoisonError},
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{Request, Response, header};
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use hyper_util::{
+    client::legacy::{Builder, Client, Error, ResponseFuture},
+    rt::{TokioExecutor, TokioTimer},
+};
+
+use crate::{
+    body::OutboundBody,
+    connector::{Connector, HTTP1, HTTP2},
+    environment::Environment,
+    forward_proxy::ProxyUrl,
+};
+
+/// How long an idle connection is kept.
+const IDLE: Duration = Duration::from_secs(90);
+/// The streams on one HTTP/2 connection: the least that a server should allow (RFC 9113, section 6.5.2).
+const MAX_STREAMS: usize = 100;
+/// The bytes that a server may send ahead on one stream. The connection's window holds those of all its streams, so a
+/// stalled reader blocks nobody else.
+const STREAM_WINDOW: u32 = 1 << 20;
+/// The maximum bytes and lines of a response's head.
+const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
+
+type Pool = Client<Connector, OutboundBody>;
+
+/// A request extension that bypasses forward proxies.
+#[derive(Clone)]
+pub(crate) struct Direct;
+
+pub(super) struct Pools {
+    pub(super) connector: Connector,
+    builder: Builder,
+    /// HTTP/1.1 without forward proxies.
+    direct: Pool,
+    http1: Pool,
+    /// Pools that offer HTTP/2, unless it is disabled. Each has one connection per server, and a reference per
+    /// response in progress. A request beyond a server's stream limit would wait for a watch to end, so a full pool is
+    /// followed by another.
+    http2: Option<Mutex<Vec<Arc<Pool>>>>,
+}
+
+impl Pools {
+    pub(super) fn new(connector: Connector, environment: &Environment) -> Self {
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder
+            .timer(TokioTimer::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE)
+            .http1_max_buf_size(MAX_HEAD.0 as usize)
+            .http1_max_headers(MAX_HEAD.1)
+            .http2_max_header_list_size(MAX_HEAD.0)
+            .http2_initial_stream_window_size(STREAM_WINDOW)
+            .http2_initial_connection_window_size(STREAM_WINDOW * (MAX_STREAMS as u32 + 1))
+            .http2_keep_alive_interval(environment.ping_interval)
+            .http2_keep_alive_timeout(environment.ping_timeout)
+            .http2_keep_alive_while_idle(true);
+        let direct: Pool = builder.build(Connector { proxies: Arc::default(), ..connector.clone() });
+        let http1 = if connector.proxies.is_empty() { direct.clone() } else { builder.build(connector.clone()) };
+        Pools { connector, builder, direct, http1, http2: environment.allows_http2.then(Mutex::default) }
+    }
+
+    /// Sends a request over HTTP/1.1.
+    pub(super) fn request(&self, mut request: Request<OutboundBody>) -> ResponseFuture {
+        if is_direct(&request) {
+            return self.direct.request(request);
+        }
+        // Without TLS there is no tunnel: the proxy reads each request.
+        let is_plain = request.uri().scheme_str() == Some("http");
+        let proxy = self.connector.proxies.select(request.uri()).filter(|_| is_plain);
+        if let Some(credentials) = proxy.and_then(ProxyUrl::authorization) {
+            request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials);
+        }
+        self.http1.request(request)
+    }
+
+    /// Sends a request over HTTP/2 if possible.
+    pub(super) async fn send(&self, request: Request<OutboundBody>) -> Result<Response<ResponseBody>, Error> {
+        let lease = self.http2.as_ref().filter(|_| suits_http2(&request)).map(|pools| self.lease(pools));
+        let response = match &lease {
+            Some(pool) => pool.request(request),
+            None => self.request(request),
+        };
+        Ok(response.await?.map(|body| ResponseBody { body, _lease: lease }))
+    }
+
+    fn lease(&self, pools: &Mutex<Vec<Arc<Pool>>>) -> Arc<Pool> {
+        let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(pool) = pools.iter().find(|pool| Arc::strong_count(pool) <= MAX_STREAMS) {
+            return pool.clone();
+        }
+        let pool = Arc::new(self.builder.build(Connector { alpn: &[HTTP2, HTTP1], ..self.connector.clone() }));
+        pools.push(Arc::clone(&pool));
+        pool
+    }
+}
+
+/// Returns whether a request bypasses forward proxies, as upstream's protocol upgrades do.
+fn is_direct(request: &Request<OutboundBody>) -> bool {
+    request.headers().contains_key(header::UPGRADE) || request.extensions().get::<Direct>().is_some()
+}
+
+/// Returns whether a request can be sent over HTTP/2, which needs TLS and takes the host from the URL.
+fn suits_http2(request: &Request<OutboundBody>) -> bool {
+    request.uri().scheme_str() == Some("https") && !is_direct(request) && !request.headers().contains_key(header::HOST)
+}
+
+/// The body of a response. It occupies one of its connection's streams until it is dropped.
+pub struct ResponseBody {
+    body: Incoming,
+    _lease: Option<Arc<Pool>>,
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
+        Pin::new(&mut self.body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

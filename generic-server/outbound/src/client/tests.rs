@@ -1,0 +1,198 @@
+//! Tests clients against in-process servers and proxies.
+
+use std::sync::{
+    Mutex,
+    atomic::{AtomicUsize, Ordering::SeqCst},
+};
+
+use http::Version;
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
+    net::{TcpListener, TcpStream},
+};
+use tokio_rustls::TlsAcceptor;
+use traces::Stream;
+
+use super::*;
+use crate::failure::transport;
+
+fn acceptor() -> TlsAcceptor {
+    let own = rcgen::generate_simple_self_signed(["server".to_owned()]).expect("a certificate");
+    let key = rustls::pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.expect("the provider has suites").with_no_client_auth();
+    let mut config = builder.with_single_cert(vec![own.cert.der().clone()], key.into()).expect("a pair");
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    TlsAcceptor::from(Arc::new(config))
+}
+
+/// Serves each connection in a task. Returns the address and the number of connections.
+async fn listen<F>(serve: impl Fn(TcpStream) -> F + Send + 'static) -> (String, Arc<AtomicUsize>)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (address, count) = (listener.local_addr().expect("bound").to_string(), Arc::<AtomicUsize>::default());
+    let counted = count.clone();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            counted.fetch_add(1, SeqCst);
+            tokio::spawn(serve(stream));
+        }
+    });
+    (address, count)
+}
+
+/// Starts a TLS server that allows 100 streams per connection. The response to `/watch` never ends.
+async fn server() -> (String, Arc<AtomicUsize>) {
+    let acceptor = acceptor();
+    listen(move |stream| {
+        let accepting = acceptor.accept(stream);
+        async move {
+            let Ok(stream) = accepting.await else { return };
+            let service = service_fn(|request: Request<Incoming>| async move {
+                type Frames = Result<http_body::Frame<Bytes>, std::convert::Infallible>;
+                let count = usize::from(request.uri().path() == "/watch");
+                let frames = futures_util::StreamExt::take(futures_util::stream::pending::<Frames>(), count);
+                Ok::<_, std::convert::Infallible>(Response::new(StreamBody::new(frames)))
+            });
+            let mut builder = auto::Builder::new(TokioExecutor::new());
+            builder.http2().max_concurrent_streams(100);
+            let _ = builder.serve_connection(TokioIo::new(stream), service).await;
+        }
+    })
+    .await
+}
+
+/// Starts a proxy that records request heads, sends `reply`, and then relays to `target`.
+async fn proxy(tls: Option<TlsAcceptor>, reply: &'static str, target: String) -> (String, Arc<Mutex<Vec<String>>>) {
+    let heads = Arc::<Mutex<Vec<String>>>::default();
+    let seen = heads.clone();
+    let listening = listen(move |stream| {
+        let (tls, target, seen) = (tls.clone(), target.clone(), seen.clone());
+        async move {
+            let mut stream: Box<dyn Stream> = match tls {
+                Some(tls) => Box::new(tls.accept(stream).await.expect("a handshake")),
+                None => Box::new(stream),
+            };
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(char::from(stream.read_u8().await.expect("a head")));
+            }
+            seen.lock().expect("not poisoned").push(head);
+            stream.write_all(reply.as_bytes()).await.expect("it is taken");
+            stream.flush().await.expect("it is taken");
+            let _ = copy_bidirectional(&mut stream, &mut TcpStream::connect(target).await.expect("a server")).await;
+        }
+    });
+    (listening.await.0, heads)
+}
+
+fn client_with(variables: &[(&str, &str)]) -> HttpsClient {
+    let lookup = |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
+    let kind = Kind { plain: true, certificates: None, environment: Some(Environment::parse(lookup)) };
+    build(None, Trust::Anybody, None, None, kind).expect("a client")
+}
+
+fn get(url: &str) -> Request<OutboundBody> {
+    Request::get(url).body(full("")).expect("a request")
+}
+
+#[tokio::test]
+async fn http2_is_negotiated() {
+    let url = format!("https://{}/", server().await.0);
+    let client = client_with(&[]);
+    assert_eq!(client.send(get(&url)).await.expect("a response").version(), Version::HTTP_2);
+    for (name, value) in [("upgrade", "SPDY/3.1"), ("host", "other")] {
+        let request = Request::get(&url).header(name, value).body(full("")).expect("a request");
+        assert_eq!(client.send(request).await.expect("a response").version(), Version::HTTP_11);
+    }
+    let disabled = client_with(&[("DISABLE_HTTP2", "true")]);
+    assert_eq!(disabled.send(get(&url)).await.expect("a response").version(), Version::HTTP_11);
+}
+
+#[tokio::test]
+async fn full_connection_gets_sibling() {
+    let (address, connections) = server().await;
+    let (client, url) = (client_with(&[]), format!("https://{address}/watch"));
+    let mut watches = Vec::new();
+    for _ in 0..250 {
+        watches.push(client.send(get(&url)).await.expect("a response"));
+    }
+    assert_eq!(connections.load(SeqCst), 3);
+    watches.clear();
+    let response = client.send(get(&format!("https://{address}/"))).await.expect("a response");
+    response.into_body().collect().await.expect("an end");
+    assert_eq!(connections.load(SeqCst), 3);
+}
+
+#[tokio::test]
+async fn refused_stream_is_retried() {
+    let acceptor = acceptor();
+    let (address, _) = listen(move |stream| {
+        let accepting = acceptor.accept(stream);
+        async move {
+            let mut connection = h2::server::handshake(accepting.await.expect("TLS")).await.expect("HTTP/2");
+            let mut reasons = [h2::Reason::REFUSED_STREAM, h2::Reason::INTERNAL_ERROR].into_iter();
+            while let Some(Ok((_, mut respond))) = connection.accept().await {
+                respond.send_reset(reasons.next().expect("a processed request is not repeated"));
+            }
+        }
+    })
+    .await;
+    let error = client_with(&[]).send(get(&format!("https://{address}/"))).await.err().expect("a reset");
+    assert!(crate::root_cause(&error).contains("internal error"), "{error:?}");
+}
+
+#[tokio::test]
+async fn silent_connection_fails_ping() {
+    let acceptor = acceptor();
+    let (address, _) = listen(move |stream| {
+        let accepting = acceptor.accept(stream);
+        async move {
+            let _ = tokio::io::copy(&mut accepting.await.expect("TLS"), &mut tokio::io::sink()).await;
+        }
+    })
+    .await;
+    let soon = Duration::from_millis(10);
+    let environment = Environment { ping_interval: Some(soon), ping_timeout: soon, ..Environment::current() };
+    let client = build(None, Trust::Anybody, None, None, Kind { environment: Some(environment), ..Kind::default() });
+    let error = client.expect("a client").send(get(&format!("https://{address}/"))).await.err().expect("no answer");
+    assert_eq!(transport(&error, "", ""), "http2: client connection lost");
+}
+
+#[tokio::test]
+async fn https_is_tunneled() {
+    for (scheme, tls) in [("http", None), ("https", Some(acceptor()))] {
+        let (address, heads) = proxy(tls, "HTTP/1.1 200 OK\r\n\r\n", server().await.0).await;
+        let client = client_with(&[("HTTPS_PROXY", &format!("{scheme}://ann:word@{address}"))]);
+        assert_eq!(client.send(get("https://server.test/")).await.expect("a response").version(), Version::HTTP_2);
+        let head = "CONNECT server.test:443 HTTP/1.1\r\nHost: server.test:443\r\nUser-Agent: Go-http-client/1.1\r\n\
+                    Proxy-Authorization: Basic YW5uOndvcmQ=\r\n\r\n";
+        assert_eq!(*heads.lock().expect("not poisoned"), [head]);
+    }
+}
+
+#[tokio::test]
+async fn plain_http_is_forwarded() {
+    let (address, heads) = proxy(None, "HTTP/1.1 204 No Content\r\n\r\n", server().await.0).await;
+    let client = client_with(&[("http_proxy", &format!("ann:word@{address}"))]);
+    assert_eq!(client.send(get("http://server.test/a")).await.expect("a response").status(), 204);
+    let head = heads.lock().expect("not poisoned").concat();
+    assert!(head.starts_with("GET http://server.test/a HTTP/1.1\r\n"), "{head}");
+    assert!(head.contains("proxy-authorization: Basic YW5uOndvcmQ=\r\n"), "{head}");
+}
+
+#[tokio::test]
+async fn proxy_refusal_is_reported() {
+    let (address, _) = proxy(None, "HTTP/1.1 407 Who Are You\r\n\r\n", server().await.0).await;
+    let error = client_with(&[("HTTPS_PROXY", &address)]).send(get("https://server.test/")).await.err();
+    assert_eq!(transport(&error.expect("refused"), "", ""), "Who Are You");
+}

@@ -1,0 +1,404 @@
+//! Calls webhooks with JSON requests and responses.
+
+mod target;
+
+use std::{
+    fmt::Display,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use apimachinery::{
+    Value,
+    meta::{duration::GoDuration, go_text},
+    object,
+};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use reload::Watched;
+use tokio::time::Instant;
+use traces::Dial;
+
+pub use self::target::WebhookTarget;
+use crate::{
+    authenticator::Authenticator,
+    body::{self, OutboundBody, ReadError},
+    certificates::{Asker, ServerCertificates},
+    client::{self, Direct, HttpsClient, Kind},
+    client_span::ClientSpan,
+    egress::Network,
+    environment::Environment,
+    failure::{self, CallError},
+    forward_proxy::{Proxies, ProxyUrl},
+    metrics, redirect,
+    resolve::{Resolver, ServiceRef},
+    tcp::host_and_port,
+    tls::{ClientError, Identity, Trust},
+    webhook_users::WebhookUsers,
+};
+
+/// The maximum retries when a webhook asks to retry later (same as client-go).
+const MAX_RETRIES: usize = 10;
+
+/// A webhook. Its client is created on the first call.
+pub struct Webhook {
+    target: WebhookTarget,
+    /// The scheme and host of its URL.
+    origin: String,
+    path: String,
+    shown_host: String,
+    access: Access,
+    authenticator: Authenticator,
+    services: Option<Arc<Resolver>>,
+    /// Whether calls propagate the trace context.
+    is_traced: bool,
+    client: Mutex<Option<Built>>,
+    certificates: ServerCertificates,
+}
+
+/// A client, and the CAs and client certificate that it was built with.
+struct Built {
+    bundle: Arc<Vec<u8>>,
+    identity: Option<Arc<Identity>>,
+    client: Result<HttpsClient, ClientError>,
+}
+
+/// A callback that receives problems with a webhook's certificate as an audit annotation key and value.
+type Annotate<'a> = &'a (dyn Fn(String, &'static str) + Sync);
+
+/// The settings for reaching and verifying a webhook.
+pub(crate) struct Access {
+    /// The PEM CA bundle; empty for the system roots.
+    pub(crate) bundle: Watched<Vec<u8>>,
+    /// Whether any certificate is accepted.
+    pub(crate) insecure: bool,
+    /// The name required in its certificate; `None` uses the URL's host.
+    pub(crate) server_name: Option<String>,
+    /// The dialer; `None` uses TCP.
+    pub(crate) dial: Option<Dial>,
+    /// The forward proxy; `None` uses the environment's.
+    pub(crate) proxy: Option<ProxyUrl>,
+    pub(crate) allows_http2: bool,
+    pub(crate) accepts_gzip: bool,
+}
+
+/// The time and size limits of one call.
+#[derive(Clone, Copy, Debug)]
+pub struct Call {
+    /// The overall timeout.
+    pub timeout: Duration,
+    /// The maximum response size, in bytes.
+    pub limit: usize,
+}
+
+impl Webhook {
+    /// Creates a webhook. `bundle` holds the CAs for its certificate.
+    pub fn new(target: WebhookTarget, bundle: Vec<u8>, services: Arc<Resolver>) -> Self {
+        let (network, server_name) = match &target {
+            WebhookTarget::Service { service, .. } => (Network::Cluster, Some(service.server_name())),
+            WebhookTarget::Url(_) => (Network::ControlPlane, None),
+        };
+        let access = Access {
+            bundle: Watched::fixed(bundle),
+            insecure: false,
+            server_name,
+            dial: services.egress.to(network).cloned(),
+            proxy: None,
+            allows_http2: target.is_on_localhost(),
+            accepts_gzip: true,
+        };
+        Webhook { is_traced: true, ..Webhook::with_access(target, access, Some(services)) }
+    }
+
+    pub(crate) fn with_access(target: WebhookTarget, access: Access, services: Option<Arc<Resolver>>) -> Self {
+        let (origin, path) = target.origin_and_path();
+        Webhook {
+            shown_host: target.shown_host(),
+            target,
+            origin,
+            path,
+            access,
+            authenticator: Authenticator::default(),
+            services,
+            is_traced: false,
+            client: Mutex::default(),
+            certificates: ServerCertificates::new(Asker::Webhooks),
+        }
+    }
+
+    /// Sets the credentials. `cluster` describes the server to a credential plugin, and is given the CAs here.
+    pub(crate) fn authenticated(self, authenticator: Authenticator, mut cluster: Value) -> Self {
+        let bundle = self.access.bundle.current();
+        if !bundle.is_empty() {
+            cluster.set(&["certificate-authority-data"], STANDARD.encode(&*bundle));
+        }
+        Webhook { authenticator: authenticator.for_cluster(cluster), ..self }
+    }
+
+    /// Creates a webhook from the `clientConfig` of a webhook configuration or custom resource definition.
+    pub fn of_config(config: &Value, services: Arc<Resolver>) -> Self {
+        let bundle = STANDARD.decode(config.str_at(&["caBundle"]).unwrap_or_default()).unwrap_or_default();
+        Webhook::new(WebhookTarget::of(config), bundle, services)
+    }
+
+    /// Creates a webhook from its configuration, authenticating as the user that matches its host.
+    pub fn of_config_as(config: &Value, services: Arc<Resolver>, users: Option<&WebhookUsers>) -> Self {
+        let webhook = Webhook::of_config(config, services);
+        let user = users.and_then(|users| {
+            let (host, port) = webhook.target.host()?;
+            users.of(&host, port)
+        });
+        let Some(user) = user else { return webhook };
+        let mut cluster = object! { "server" => webhook.origin.as_str() };
+        if let Some(name) = &webhook.access.server_name {
+            cluster.set(&["tls-server-name"], name.as_str());
+        }
+        webhook.authenticated(user.clone(), cluster)
+    }
+
+    /// Sends a document and returns the response body, following redirects. Retries when the webhook asks to, as time
+    /// allows.
+    ///
+    /// # Errors
+    /// Returns the upstream client's message, and how the failure can be handled.
+    pub async fn call(&self, document: impl Into<Bytes>, call: Call) -> Result<Bytes, CallError> {
+        self.call_noting(document, call, &|_, _| ()).await
+    }
+
+    /// Like [`Webhook::call`], but reports problems with the webhook's certificate for the audit log.
+    ///
+    /// # Errors
+    /// See [`Webhook::call`].
+    pub async fn call_noting(
+        &self,
+        document: impl Into<Bytes>,
+        call: Call,
+        annotate: Annotate<'_>,
+    ) -> Result<Bytes, CallError> {
+        let (document, begun) = (document.into(), Instant::now());
+        let answer = self.call_patiently(document, call, annotate).await;
+        metrics::took(&Method::POST, &self.shown_host, begun.elapsed());
+        if let Ok(answer) = &answer {
+            metrics::received(&Method::POST, &self.shown_host, answer.len());
+        }
+        answer
+    }
+
+    async fn call_patiently(&self, document: Bytes, call: Call, annotate: Annotate<'_>) -> Result<Bytes, CallError> {
+        let deadline = Instant::now() + call.timeout;
+        for _ in 0..MAX_RETRIES {
+            match self.follow(&document, call, deadline, annotate).await {
+                Err(error) if let Some(pause) = error.pause() => {
+                    let until = Instant::now() + pause;
+                    if until >= deadline {
+                        return Err(error);
+                    }
+                    tokio::time::sleep_until(until).await;
+                }
+                done => return done,
+            }
+        }
+        self.follow(&document, call, deadline, annotate).await
+    }
+
+    async fn follow(
+        &self,
+        document: &Bytes,
+        call: Call,
+        deadline: Instant,
+        annotate: Annotate<'_>,
+    ) -> Result<Bytes, CallError> {
+        let timeout = GoDuration { nanoseconds: i64::try_from(call.timeout.as_nanos()).unwrap_or(i64::MAX) };
+        let url = format!("{}{}?timeout={timeout}", self.origin, self.path);
+        let mut hop = Hop { url, method: Method::POST, with_body: true };
+        for requests in 1.. {
+            let response = self.send(&hop, document, deadline, annotate).await?;
+            let next = redirect::next(&response, &hop.url, &hop.method, requests);
+            match next.map_err(|(url, why)| CallError::of_answer(failed(&url, why)))? {
+                None => return read(response, call.limit, deadline).await,
+                Some(next) => {
+                    hop = Hop { url: next.url, method: next.method, with_body: next.with_body && hop.with_body };
+                }
+            }
+        }
+        Err(CallError::of_answer("the webhook sends on without an end"))
+    }
+
+    /// Sends one request, with its span and metrics.
+    async fn send(
+        &self,
+        hop: &Hop,
+        document: &Bytes,
+        deadline: Instant,
+        annotate: Annotate<'_>,
+    ) -> Result<Response<OutboundBody>, CallError> {
+        let body = if hop.with_body { document.clone() } else { Bytes::new() };
+        let bytes = body.len();
+        let mut request = request(hop, body).map_err(|why| hop.failed(why))?;
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        let span = match self.is_traced {
+            true => ClientSpan::begin(&hop.method, request.headers_mut(), &hop.url),
+            false => ClientSpan::default(),
+        };
+        let answer = tokio::time::timeout_at(deadline, self.exchange(hop, request)).await;
+        let answer = answer.unwrap_or_else(|_| Err(CallError::timeout(failed(&hop.url, "context deadline exceeded"))));
+        metrics::sent(&hop.method, &self.shown_host, bytes, answer.as_ref().ok().map(Response::status));
+        match &answer {
+            Ok(response) => {
+                span.answered(response.status());
+                self.certificates.answered(&host, annotate);
+            }
+            Err(error) => {
+                let text = error.to_string();
+                let why = text.strip_prefix(&failed(&hop.url, "")).unwrap_or(&text);
+                span.failed(why);
+                self.certificates.failed(&host, why, annotate);
+            }
+        }
+        answer
+    }
+
+    /// Authenticates and routes a request, and waits for the response's head.
+    async fn exchange(&self, hop: &Hop, mut request: Request<Bytes>) -> Result<Response<OutboundBody>, CallError> {
+        // Headers that identify the caller do not follow a redirect to another server.
+        let is_own = hop.url.strip_prefix(&self.origin).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        let services = self.services.as_deref().filter(|_| is_own);
+        if let Some(loopback) = services.filter(|_| self.target.is_api_server()).and_then(|s| s.egress.loopback()) {
+            return loopback.send(request).await.map_err(|why| hop.failed(why));
+        }
+        let presented = self.authenticator.present().await.map_err(|why| hop.failed(why))?;
+        let client = self.client(presented.identity).map_err(|why| hop.failed(why))?;
+        if is_own {
+            request.headers_mut().extend(presented.headers);
+        }
+        if self.access.accepts_gzip {
+            request.headers_mut().insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+        let host = request.uri().host().unwrap_or_default().to_owned();
+        // As upstream, a forward proxy is chosen by the service's name, and resolves that name itself.
+        if let (WebhookTarget::Service { service, .. }, Some(services)) = (&self.target, services)
+            && !client.is_proxied(request.uri())
+        {
+            services.ready().await.map_err(|error| hop.failed(format!("cannot read services: {error}")))?;
+            resolve(services, service, &mut request).map_err(|why| hop.failed(why))?;
+        }
+        let (to, port) = host_and_port(request.uri());
+        let dialled = format!("{to}:{port}");
+        let response = client.send_buffered(request).await.map_err(|error| {
+            CallError::of_transport(failed(&hop.url, failure::transport(&error, &host, &dialled)), &error)
+        })?;
+        if let Some(issued) = presented.issued.filter(|_| is_own && response.status() == StatusCode::UNAUTHORIZED) {
+            issued.reject();
+        }
+        Ok(response.map(body::boxed))
+    }
+
+    /// Checks that the webhook's client can be built.
+    pub(crate) fn check(&self) -> Result<(), ClientError> {
+        self.client(self.authenticator.identity()).map(drop)
+    }
+
+    /// Returns the client for the current CAs and this certificate. Each change starts with new connections.
+    fn client(&self, identity: Option<Arc<Identity>>) -> Result<HttpsClient, ClientError> {
+        let bundle = self.access.bundle.current();
+        let mut built = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*built {
+            Some(built) if Arc::ptr_eq(&built.bundle, &bundle) && built.identity == identity => built.client.clone(),
+            _ => {
+                let client = self.build(&bundle, identity.as_deref());
+                *built = Some(Built { bundle, identity, client: client.clone() });
+                client
+            }
+        }
+    }
+
+    fn build(&self, bundle: &[u8], identity: Option<&Identity>) -> Result<HttpsClient, ClientError> {
+        let access = &self.access;
+        let trust = match bundle.is_empty() {
+            _ if access.insecure => Trust::Anybody,
+            true => Trust::System,
+            false => Trust::Bundle(bundle),
+        };
+        let mut environment = Environment::current();
+        environment.allows_http2 &= access.allows_http2;
+        if let Some(proxy) = &access.proxy {
+            environment.proxies = Arc::new(Proxies::always(proxy.clone()));
+        }
+        // A webhook may redirect to a URL without TLS.
+        let kind = Kind { plain: true, certificates: Some(&self.certificates), environment: Some(environment) };
+        client::build(access.dial.as_ref(), trust, access.server_name.clone(), identity, kind)
+    }
+}
+
+/// Points a request at an address of the service that it names.
+fn resolve(services: &Resolver, service: &ServiceRef, request: &mut Request<Bytes>) -> Result<(), String> {
+    let (to, port) = services.resolve(service).map_err(|why| why.to_string())?;
+    let to = if to.contains(':') { format!("[{to}]") } else { to };
+    let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
+    let uri = format!("https://{to}:{port}{path}").parse::<Uri>().map_err(|e| e.to_string())?;
+    let named = std::mem::replace(request.uri_mut(), uri);
+    if let Some(host) = named.authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok()) {
+        request.headers_mut().insert(header::HOST, host);
+    }
+    request.extensions_mut().insert(Direct);
+    Ok(())
+}
+
+/// One request of a call.
+struct Hop {
+    url: String,
+    method: Method,
+    with_body: bool,
+}
+
+impl Hop {
+    fn failed(&self, why: impl Display) -> CallError {
+        CallError::of_answer(failed(&self.url, why))
+    }
+}
+
+/// Formats a failure like Go's client, which always reports the method of the first request.
+fn failed(url: &str, why: impl Display) -> String {
+    format!("Post {}: {why}", go_text::quote(url))
+}
+
+/// Reads the body of a successful response.
+async fn read(response: Response<OutboundBody>, limit: usize, deadline: Instant) -> Result<Bytes, CallError> {
+    let code = response.status();
+    let pause = failure::retry_after(&response);
+    let content_type = response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let content_type = content_type.unwrap_or_default().to_owned();
+    let unread =
+        |why: &str| format!("unexpected error when reading response body. Please retry. Original error: {why}");
+    let body = match tokio::time::timeout_at(deadline, body::read(response, limit)).await {
+        Ok(Ok(body)) => body,
+        Ok(Err(ReadError::TooLarge)) => {
+            return Err(CallError::of_answer(format!("the response is larger than {limit} bytes")));
+        }
+        Ok(Err(ReadError::Failed(error))) => {
+            let why = failure::transport(&*error, "", "");
+            return Err(CallError::of_answer(unread(if why == "EOF" { "unexpected EOF" } else { &why })));
+        }
+        Err(_) => return Err(CallError::timeout(unread("context deadline exceeded"))),
+    };
+    match code.as_u16() {
+        200..=206 if body.is_empty() => {
+            let named = if content_type.is_empty() { "application/json" } else { &content_type };
+            let why = format!("0-length response with status code: {} and content type: {named}", code.as_u16());
+            Err(CallError::empty_response(why))
+        }
+        200..=206 => Ok(body),
+        code => Err(CallError::of_status(code, &content_type, &body, pause)),
+    }
+}
+
+fn request(hop: &Hop, document: Bytes) -> Result<Request<Bytes>, http::Error> {
+    Request::builder()
+        .method(&hop.method)
+        .uri(hop.url.as_str())
+        .header(header::ACCEPT, "application/json, */*")
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::USER_AGENT, "kube-apiserver-admission")
+        .body(document)
+}
