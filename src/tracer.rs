@@ -1,10 +1,12 @@
 //! Builds the tracer and exports its spans to the collector.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
+use anyhow::{Context as _, Result};
+use outbound::{Identity, Trust};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use traces::{Dial, Exporter, Losses, Tracer};
+use traces::{Destination, Dial, ExportOptions, Exporter, Losses, Tracer};
 
 use crate::config::{Config, Tracing};
 
@@ -25,12 +27,30 @@ pub(crate) fn tracer(
     server: &str,
     dial: Option<Dial>,
     metrics: &prometheus::Registry,
-) -> (Option<Tracer>, Option<Exporting>) {
-    let Some(tracing) = &config.tracing else { return (None, None) };
+) -> Result<(Option<Tracer>, Option<Exporting>)> {
+    let Some(tracing) = &config.tracing else { return Ok((None, None)) };
     let losses = Losses::default();
     losses.register(metrics);
-    let (tracer, exporter) = Tracer::new(tracing.per_million, losses);
-    (Some(tracer), Some(Exporting::start(exporter, tracing, server.to_owned(), dial)))
+    let options = Tracing::environment();
+    let dial = dialer(options, &tracing.destination, dial.as_ref()).context("cannot set up the trace exporter")?;
+    let (tracer, exporter) = Tracer::with_options(tracing.per_million, losses, options.clone());
+    Ok((Some(tracer), Some(Exporting::start(exporter, tracing, server.to_owned(), Some(dial)))))
+}
+
+/// Builds the dialer for the collector. Differs: upstream falls back to plaintext if a certificate is unusable, which
+/// would expose the credentials in the exporter's headers.
+fn dialer(options: &ExportOptions, destination: &Destination, egress: Option<&Dial>) -> Result<Dial> {
+    if !options.uses_tls() {
+        return Ok(outbound::grpc_dialer(egress)?);
+    }
+    anyhow::ensure!(matches!(destination, Destination::Tcp(_)), "TLS is not supported on a Unix socket");
+    let read = |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
+    let bundle = options.authorities.as_deref().map(read).transpose()?;
+    let identity = match &options.identity {
+        Some((certificate, key)) => Some(Identity { certificate: read(certificate)?, key: read(key)?, files: None }),
+        None => None,
+    };
+    Ok(outbound::grpc_tls_dialer(egress, bundle.as_deref().map_or(Trust::System, Trust::Bundle), identity.as_ref())?)
 }
 
 impl Exporting {

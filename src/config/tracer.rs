@@ -1,6 +1,6 @@
 //! Configuration of traces (`--tracing-config-file`).
 
-use std::path::Path;
+use std::{path::Path, sync::LazyLock};
 
 use apimachinery::{
     config::{APISERVER_CONFIG_SIBLINGS, Config, ConfigError, ConfigKind, Untyped, pointer, root},
@@ -12,7 +12,7 @@ use apimachinery::{
     schema::{IntFormat, Schema, Shape},
 };
 use registry::features::GateState;
-use traces::Destination;
+use traces::{Destination, ExportOptions};
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -49,6 +49,13 @@ pub struct Tracing {
 }
 
 impl Tracing {
+    /// Returns the exporter's settings from the `OTEL_*` variables, which unit tests do not see.
+    pub(crate) fn environment() -> &'static ExportOptions {
+        static OPTIONS: LazyLock<ExportOptions> =
+            LazyLock::new(|| ExportOptions::from_variables(|name| std::env::var(name).ok().filter(|_| !cfg!(test))));
+        &OPTIONS
+    }
+
     /// Reads the tracing configuration. The file is ignored if the feature is disabled.
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Self> {
         let path = flags.text("tracing-config-file");
@@ -102,10 +109,15 @@ fn read(content: &[u8]) -> Result<Tracing, String> {
     }
 }
 
+/// Returns the collector for a configuration without an endpoint.
+fn usual() -> Destination {
+    Tracing::environment().destination.clone().unwrap_or_else(|| Destination::Tcp(USUAL.to_owned()))
+}
+
 /// Parses `host:port`, `dns:///host:port`, `unix:///path` or `unix-abstract://name`.
 fn destination(endpoint: Option<&str>) -> Result<Destination, FieldError> {
     let Some(endpoint) = endpoint.filter(|text| !text.is_empty()) else {
-        return Ok(Destination::Tcp(USUAL.to_owned()));
+        return Ok(usual());
     };
     let url = if endpoint.contains("//") { endpoint.to_owned() } else { format!("dns://{endpoint}") };
     let invalid = |why: String| FieldError::invalid("endpoint", url.as_str(), why);

@@ -1,7 +1,7 @@
 //! Exports spans to a collector in batches. If the collector is unavailable, spans are dropped and nothing else is
 //! affected.
 
-use std::{collections::BTreeMap, future::Future, io, path::PathBuf, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
@@ -12,31 +12,24 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{
+    codec::CompressionEncoding,
+    metadata::MetadataMap,
+    transport::{Channel, Endpoint, Uri},
+};
 
 use crate::{
+    options::{Destination, ExportOptions},
     otlp::{self, Any, ExportRequest, ExportResponse, KeyValue, Resource, ResourceSpans, Scope, ScopeSpans},
     queue::{Ended, Losses},
 };
 
-/// Maximum number of spans per batch, and the delay after which a partial batch is sent (OpenTelemetry's defaults).
-const BATCH: usize = 512;
-const LINGER: Duration = Duration::from_secs(5);
-/// Timeout for calls to the collector.
-const TIMEOUT: Duration = Duration::from_secs(10);
+/// gRPC's port for an address without one.
+const PORT: u16 = 443;
 /// Minimum interval between log messages about a failing collector.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The schema URL for the resource's attribute names.
 const SCHEMA: &str = "https://opentelemetry.io/schemas/1.12.0";
-
-/// The collector's address. As in upstream, the connection is unencrypted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Destination {
-    /// `host:port`
-    Tcp(String),
-    /// A Unix socket, which is abstract if the path starts with a zero byte.
-    Unix(PathBuf),
-}
 
 /// A connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -52,11 +45,12 @@ pub type Dial = Arc<dyn Fn(String) -> Dialed + Send + Sync>;
 pub struct Exporter {
     waiting: mpsc::Receiver<Ended>,
     losses: Losses,
+    options: ExportOptions,
 }
 
 impl Exporter {
-    pub(crate) fn new(waiting: mpsc::Receiver<Ended>, losses: Losses) -> Self {
-        Exporter { waiting, losses }
+    pub(crate) fn new(waiting: mpsc::Receiver<Ended>, losses: Losses, options: ExportOptions) -> Self {
+        Exporter { waiting, losses, options }
     }
 
     /// Takes the next queued span, if any.
@@ -73,10 +67,12 @@ impl Exporter {
         (service, instance): (&str, &str),
         ended: CancellationToken,
     ) {
-        let attributes = [("service.name", service), ("service.instance.id", instance)];
-        let attributes = attributes.map(|(key, value)| KeyValue::new(key, Any::Text(value.to_owned())));
-        let resource = Resource { attributes: attributes.to_vec() };
-        let channel = destination.channel(dial);
+        let mut attributes = std::mem::take(&mut self.options.resource);
+        attributes.insert("service.name".to_owned(), service.to_owned());
+        attributes.insert("service.instance.id".to_owned(), instance.to_owned());
+        let attributes = attributes.into_iter().map(|(key, value)| KeyValue::new(&key, Any::Text(value))).collect();
+        let resource = Resource { attributes };
+        let channel = destination.channel(dial, &self.options);
         let mut complained: Option<Instant> = None;
         loop {
             let mut spans = Vec::new();
@@ -87,9 +83,10 @@ impl Exporter {
                 }
             }
             while !spans.is_empty() {
-                let batch: Vec<Ended> = spans.drain(..spans.len().min(BATCH)).collect();
+                let mut batch: Vec<Ended> = spans.drain(..spans.len().min(self.options.batch)).collect();
+                batch.iter_mut().for_each(|ended| self.options.limits.apply(&mut ended.span));
                 let count = batch.len();
-                if let Err(error) = send(&channel, &resource, batch).await {
+                if let Err(error) = send(&channel, &self.options, &resource, batch).await {
                     self.losses.not_taken(count);
                     if complained.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
                         complained = Some(Instant::now());
@@ -110,16 +107,27 @@ impl Exporter {
     async fn gather(&mut self, spans: &mut Vec<Ended>) -> bool {
         let Some(first) = self.waiting.recv().await else { return false };
         spans.push(first);
+        let ExportOptions { batch, linger, .. } = self.options;
         let fill =
-            async { while spans.len() < BATCH && self.waiting.recv_many(spans, BATCH - spans.len()).await > 0 {} };
-        let _ = timeout(LINGER, fill).await;
+            async { while spans.len() < batch && self.waiting.recv_many(spans, batch - spans.len()).await > 0 {} };
+        let _ = timeout(linger, fill).await;
         true
     }
 }
 
 impl Destination {
-    fn channel(self, dial: Option<Dial>) -> Channel {
-        let endpoint = Endpoint::from_static("http://collector").connect_timeout(TIMEOUT);
+    fn channel(mut self, dial: Option<Dial>, options: &ExportOptions) -> Channel {
+        let mut endpoint = Endpoint::from_static("http://localhost").connect_timeout(options.timeout);
+        // A gateway in front of the collector routes by the request's authority.
+        if let Destination::Tcp(address) = &mut self
+            && let Ok(origin) =
+                format!("{}://{address}", if options.uses_tls() { "https" } else { "http" }).parse::<Uri>()
+        {
+            if origin.port().is_none() {
+                *address = format!("{address}:{PORT}");
+            }
+            endpoint = endpoint.origin(origin);
+        }
         // The connector knows the destination and ignores the URI.
         let connector = tower::service_fn(move |_: Uri| {
             let (destination, dial) = (self.clone(), dial.clone());
@@ -154,16 +162,25 @@ fn by_scope(spans: Vec<Ended>) -> Vec<ScopeSpans> {
     scopes.collect()
 }
 
-async fn send(channel: &Channel, resource: &Resource, spans: Vec<Ended>) -> Result<(), String> {
+async fn send(
+    channel: &Channel,
+    options: &ExportOptions,
+    resource: &Resource,
+    spans: Vec<Ended>,
+) -> Result<(), String> {
     let spans =
         ResourceSpans { resource: Some(resource.clone()), scope_spans: by_scope(spans), schema_url: SCHEMA.to_owned() };
-    let request = tonic::Request::new(ExportRequest { resource_spans: vec![spans] });
+    let mut request = tonic::Request::new(ExportRequest { resource_spans: vec![spans] });
+    *request.metadata_mut() = MetadataMap::from_headers(options.headers.clone());
     let sending = async {
         let mut client = tonic::client::Grpc::new(channel.clone());
+        if options.gzip {
+            client = client.send_compressed(CompressionEncoding::Gzip);
+        }
         client.ready().await.map_err(|error| error.to_string())?;
         let codec: tonic_prost::ProstCodec<ExportRequest, ExportResponse> = tonic_prost::ProstCodec::default();
         let answer = client.unary(request, PathAndQuery::from_static(otlp::EXPORT), codec).await;
         answer.map(|_| ()).map_err(|status| status.message().to_owned())
     };
-    timeout(TIMEOUT, sending).await.unwrap_or_else(|_| Err(format!("no answer within {TIMEOUT:?}")))
+    timeout(options.timeout, sending).await.unwrap_or_else(|_| Err(format!("no answer within {:?}", options.timeout)))
 }

@@ -25,13 +25,15 @@
 
 mod context;
 mod export;
+mod options;
 pub mod otlp;
 mod queue;
 mod span;
 mod tracer;
 
 pub use context::{Carried, Context, Remote};
-pub use export::{Destination, Dial, Exporter, Stream};
+pub use export::{Dial, Exporter, Stream};
+pub use options::{Destination, ExportOptions};
 pub use queue::{Instrument, Losses};
 pub use span::{Attributes, Nested, Span, SpanKind, audit_id, client_span, event, inject, is_recording, span};
 pub use tracer::{Parent, Tracer};

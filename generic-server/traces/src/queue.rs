@@ -5,7 +5,7 @@ use tokio::sync::mpsc;
 
 use crate::otlp;
 
-/// Maximum number of queued spans (OpenTelemetry's default). Further spans are dropped.
+/// The default number of queued spans (same as OpenTelemetry). Further spans are dropped.
 pub(crate) const LENGTH: usize = 2048;
 
 /// The server component that creates a span.
@@ -74,8 +74,8 @@ pub(crate) struct Queue {
 
 impl Queue {
     /// Creates a queue and its receiver.
-    pub(crate) fn new(losses: Losses) -> (Self, mpsc::Receiver<Ended>) {
-        let (ended, waiting) = mpsc::channel(LENGTH);
+    pub(crate) fn new(length: usize, losses: Losses) -> (Self, mpsc::Receiver<Ended>) {
+        let (ended, waiting) = mpsc::channel(length);
         (Queue { ended, losses }, waiting)
     }
 

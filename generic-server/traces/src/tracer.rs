@@ -5,6 +5,7 @@ use std::{borrow::Cow, sync::Arc, time::SystemTime};
 use crate::{
     context::{Carried, Context, Remote},
     export::Exporter,
+    options::ExportOptions,
     queue::{HTTP, Instrument, Losses, Queue},
     span::{Attributes, Beginning, Span, SpanKind},
 };
@@ -35,8 +36,13 @@ pub enum Parent<'a> {
 impl Tracer {
     /// Creates a tracer and its exporter.
     pub fn new(per_million: u32, losses: Losses) -> (Self, Exporter) {
-        let (queue, waiting) = Queue::new(losses.clone());
-        (Tracer(Arc::new(Shared { per_million, queue })), Exporter::new(waiting, losses))
+        Self::with_options(per_million, losses, ExportOptions::default())
+    }
+
+    /// Like [`Tracer::new`], with the exporter's settings.
+    pub fn with_options(per_million: u32, losses: Losses, options: ExportOptions) -> (Self, Exporter) {
+        let (queue, waiting) = Queue::new(options.queue, losses.clone());
+        (Tracer(Arc::new(Shared { per_million, queue })), Exporter::new(waiting, losses, options))
     }
 
     /// Starts a trace that is not tied to a request.
