@@ -130,7 +130,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let authentication = identity::authentication(config, pki, &assembly.authorities, core.tokens, metrics);
     let auditor = auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?;
     let (tracer, exporting) =
-        tracer::tracer(config, server, egress.to(Network::ControlPlane).cloned(), metrics.registry());
+        tracer::tracer(config, server, egress.to(Network::ControlPlane).cloned(), metrics.registry())?;
     let steps = Steps { authentication, auditor: auditor.clone(), tracer, cors: cors(config)? };
 
     // Every configuration file has been read by now, and no task has written anything.
@@ -148,6 +148,7 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(announce));
     let pipeline = assembly.pipeline(pages.attach(aggregator.builder), steps, access, ready);
     slot.open(&pipeline);
+    remotes::open_loopback(egress, &pipeline);
     let (store, others) = (storage.stores.main.clone(), storage.stores.others());
     Ok(Chain { listener, pipeline, tasks, auditor, exporting, store, others })
 }

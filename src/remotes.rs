@@ -1,19 +1,28 @@
 //! Sets up outbound connections: egress proxies, kubelets, peer API servers, and aggregated servers.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
-use generic_server::transport::CertificateFiles;
+use auth::User;
+use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
 use outbound::egress::{Egress, EgressMetrics, Network};
 use registry::Listers;
 
 use crate::{config::Config, pki::Pki};
 
-/// Builds the proxy selection for outbound connections.
+/// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
+/// every client.
 pub(crate) fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
+    outbound::read_environment();
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
     Ok(Egress::new(selections, &EgressMetrics::registered(metrics))?)
+}
+
+/// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.
+pub(crate) fn open_loopback(egress: &Egress, pipeline: &Arc<Pipeline>) {
+    let (pipeline, user) = (Arc::downgrade(pipeline), Arc::new(User::loopback()));
+    egress.set_loopback(move |request| Some(pipeline.upgrade()?.handle_as(user.clone(), request)));
 }
 
 /// Builds the kubelet connection settings.
