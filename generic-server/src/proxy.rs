@@ -4,8 +4,7 @@ pub mod upgrade;
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use outbound::{HttpsClient, transport};
+use outbound::{HttpsClient, ResponseBody, transport};
 use streaming::throttle::{Rate, join};
 use upgrade::{Answer, switch};
 
@@ -133,7 +132,7 @@ async fn send(
     target: Uri,
     headers: HeaderMap,
     body: Body,
-) -> Result<http::Response<Incoming>, ForwardError> {
+) -> Result<http::Response<ResponseBody>, ForwardError> {
     let (host, address) = (target.host().unwrap_or_default().to_owned(), dialled(&target));
     let mut outgoing = http::Request::new(body.boxed_unsync());
     *outgoing.method_mut() = method;
@@ -141,7 +140,7 @@ async fn send(
     *outgoing.version_mut() = Version::HTTP_11;
     *outgoing.headers_mut() = if headers.contains_key(header::UPGRADE) { with_user_agent(headers) } else { headers };
     let unreachable = |error| ForwardError::Unreachable(transport(&error, &host, &address));
-    client.request(outgoing).await.map_err(unreachable)
+    client.send(outgoing).await.map_err(unreachable)
 }
 
 /// Formats the host and port for error messages.

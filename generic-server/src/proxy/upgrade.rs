@@ -29,7 +29,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    pub(super) fn of(mut response: http::Response<hyper::body::Incoming>) -> Self {
+    pub(super) fn of(mut response: http::Response<outbound::ResponseBody>) -> Self {
         let upgrade = hyper::upgrade::on(&mut response);
         let (parts, body) = response.into_parts();
         let switches = parts.status == StatusCode::SWITCHING_PROTOCOLS;
