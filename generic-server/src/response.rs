@@ -230,8 +230,20 @@ pub fn error(status: &Status, wanted: Accepted) -> Response {
     response
 }
 
+/// Returns the Status for a request that has passed its deadline.
+pub fn deadline_exceeded() -> Status {
+    Status::timeout("request did not complete within the allotted timeout", 0)
+}
+
 /// Builds the response for an error from a step before the handlers. A 403 disables content sniffing in browsers.
 pub(crate) fn refusal(status: &Status, wanted: Accepted) -> Response {
+    if status.code == StatusCode::GATEWAY_TIMEOUT && status.message == deadline_exceeded().message {
+        // Upstream sends this one as JSON that is labeled as text, so client-go reports that the request may still be
+        // in progress.
+        let mut response = error(status, or_indented(None));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        return response;
+    }
     let mut response = error(status, wanted);
     if response.status() == StatusCode::FORBIDDEN {
         response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -34,10 +34,11 @@ const MAX_USER_AGENT: usize = 1024;
 pub struct Recorder {
     record: Option<Arc<Record>>,
     latencies: Option<Arc<Latencies>>,
+    deadline: Option<Instant>,
 }
 
 /// A no-op recorder for the server's internal operations.
-pub static OFF: &Recorder = &Recorder { record: None, latencies: None };
+pub static OFF: &Recorder = &Recorder { record: None, latencies: None, deadline: None };
 
 struct Record {
     auditor: Arc<Auditor>,
@@ -85,7 +86,7 @@ impl Recorder {
                 is_measured: OnceLock::new(),
             })
         });
-        Recorder { record, latencies: Some(Arc::default()) }
+        Recorder { record, latencies: Some(Arc::default()), deadline: None }
     }
 
     /// Returns the record if the request is audited or the policy has not been evaluated yet.
@@ -256,6 +257,16 @@ impl Recorder {
         if let Some(latencies) = &self.latencies {
             latencies.longest(layer, time);
         }
+    }
+
+    /// Sets the request's deadline, in this recorder and its later clones.
+    pub fn set_deadline(&mut self, deadline: Option<Instant>) {
+        self.deadline = deadline;
+    }
+
+    /// Returns the request's deadline, for layers that pass the remaining time on to another server.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.deadline
     }
 
     /// Returns the time the request spent waiting for webhooks and in the queue.

@@ -12,7 +12,10 @@ use apimachinery::{
 };
 use futures_util::FutureExt as _;
 
-use crate::{request::Request, response::Response};
+use crate::{
+    request::Request,
+    response::{Response, deadline_exceeded},
+};
 
 /// Subresources with long-running requests.
 const STREAMS: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
@@ -36,7 +39,9 @@ pub(super) fn set(request: &mut Request, limit: Duration) -> Result<(), Status> 
             timeout = asked.min(limit);
         }
     }
-    request.deadline = Some(Instant::now() + timeout);
+    let deadline = Some(Instant::now() + timeout);
+    request.deadline = deadline;
+    request.audit.set_deadline(deadline);
     Ok(())
 }
 
@@ -49,7 +54,7 @@ pub(super) async fn enforce(
     tokio::time::timeout_at(deadline.into(), run)
         .await
         .map(|answer| answer.map(|response| response.map(|body| body.until(Some(deadline)))))
-        .unwrap_or_else(|_| Err(exceeded()))
+        .unwrap_or_else(|_| Err(deadline_exceeded()))
 }
 
 /// Awaits an intermediate result within the request's deadline. Sets no timer in the common case where it is ready
@@ -63,12 +68,7 @@ pub(super) async fn within<T>(deadline: Option<Instant>, run: impl Future<Output
         return Ok(done);
     }
     match deadline {
-        Some(deadline) => tokio::time::timeout_at(deadline.into(), run).await.map_err(|_| exceeded()),
+        Some(deadline) => tokio::time::timeout_at(deadline.into(), run).await.map_err(|_| deadline_exceeded()),
         None => Ok(run.await),
     }
-}
-
-/// Returns the Status for a request that timed out.
-fn exceeded() -> Status {
-    Status::timeout("request did not complete within the allotted timeout", 0)
 }

@@ -1,9 +1,12 @@
 //! Calls a webhook and classifies its failures.
 
-use std::{pin::pin, time::Instant};
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
 
 use apimachinery::{Str, Value, meta::status::Status};
-use generic_server::audit;
+use generic_server::{audit, response::deadline_exceeded};
 use outbound::Call;
 use traces::Span;
 
@@ -15,8 +18,9 @@ use crate::{
     },
 };
 
-/// The maximum response size. A patch may contain a whole object, inflated by base64.
-const LIMIT: usize = 8 << 20;
+/// The maximum response size. Many webhooks return the request with its two objects, and a patch may contain a third,
+/// inflated by base64.
+const LIMIT: usize = 16 << 20;
 
 /// The reason a webhook did not allow a write.
 #[derive(Debug, PartialEq)]
@@ -84,12 +88,15 @@ impl Webhooks {
                        v1beta1)";
             return Err(Failure::Call(why.into(), 400));
         };
+        let Some(timeout) = timeout(hook.timeout, a.audit.deadline(), Instant::now()) else {
+            return Err(Failure::Broken(Box::new(deadline_exceeded())));
+        };
         let uid = uuid::Uuid::new_v4().to_string();
         let document = review::question(version, &uid, &found.subject, target);
         let span = span(target, found, mutating, &uid);
         let begun = Instant::now();
         let annotate = |key: String, why: &'static str| a.audit.annotate(key, why);
-        let bounds = Call { timeout: hook.timeout, limit: LIMIT };
+        let bounds = Call { timeout, limit: LIMIT };
         let call = pin!(hook.client.call_noting(document, bounds, &annotate));
         let body = span.within(call).await;
         if body.is_ok() {
@@ -129,6 +136,14 @@ impl Webhooks {
         }
         ignored
     }
+}
+
+/// Returns the timeout of a call: the webhook's own or what is left of the request's, rounded up to whole seconds.
+/// Returns `None` if nothing is left.
+fn timeout(own: Duration, deadline: Option<Instant>, now: Instant) -> Option<Duration> {
+    let Some(deadline) = deadline else { return Some(own) };
+    let left = deadline.checked_duration_since(now).filter(|left| !left.is_zero())?;
+    Some(own.min(Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0))))
 }
 
 /// Creates the span of a call, with upstream's name and attributes.
@@ -172,6 +187,14 @@ mod tests {
     use apimachinery::object;
 
     use super::*;
+
+    #[test]
+    fn timeout_follows_request() {
+        let (own, now) = (Duration::from_secs(10), Instant::now());
+        let told = |left: u64| timeout(own, Some(now + Duration::from_millis(left)), now).map(|told| told.as_secs());
+        assert_eq!([0, 1, 4000, 4001, 60_000].map(told), [None, Some(1), Some(4), Some(5), Some(10)]);
+        assert_eq!(timeout(own, None, now), Some(own));
+    }
 
     #[test]
     fn refusals_say_who_refuses() {

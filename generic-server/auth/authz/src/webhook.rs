@@ -22,7 +22,7 @@ const MAX_ANSWERS: usize = 8192;
 /// The size limit on the client-controlled attributes of a cached request, in bytes. Larger ones could exhaust memory.
 const MAX_KEPT: usize = 10_000;
 /// The maximum response size, in bytes.
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_ANSWER: usize = 8 << 20;
 /// The source location where upstream registers response kinds, as shown in its errors.
 const REGISTRY: &str = "k8s.io/client-go/kubernetes/scheme/register.go:82";
 /// The delay before the first retry.
