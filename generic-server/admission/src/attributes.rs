@@ -11,10 +11,7 @@ use apimachinery::{
 };
 use auth::User;
 use cel::Question;
-use registry::{
-    admission::{Attributes, Operation},
-    resource::Resource,
-};
+use registry::{admission::Attributes, resource::Resource};
 
 /// The attributes of a write that all policies share.
 pub(crate) struct WriteAttributes<'a> {
@@ -22,7 +19,7 @@ pub(crate) struct WriteAttributes<'a> {
     /// The kind of the request body.
     pub(crate) kind: GroupVersionKind,
     pub(crate) resource: GroupVersionResource,
-    /// The namespace; for an existing Namespace, its own name.
+    /// The namespace; for a Namespace, its own name.
     pub(crate) namespace: &'a str,
     /// The object's name, if known.
     pub(crate) name: &'a str,
@@ -31,11 +28,7 @@ pub(crate) struct WriteAttributes<'a> {
 impl<'a> WriteAttributes<'a> {
     pub(crate) fn of(a: &'a Attributes<'a>) -> Self {
         let row = a.row;
-        let namespace = match a.operation {
-            Operation::Create => a.namespace,
-            _ if is_namespaces(row) => a.name,
-            _ => a.namespace,
-        };
+        let namespace = if is_namespaces(row) { a.name } else { a.namespace };
         WriteAttributes {
             a,
             kind: kind_through(row, a.subresource),

@@ -229,7 +229,7 @@ impl Engine {
         matches: &crate::matching::Matches,
         found: &mut MatchedWrite<'_>,
     ) -> Result<Option<Matched>, String> {
-        if matches.asks_namespaces() {
+        if matches.asks_namespaces() && !brings_namespace(&found.subject) {
             self.look_up_namespace(found).await;
         }
         let Documents { object, old } = &found.documents;
