@@ -24,6 +24,7 @@ mod attributes;
 mod authz_cache;
 mod compile;
 mod conditions;
+mod connect_options;
 mod declarations;
 mod engine;
 mod manifest;

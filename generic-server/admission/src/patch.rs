@@ -14,6 +14,7 @@ use registry::resource::Resource;
 
 use crate::{
     compile::ExpectedType,
+    connect_options,
     declarations::{JSON_PATCH, OBJECT},
 };
 
@@ -53,9 +54,16 @@ pub(crate) fn patched(
 pub(crate) fn conformed(
     row: &Resource,
     kind: &GroupVersionKind,
-    patched: Value,
+    mut patched: Value,
     problems: &mut Vec<String>,
 ) -> Result<Value, Status> {
+    if let Some(options) = connect_options::conform(kind, &patched, problems) {
+        return options.map_err(Status::internal_error);
+    }
+    // In client input an empty list is a request to the field manager, which has already run.
+    if patched.at(&["metadata", "managedFields"]).and_then(Value::as_array).is_some_and(<[Value]>::is_empty) {
+        patched.remove_at(&["metadata", "managedFields"]);
+    }
     conform(row, kind.as_ref(), patched, problems).map_err(Status::internal_error)
 }
 

@@ -13,7 +13,7 @@ mod websocket;
 
 use std::{path::Path, sync::Arc};
 
-use apimachinery::{Str, meta::status::Status};
+use apimachinery::{Str, Value, meta::status::Status};
 use generic_server::{endpoint::Endpoint, request::Request, response, response::Response};
 use http::StatusCode;
 use kubelet::Kubelets;
@@ -127,8 +127,13 @@ pub(crate) fn endpoints(
     ])
 }
 
-/// Runs admission on the request's options object of the given kind.
-async fn admit(registry: &Registry, request: &Request, kind: &str, warnings: &mut Vec<String>) -> Result<(), Status> {
+/// Runs admission on the request's options object of the given kind. Returns the options if they were mutated.
+async fn admit(
+    registry: &Registry,
+    request: &Request,
+    kind: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Value>, Status> {
     let write_options = WriteOptions::default();
     let mut write = Write {
         row: &registry.row,
@@ -139,8 +144,10 @@ async fn admit(registry: &Registry, request: &Request, kind: &str, warnings: &mu
         options: &write_options,
         warnings,
     };
-    let mut document = options::document(kind, request);
-    registry.admit_connect(&mut write, &request.info.name, &mut document).await
+    let asked = options::document(kind, request);
+    let mut admitted = asked.clone();
+    registry.admit_connect(&mut write, &request.info.name, &mut admitted).await?;
+    Ok((admitted != asked).then_some(admitted))
 }
 
 /// Adds admission warnings to the response. As upstream, they are dropped on an upgrade, whose response comes from the

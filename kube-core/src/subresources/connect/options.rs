@@ -1,11 +1,34 @@
-//! Builds the options object that admission sees for a proxied request from its query and path.
+//! Converts between the query and path of a proxied request and the options object that admission sees.
 
-use apimachinery::{Value, object, request::Query};
+use apimachinery::{Value, meta::go_url::escape_path, object, request::Query};
 use generic_server::request::Request;
+
+use super::target::with_query;
 
 /// Builds an options object of the given kind from the request.
 pub(super) fn document(kind: &str, request: &Request) -> Value {
     of(kind, &request.query, &request.info.path, &request.info.rest)
+}
+
+/// Returns the query that asks for these options of a stream.
+pub(super) fn query(options: &Value) -> Query {
+    let text = |value: &Value| match value {
+        Value::Bool(flag) => flag.to_string(),
+        Value::Int(number) => number.to_string(),
+        value => value.as_str().unwrap_or_default().to_owned(),
+    };
+    let fields = options.as_object().into_iter().flatten();
+    let pairs = fields.flat_map(|(key, value)| {
+        value.as_array().unwrap_or(std::slice::from_ref(value)).iter().map(move |item| (key.as_str(), text(item)))
+    });
+    Query::parse(with_query("", pairs).trim_start_matches('?'))
+}
+
+/// Returns the escaped path that these options of a proxy ask for.
+pub(super) fn path(options: &Value) -> String {
+    let path = options.str_at(&["path"]).unwrap_or_default();
+    let lead = if path.is_empty() || path.starts_with('/') { "" } else { "/" };
+    format!("{lead}{}", escape_path(path.as_bytes()))
 }
 
 fn of(kind: &str, query: &Query, path: &str, rest: &str) -> Value {
@@ -55,6 +78,7 @@ mod tests {
     fn options_are_what_the_request_says() {
         let check = |kind: &str, query: &str, path: &str, rest: &str, expect: Value| {
             let mut found = of(kind, &Query::parse(query), path, rest);
+            assert_eq!(of(kind, &super::query(&found), path, &super::path(&found)), found);
             found.remove_at(&["kind"]);
             found.remove_at(&["apiVersion"]);
             assert_eq!(found, expect, "{kind}");

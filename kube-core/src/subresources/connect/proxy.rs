@@ -57,7 +57,7 @@ impl Proxy {
             Proxied::Service => (&self.outlets.services, "ServiceProxyOptions"),
             Proxied::Node => (&self.outlets.nodes, "NodeProxyOptions"),
         };
-        admit(registry, request, kind, warnings).await?;
+        let mutated_path = admit(registry, request, kind, warnings).await?.as_ref().map(super::options::path);
         let id = request.info.name.clone();
         let location = match self.what {
             Proxied::Pod => self.pod(&request.info.namespace, &id).await?,
@@ -66,12 +66,13 @@ impl Proxy {
         };
         let (base, rest) = split_path(request.uri.path(), self.what != Proxied::Node);
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
-        if rest.is_empty() && is_read && !wants_upgrade(&request.headers) {
+        // A slash is added only to a request that lacks one, or a mutation that empties the path would never end.
+        if rest.is_empty() && mutated_path.is_none() && is_read && !wants_upgrade(&request.headers) {
             return Ok(with_slash(&request.uri));
         }
         let base = base.to_owned();
         let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        let rest = cleaned(rest);
+        let rest = cleaned(mutated_path.as_deref().unwrap_or(rest));
         let target = format!("{}://{}{rest}{query}", location.scheme, location.authority);
         let target: Uri = target.parse().map_err(|e| Status::bad_request(format!("the path is no URL's: {e}")))?;
         let (upgrades, host) = (wants_upgrade(&request.headers), host_of(request));

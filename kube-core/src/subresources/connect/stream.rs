@@ -57,7 +57,9 @@ impl Endpoint for Stream {
 impl Stream {
     async fn connect(&self, request: &mut Request, warnings: &mut Vec<String>) -> Result<Response, Status> {
         let outlets = &self.outlets;
-        admit(&outlets.pods, request, self.options_kind(), warnings).await?;
+        if let Some(mutated) = admit(&outlets.pods, request, self.options_kind(), warnings).await? {
+            request.query = super::options::query(&mutated);
+        }
         if self.needs_create {
             may_create(request).await?;
         }
