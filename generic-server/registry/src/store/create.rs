@@ -218,6 +218,9 @@ impl Registry {
         object: &mut Value,
     ) -> Result<(), Status> {
         let attributes = write.attributes(operation, name, old);
-        self.admission.mutate(&attributes, object, write.warnings).await
+        let managers = object.at(&["metadata", "managedFields"]).cloned();
+        self.admission.mutate(&attributes, object, write.warnings).await?;
+        write.warnings.extend(metadata::restore_damaged_managers(object, managers));
+        Ok(())
     }
 }

@@ -67,6 +67,26 @@ pub(super) fn carry_over(new: &mut Value, old: &Value) {
     }
 }
 
+/// Puts back the managedFields from before admission if it left them invalid. Returns the warning for the client.
+pub(super) fn restore_damaged_managers(object: &mut Value, before: Option<Value>) -> Option<String> {
+    const PATH: [&str; 2] = ["metadata", "managedFields"];
+    let error = match (object.at(&PATH), &before) {
+        (Some(Value::Array(after)), Some(Value::Array(before))) if std::sync::Arc::ptr_eq(after, before) => {
+            return None;
+        }
+        (after, before) if after == before.as_ref() => return None,
+        (after, _) => apimachinery::patch::apply::check(after).err()?,
+    };
+    match before {
+        Some(managers) => object.set(&PATH, managers),
+        None => drop(object.remove_at(&PATH)),
+    }
+    Some(format!(
+        ".metadata.managedFields was in an invalid state after admission; this could be caused by an outdated mutating \
+         admission controller; please fix your requests: {error}"
+    ))
+}
+
 /// Drops managedFields to shrink the object. Returns whether there were any.
 pub(super) fn forget_managers(object: &mut Value) -> bool {
     object.remove_at(&["metadata", "managedFields"]).is_some()

@@ -427,7 +427,15 @@ fn set_managers(object: &mut Value, managers: Managers) {
 
 /// Returns whether `managedFields` is valid. If not, admission's changes to it are discarded.
 pub fn is_valid(managed_fields: Option<&Value>) -> bool {
-    Managers::decode(managed_fields).is_ok()
+    check(managed_fields).is_ok()
+}
+
+/// Checks that `managedFields` can be decoded.
+///
+/// # Errors
+/// Describes the first invalid entry.
+pub fn check(managed_fields: Option<&Value>) -> Result<(), ManagedFieldsError> {
+    Managers::decode(managed_fields).map(drop)
 }
 
 /// Formats an object for messages: `namespace/name; group/version, Kind=kind`.
