@@ -2,12 +2,14 @@
 
 use std::{
     convert::Infallible,
+    io::Read as _,
     path::PathBuf,
     sync::{Arc, Condvar, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
+use flate2::read::GzDecoder;
 use futures_util::stream;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use http_body_util::{BodyExt as _, StreamBody};
@@ -61,7 +63,8 @@ pub fn text(attribute: &KeyValue) -> String {
     }
 }
 
-type Kept = Arc<(Mutex<Vec<Collected>>, Condvar)>;
+/// The spans, the signal for more, and the last call's head.
+type Kept = Arc<(Mutex<Vec<Collected>>, Condvar, Mutex<Request<()>>)>;
 
 /// A collector that stops on drop.
 pub struct Collector {
@@ -85,6 +88,24 @@ impl Collector {
         Collector { kept, port, _runtime: runtime }
     }
 
+    /// Starts a collector with TLS on a free port of 127.0.0.1. Also returns its CA as PEM.
+    pub fn start_tls(names: &[&str]) -> (Self, String) {
+        let (runtime, kept) = (runtime(), Kept::default());
+        let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0))).expect("a port");
+        let port = listener.local_addr().expect("bound").port();
+        let (authority, mut tls) = crate::webhook::identity(names);
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        let (own, acceptor) = (kept.clone(), tokio_rustls::TlsAcceptor::from(Arc::new(tls)));
+        runtime.spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let stream = acceptor.accept(stream).await.expect("a handshake");
+                assert!(stream.get_ref().1.alpn_protocol().is_some(), "grpc-go requires ALPN");
+                tokio::spawn(serve(stream, own.clone()));
+            }
+        });
+        (Collector { kept, port, _runtime: runtime }, authority)
+    }
+
     /// Starts a collector on a Unix socket.
     pub fn start_at(socket: PathBuf) -> Self {
         let (runtime, kept) = (runtime(), Kept::default());
@@ -103,6 +124,11 @@ impl Collector {
         self.port
     }
 
+    /// Returns the URL and headers of the last call.
+    pub fn last_call(&self) -> Request<()> {
+        self.kept.2.lock().expect("not poisoned").clone()
+    }
+
     /// Returns the spans received so far.
     pub fn spans(&self) -> Vec<Collected> {
         self.kept.0.lock().expect("not poisoned").clone()
@@ -110,7 +136,7 @@ impl Collector {
 
     /// Waits for a span that matches `which` and returns it.
     pub fn wait(&self, which: impl Fn(&Collected) -> bool) -> Collected {
-        let (kept, more) = &*self.kept;
+        let (kept, more, _) = &*self.kept;
         let spans = kept.lock().expect("not poisoned");
         let spans = more.wait_timeout_while(spans, TIMEOUT, |spans| !spans.iter().any(&which)).expect("not poisoned").0;
         let found = spans.iter().find(|span| which(span)).cloned();
@@ -143,9 +169,16 @@ type Answer = Response<StreamBody<stream::Iter<std::array::IntoIter<Result<Frame
 /// Handles one gRPC call: reads a message and responds with an empty one.
 async fn take(request: Request<Incoming>, kept: Kept) -> Result<Answer, Infallible> {
     assert_eq!(request.uri().path(), EXPORT);
-    let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-    let message = body.get(5..).unwrap_or_default();
-    keep(ExportRequest::decode(message).expect("spans"), &kept);
+    let (head, body) = request.into_parts();
+    *kept.2.lock().expect("not poisoned") = Request::from_parts(head, ());
+    // A call that is canceled at shutdown has no message.
+    let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
+    let mut message = body.get(5..).unwrap_or_default().to_vec();
+    if body.first() == Some(&1) {
+        message.clear();
+        GzDecoder::new(&body[5..]).read_to_end(&mut message).expect("gzip");
+    }
+    keep(ExportRequest::decode(message.as_slice()).expect("spans"), &kept);
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", HeaderValue::from_static("0"));
     let frames = [Ok(Frame::data(Bytes::from_static(&[0; 5]))), Ok(Frame::trailers(trailers))];
@@ -155,7 +188,7 @@ async fn take(request: Request<Incoming>, kept: Kept) -> Result<Answer, Infallib
 }
 
 fn keep(request: ExportRequest, kept: &Kept) {
-    let (all, more) = &**kept;
+    let (all, more, _) = &**kept;
     let mut all = all.lock().expect("not poisoned");
     for of_resource in request.resource_spans {
         let attributes = of_resource.resource.unwrap_or_default().attributes;

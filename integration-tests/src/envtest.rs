@@ -107,7 +107,7 @@ struct Process {
 impl Process {
     fn start(program: &Path, arguments: &[String], folder: PathBuf) -> Process {
         let log = std::fs::File::create(folder.join("log")).expect("a log");
-        let child = Command::new(program).args(arguments).stdout(Stdio::null()).stderr(log).spawn();
+        let child = crate::server::isolated(program).args(arguments).stdout(Stdio::null()).stderr(log).spawn();
         Process { child: child.expect("the program starts"), folder }
     }
 

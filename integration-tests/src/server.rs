@@ -17,6 +17,18 @@ use crate::{
     scratch,
 };
 
+/// Prepares a command that inherits none of the variables that configure outbound clients.
+pub(crate) fn isolated(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os() {
+        let upper = name.to_string_lossy().to_uppercase();
+        if upper.ends_with("_PROXY") || upper.starts_with("OTEL_") || upper.contains("HTTP2") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
 /// A running `kube-apiserver` with its own data directory. It is killed on drop.
 pub struct Server {
     child: Option<Child>,
@@ -134,7 +146,7 @@ impl Server {
 
     fn spawn(&mut self) {
         let log = File::create(self.log_path()).expect("a log");
-        let child = Command::new(self.binary.clone().unwrap_or_else(binary))
+        let child = isolated(&self.binary.clone().unwrap_or_else(binary))
             .args(["--bind-address=127.0.0.1", "--allow-privileged=true"])
             .args(self.mode())
             .args((!self.has_default_controllers).then_some("--controllers="))

@@ -10,10 +10,13 @@ use std::{
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use http::{HeaderMap, Request, Response, StatusCode};
+use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full};
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use hyper::{body::Incoming, service::service_fn};
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo},
+    server::conn::auto,
+};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
@@ -22,6 +25,7 @@ use rustls::{
 use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime, sync::oneshot};
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::CancellationToken;
 
 use crate::Authority;
 
@@ -39,12 +43,12 @@ pub enum Answer {
     Cut,
 }
 
-/// An HTTPS webhook on its own port. It stops on drop.
+/// An HTTPS webhook on its own port. Like Go's servers, it offers HTTP/2. It stops on drop.
 pub struct Webhook {
     port: u16,
     bundle: String,
     calls: Arc<AtomicUsize>,
-    last: Arc<Mutex<HeaderMap>>,
+    last: Arc<Mutex<Request<()>>>,
     _runtime: Runtime,
 }
 
@@ -86,9 +90,10 @@ impl Webhook {
     }
 
     fn with(
-        (bundle, tls): (String, rustls::ServerConfig),
+        (bundle, mut tls): (String, rustls::ServerConfig),
         answer: impl Fn(&str, Value) -> Answer + Send + Sync + 'static,
     ) -> Self {
+        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -97,7 +102,7 @@ impl Webhook {
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0))).expect("a port");
         let port = listener.local_addr().expect("bound").port();
         let calls = Arc::new(AtomicUsize::new(0));
-        let last = Arc::<Mutex<HeaderMap>>::default();
+        let last = Arc::<Mutex<Request<()>>>::default();
         let seen = (calls.clone(), last.clone());
         runtime.spawn(serve(listener, TlsAcceptor::from(Arc::new(tls)), Arc::new(answer), seen));
         Webhook { port, bundle: STANDARD.encode(bundle), calls, last, _runtime: runtime }
@@ -127,7 +132,13 @@ impl Webhook {
     /// Returns a header from the last call.
     pub fn header(&self, name: &str) -> Option<String> {
         let last = self.last.lock().expect("not poisoned");
-        last.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
+        last.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
+    }
+
+    /// Returns the path, query and protocol version of the last call.
+    pub fn request_line(&self) -> String {
+        let last = self.last.lock().expect("not poisoned");
+        format!("{} {:?}", last.uri().path_and_query().map_or("", |path| path.as_str()), last.version())
     }
 }
 
@@ -150,16 +161,18 @@ fn identity_of(common_name: &str, names: &[&str]) -> (String, rustls::ServerConf
     (authority.pem(), config)
 }
 
-/// The call count and the last call's headers.
-type Seen = (Arc<AtomicUsize>, Arc<Mutex<HeaderMap>>);
+/// The call count and the last call's head.
+type Seen = (Arc<AtomicUsize>, Arc<Mutex<Request<()>>>);
 
 async fn serve(listener: TcpListener, acceptor: TlsAcceptor, answer: Arc<Answering>, seen: Seen) {
     while let Ok((tcp, _)) = listener.accept().await {
         let (acceptor, answer, seen) = (acceptor.clone(), answer.clone(), seen.clone());
         tokio::spawn(async move {
             let Ok(tls) = acceptor.accept(tcp).await else { return };
-            let service = service_fn(move |request| reply(request, answer.clone(), seen.clone()));
-            let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await; // may disconnect
+            let cut = CancellationToken::new();
+            let service = service_fn(|request| reply(request, answer.clone(), seen.clone(), cut.clone()));
+            let http = auto::Builder::new(TokioExecutor::new());
+            cut.run_until_cancelled(http.serve_connection(TokioIo::new(tls), service)).await; // may disconnect
         });
     }
 }
@@ -168,10 +181,12 @@ async fn reply(
     request: Request<Incoming>,
     answer: Arc<Answering>,
     (calls, last): Seen,
+    cut: CancellationToken,
 ) -> io::Result<Response<Full<Bytes>>> {
     let path = request.uri().path().to_owned();
-    *last.lock().expect("not poisoned") = request.headers().clone();
-    let body = request.into_body().collect().await.map(|b| b.to_bytes()).unwrap_or_default();
+    let (head, body) = request.into_parts();
+    *last.lock().expect("not poisoned") = Request::from_parts(head, ());
+    let body = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
     calls.fetch_add(1, Ordering::SeqCst);
     let (code, body) = match answer(&path, serde_json::from_slice(&body).unwrap_or_default()) {
         Answer::Json(document) => (200, document.to_string()),
@@ -181,7 +196,10 @@ async fn reply(
             Ok(document) => (200, document.to_string()),
             Err(_) => return Err(io::Error::other("nobody has an answer")),
         },
-        Answer::Cut => return Err(io::Error::other("cut")),
+        Answer::Cut => {
+            cut.cancel();
+            std::future::pending().await
+        }
     };
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = StatusCode::from_u16(code).expect("a status code");

@@ -70,7 +70,7 @@ fn a_trusted_clients_trace_goes_on_through_every_step_the_store_and_webhooks() {
     let request = collector.wait(is_of(1));
     assert_eq!(request.span.name, "POST /api/v1/namespaces/{:namespace}/configmaps");
     assert_eq!(request.span.parent_span_id, [0, 0, 0, 0, 0, 0, 0, 0xff]);
-    assert_eq!(request.resource[0], ("service.name".to_owned(), "apiserver".to_owned()));
+    assert!(request.resource.contains(&("service.name".to_owned(), "apiserver".to_owned())));
     let attributes = [
         ("http.request.method", "POST".to_owned()),
         ("http.response.status_code", "201".to_owned()),

@@ -1,0 +1,168 @@
+//! The outbound client: proxies from the environment, webhook kubeconfigs, and the trace exporter's variables.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use integration_tests::{Answer, Authority, Collector, Proxy, Server, Webhook};
+use serde_json::{Value, json};
+
+/// Writes a file in the server's directory and returns its path.
+fn put(server: &Server, name: &str, content: &str) -> String {
+    let path = server.dir().join(name);
+    std::fs::write(&path, content).expect("written");
+    path.display().to_string()
+}
+
+/// Starts a server whose token webhook has this cluster and user.
+fn run_with_kubeconfig(server: &mut Server, cluster: &Value, user: &Value) {
+    let kubeconfig = json!({
+        "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "u", "user": user}],
+        "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}], "current-context": "x",
+    });
+    let file = put(server, "kubeconfig", &kubeconfig.to_string());
+    let flag = format!("--authentication-token-webhook-config-file={file}");
+    server.set_arguments(&[&flag, "--v=6"]);
+    server.run();
+}
+
+fn authenticated() -> Answer {
+    Answer::Json(json!({"status": {"authenticated": true, "user": {"username": "ann"}}}))
+}
+
+/// Sends a token that no cache has seen.
+fn is_authenticated(server: &Server) -> bool {
+    static SENT: AtomicUsize = AtomicUsize::new(0);
+    server.ask(&format!("remote-{}", SENT.fetch_add(1, Ordering::Relaxed)), "GET", "/version", None).status == 200
+}
+
+#[test]
+fn environment_selects_proxy() {
+    let webhook = Webhook::start(&["hook.test", "hook.default.svc", "exempt.default.svc", "127.0.0.1"], |review| {
+        let response = json!({"uid": review["request"]["uid"], "allowed": true});
+        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
+    });
+    let port = webhook.port();
+    let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
+    let mut server = Server::prepare();
+    server.set_env("https_proxy", &format!("ann:hunter2@{address}"));
+    server.set_env("NO_PROXY", "exempt.default.svc");
+    server.run();
+    let spec = json!({"type": "ExternalName", "externalName": "localhost"});
+    let service = json!({"metadata": {"name": "exempt"}, "spec": spec});
+    assert_eq!(server.request("POST", "/api/v1/namespaces/default/services", Some(&service)).status, 201);
+    let targets = [
+        json!({"url": "https://hook.test"}),
+        json!({"url": format!("https://127.0.0.1:{port}")}),
+        json!({"service": {"namespace": "default", "name": "hook"}}),
+        json!({"service": {"namespace": "default", "name": "exempt", "port": port}}),
+    ];
+    let hooks = targets.into_iter().enumerate().map(|(index, mut target)| {
+        target["caBundle"] = webhook.bundle().into();
+        json!({
+            "name": format!("h{index}.example.com"), "admissionReviewVersions": ["v1"], "sideEffects": "None",
+            "clientConfig": target,
+            "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["secrets"]}],
+        })
+    });
+    let configuration = json!({"metadata": {"name": "all"}, "webhooks": hooks.collect::<Vec<_>>()});
+    let place = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
+    assert_eq!(server.request("POST", place, Some(&configuration)).status, 201);
+    let made = server.request("POST", "/api/v1/namespaces/default/secrets", Some(&json!({"metadata": {"name": "a"}})));
+    assert_eq!((made.status, webhook.calls()), (201, 4), "{}", made.text());
+    assert_eq!(proxy.asked(), ["hook.default.svc:443", "hook.test:443"]);
+    assert!(!server.log().contains("hunter2"));
+}
+
+#[test]
+fn kubeconfig_runs_plugin_and_uses_proxy() {
+    let clients = Authority::new("clients");
+    let webhook = Webhook::serve_mutual(&["hook.test"], &clients, |_, review| match review["spec"]["token"].as_str() {
+        Some("stale") => Answer::Raw(401, String::new()),
+        _ => authenticated(),
+    });
+    let (proxy, address) = Proxy::serve_tcp(|address| Some(address.to_owned()));
+    let mut server = Server::prepare();
+    let (own, version) = (clients.issue("apiserver", &[], &[]), "client.authentication.k8s.io/v1");
+    let print = |server: &Server, token: &str| {
+        let status = json!({"token": token, "clientCertificateData": own.certificate, "clientKeyData": own.key});
+        put(server, "printed", &json!({"apiVersion": version, "kind": "ExecCredential", "status": status}).to_string())
+    };
+    let target = format!("127.0.0.1:{}", webhook.port());
+    let cluster = json!({
+        "server": format!("https://{target}/review"), "tls-server-name": "hook.test", "disable-compression": true,
+        "certificate-authority-data": webhook.bundle(), "proxy-url": format!("http://{address}"),
+    });
+    let args = [print(&server, "first-secret")];
+    let exec = json!({"apiVersion": version, "command": "cat", "args": args, "interactiveMode": "Never"});
+    run_with_kubeconfig(&mut server, &cluster, &json!({"exec": exec, "as": "bob"}));
+
+    assert!(is_authenticated(&server), "{}", server.log());
+    assert_eq!((webhook.request_line(), proxy.asked()), ("/review?timeout=30s HTTP/2.0".to_owned(), vec![target]));
+    assert_eq!((webhook.header("impersonate-user").as_deref(), webhook.header("accept-encoding")), (Some("bob"), None));
+    print(&server, "second-secret");
+    assert_eq!(server.ask("stale", "GET", "/version", None).status, 401);
+    assert_eq!(webhook.header("authorization").as_deref(), Some("Bearer first-secret"));
+    assert!(is_authenticated(&server));
+    assert_eq!(webhook.header("authorization").as_deref(), Some("Bearer second-secret"));
+    assert!(!server.log().contains("-secret"));
+}
+
+#[test]
+fn kubeconfig_files_are_followed() {
+    let webhook = Webhook::start(&["127.0.0.1"], |_| authenticated());
+    let mut server = Server::prepare();
+    put(&server, "ca.crt", &Authority::new("other").pem());
+    let cluster = json!({"server": format!("https://127.0.0.1:{}", webhook.port()), "certificate-authority": "ca.crt"});
+    run_with_kubeconfig(&mut server, &cluster, &json!({"token": "fallback", "tokenFile": "token"}));
+    assert!(!is_authenticated(&server));
+    put(&server, "ca.crt", &webhook.authority());
+    let presents = |token: &str| is_authenticated(&server) && webhook.header("authorization").as_deref() == Some(token);
+    server.in_the_end("the new CA is trusted", || presents("Bearer fallback"));
+    put(&server, "token", "new\n");
+    server.in_the_end("the token is read", || presents("Bearer new"));
+}
+
+#[test]
+fn url_password_is_sent_not_logged() {
+    let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Cut);
+    let mut server = Server::prepare();
+    let url = format!("https://ann:hunter2@127.0.0.1:{}/", webhook.port());
+    run_with_kubeconfig(&mut server, &json!({"server": url, "insecure-skip-tls-verify": true}), &json!({"token": "t"}));
+    assert!(!is_authenticated(&server));
+    assert_eq!(webhook.header("authorization"), Some(format!("Basic {}", STANDARD.encode("ann:hunter2"))));
+    let shown = server.log() + &server.request("GET", "/metrics", None).text();
+    assert!(shown.contains("because the server's URL has credentials") && !shown.contains("hunter2"));
+}
+
+#[test]
+fn exporter_follows_environment() {
+    let (collector, authority) = Collector::start_tls(&["collector.test"]);
+    let port = collector.port();
+    let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
+    let mut server = Server::prepare();
+    let config =
+        "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\nsamplingRatePerMillion: 1000000\n";
+    server.set_arguments(&[&format!("--tracing-config-file={}", put(&server, "tracing.yaml", config))]);
+    let authority = put(&server, "collector.crt", &authority);
+    for (name, value) in [
+        ("HTTPS_PROXY", address.as_str()),
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://collector.test:4317"),
+        ("OTEL_EXPORTER_OTLP_CERTIFICATE", authority.as_str()),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "api-key=a%20b"),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
+        ("OTEL_BSP_SCHEDULE_DELAY", "10"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "cluster=one%2C,service.name=other"),
+    ] {
+        server.set_env(name, value);
+    }
+    server.run();
+    assert_eq!(server.request("GET", "/api/v1/namespaces", None).status, 200);
+    let resource = collector.wait(|_| true).resource;
+    for (key, value) in [("cluster", "one,"), ("service.name", "apiserver")] {
+        assert!(resource.contains(&(key.to_owned(), value.to_owned())), "{resource:?}");
+    }
+    let call = collector.last_call();
+    assert!(call.uri().to_string().starts_with("https://collector.test:4317/"), "{}", call.uri());
+    assert!(call.headers()["api-key"] == "a b" && call.headers()["grpc-encoding"] == "gzip");
+    assert_eq!(proxy.asked(), ["collector.test:4317"]);
+}
