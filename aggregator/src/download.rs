@@ -57,7 +57,7 @@ impl Get {
             request = request.header(header::IF_NONE_MATCH, etag);
         }
         let request = request.body(full("")).map_err(|error| error.to_string())?;
-        let response = timeout(self.timeout, client.request(request)).await.map_err(|_| TIMED_OUT)?;
+        let response = timeout(self.timeout, client.send(request)).await.map_err(|_| TIMED_OUT)?;
         Ok(response.map_err(|error| root_cause(&error))?.map(Body::wrap))
     }
 

@@ -160,7 +160,7 @@ impl Peers {
             .body(full(""))
             .map_err(|error| error.to_string())?;
         let late = |_| "context deadline exceeded".to_owned();
-        let answered = tokio::time::timeout(TIMEOUT, self.client.current().request(request)).await.map_err(late)?;
+        let answered = tokio::time::timeout(TIMEOUT, self.client.current().send(request)).await.map_err(late)?;
         let answer = answered.map_err(|error| root_cause(&error))?;
         self.metrics.rerouted(answer.status(), [""; 3]);
         if answer.status() != http::StatusCode::OK {

@@ -173,7 +173,7 @@ fn parse(output: &[u8], api_version: &str) -> Result<Issued, String> {
         (_, certificate, key) => Some(Identity { certificate: certificate.into(), key: key.into(), files: None }),
     };
     if let Some(own) = &identity {
-        let checked = x509::certified_key(&own.certificate, &own.key, &rustls::crypto::aws_lc_rs::default_provider());
+        let checked = x509::certified_key(&own.certificate, &own.key, &x509::provider());
         checked.map_err(|why| format!("failed parsing client key/certificate: {why}"))?;
     }
     let authorization = match text("token")? {
