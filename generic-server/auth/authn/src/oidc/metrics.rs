@@ -1,6 +1,10 @@
 //! Metrics of identity providers, under upstream's names.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use auth::reload::hash;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntGaugeVec, Opts, Registry};
@@ -13,6 +17,8 @@ pub struct OidcMetrics {
     latency: HistogramVec,
     fetched: GaugeVec,
     key_sets: IntGaugeVec,
+    /// The hash of the most recently fetched keys, by issuer. It outlives the providers of one configuration.
+    fetched_keys: Arc<Mutex<HashMap<String, String>>>,
     server: String,
 }
 
@@ -29,6 +35,7 @@ impl OidcMetrics {
                 .expect("valid names"),
             fetched: GaugeVec::new(fetched, &["result", issuer[0], issuer[1]]).expect("valid names"),
             key_sets: IntGaugeVec::new(key_sets, &[issuer[0], issuer[1], "hash"]).expect("valid names"),
+            fetched_keys: Arc::default(),
             server: hash(server.as_bytes()),
         };
         let mut collectors: Vec<Box<dyn prometheus::core::Collector>> = vec![Box::new(metrics.latency.clone())];
@@ -44,22 +51,15 @@ impl OidcMetrics {
 
     /// Returns the metrics for one provider.
     pub(super) fn of(&self, issuer: &str) -> IssuerMetrics {
-        IssuerMetrics { all: self.clone(), issuer: hash(issuer.as_bytes()), key_set: Default::default() }
+        IssuerMetrics { all: self.clone(), issuer: hash(issuer.as_bytes()) }
     }
 }
 
 /// The metrics of one provider.
+#[derive(Clone)]
 pub(super) struct IssuerMetrics {
     all: OidcMetrics,
     issuer: String,
-    /// The hash of the most recently fetched keys.
-    key_set: std::sync::Mutex<String>,
-}
-
-impl Clone for IssuerMetrics {
-    fn clone(&self) -> Self {
-        IssuerMetrics { all: self.all.clone(), issuer: self.issuer.clone(), key_set: Default::default() }
-    }
 }
 
 impl IssuerMetrics {
@@ -69,11 +69,12 @@ impl IssuerMetrics {
     }
 
     pub(super) fn keys_fetched(&self, document: &[u8]) {
-        let mut last = self.key_set.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut fetched_keys = self.all.fetched_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = fetched_keys.entry(self.issuer.clone()).or_default();
         // There may be no series with these labels to remove.
-        let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);
+        let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &*last]);
         *last = hash(document);
-        self.all.key_sets.with_label_values(&[&self.issuer, &self.all.server, &last]).set(1);
+        self.all.key_sets.with_label_values(&[&self.issuer, &self.all.server, &*last]).set(1);
         self.fetch("success");
     }
 
@@ -88,7 +89,8 @@ impl IssuerMetrics {
 
     /// Removes the series of a provider that is no longer configured.
     pub(super) fn remove(&self) {
-        let last = self.key_set.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut fetched_keys = self.all.fetched_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = fetched_keys.remove(&self.issuer).unwrap_or_default();
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);
         for result in ["success", "failure"] {
             let _ = self.all.fetched.remove_label_values(&[result, &self.issuer, &self.all.server]);
@@ -99,6 +101,18 @@ impl IssuerMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn key_set_series_end_with_their_issuer() {
+        let registry = Registry::new();
+        let metrics = OidcMetrics::new(&registry, "server", true);
+        let series = || registry.gather().iter().map(|family| family.get_metric().len()).sum::<usize>();
+        metrics.of("issuer").keys_fetched(b"old");
+        metrics.of("issuer").keys_fetched(b"new");
+        assert_eq!(series(), 2, "one key set and one timestamp");
+        metrics.of("issuer").remove();
+        assert_eq!(series(), 0);
+    }
 
     #[test]
     fn key_set_metrics_can_be_disabled() {
