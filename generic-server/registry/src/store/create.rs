@@ -20,7 +20,10 @@ use super::{
     Change, Registry, Write, Written, guaranteed_update::Attempt, is_too_large, metadata, reserve::HeldReservation,
     validate,
 };
-use crate::{admission::Operation, store::field_manager};
+use crate::{
+    admission::{Attributes, Operation},
+    store::field_manager,
+};
 
 /// The maximum attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
@@ -67,7 +70,7 @@ impl Registry {
         if change.is_some() {
             attributes.rounds.note_create_by_update();
         }
-        self.admission.mutate(&attributes, &mut object, write.warnings).await?;
+        self.admit(&attributes, &mut object, write.warnings).await?;
         metadata::note_repeated_owners(&mut object, metadata::AFTER_ADMISSION, write.warnings);
         // Rules apply to the storage version for built-in kinds, and to the request version for custom resources.
         let mut object = if self.row.built_in { self.in_stored_version(write.row, object).await? } else { object };
@@ -208,19 +211,16 @@ impl Registry {
         status
     }
 
-    /// Runs mutating admission.
+    /// Runs mutating admission, and undoes any damage to managedFields.
     pub(super) async fn admit(
         &self,
-        operation: Operation,
-        write: &mut Write<'_>,
-        name: &str,
-        old: Option<&Value>,
+        attributes: &Attributes<'_>,
         object: &mut Value,
+        warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
-        let attributes = write.attributes(operation, name, old);
         let managers = object.at(&["metadata", "managedFields"]).cloned();
-        self.admission.mutate(&attributes, object, write.warnings).await?;
-        write.warnings.extend(metadata::restore_damaged_managers(object, managers));
+        self.admission.mutate(attributes, object, warnings).await?;
+        warnings.extend(metadata::restore_damaged_managers(object, managers));
         Ok(())
     }
 }

@@ -142,7 +142,7 @@ impl Registry {
         if !change.tracks_fields() {
             field_manager::track(write, self, Some(&old_versioned), &mut new).await;
         }
-        self.admit(Operation::Update, write, name, Some(&old_versioned), &mut new).await?;
+        self.admit(&write.attributes(Operation::Update, name, Some(&old_versioned)), &mut new, write.warnings).await?;
         if update.forgets_managers {
             metadata::forget_managers(&mut new);
         }
