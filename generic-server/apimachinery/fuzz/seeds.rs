@@ -1,6 +1,8 @@
 //! Writes the fuzzers' seeds: `fuzz-seeds FOLDER` creates a directory per target. All seeds derive from a few objects
 //! and strings, so no corpus has to be stored.
 
+mod protocol_seeds;
+
 use std::path::PathBuf;
 
 use apimachinery::{
@@ -97,7 +99,7 @@ const PARAMETERS: &[&str] = &[
 
 fn main() -> std::io::Result<()> {
     let folder = PathBuf::from(std::env::args_os().nth(1).expect("usage: fuzz-seeds FOLDER"));
-    let mut seeds: Vec<(&str, Vec<u8>)> = Vec::new();
+    let mut seeds = protocol_seeds::seeds();
     for object in &objects() {
         let text = json::encode(object);
         let mut message = Vec::new();
