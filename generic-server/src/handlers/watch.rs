@@ -232,6 +232,10 @@ impl Frames {
 
     /// Encodes an event for the client if it matches the selection.
     async fn selected(&mut self, event: WatchEvent) -> Result<Option<Bytes>, Status> {
+        // The client keeps the last state that it saw. It would act on a deletion.
+        if event.is_unreadable() {
+            return Ok(None);
+        }
         let event = match &self.selection {
             Some(selection) => converted::seen(&self.lister, &self.view, selection, event).await?,
             None => Some(event),

@@ -1,6 +1,6 @@
 //! Authentication, authorization and admission while the objects they depend on are not loaded or not readable.
 
-use integration_tests::{Etcd, Reply, Server};
+use integration_tests::{Etcd, Reply, Server, Watch};
 use serde_json::{Value, json};
 
 const DEFAULT: &str = "/api/v1/namespaces/default";
@@ -140,4 +140,17 @@ fn service_range_that_is_unreadable_is_not_full() {
         assert!(reply.status == 201 || asks_to_retry(&reply), "{}", reply.text());
         reply.status != 201
     });
+}
+
+#[test]
+fn watch_does_not_report_an_unreadable_object_as_deleted() {
+    let etcd = Etcd::start();
+    let (server, _) = start(&etcd);
+    let first = server.made(MAPS, json!({"metadata": {"name": "first"}}));
+    let version = first["metadata"]["resourceVersion"].as_str().expect("a version");
+    let mut watch = Watch::open(server.port(), &format!("{MAPS}?watch=1&resourceVersion={version}")).expect("a watch");
+    etcd.put("/registry/configmaps/default/first", b"k8s:enc:aescbc:v1:lost:data");
+    server.made(MAPS, json!({"metadata": {"name": "second"}}));
+    let event = watch.next_event().expect("an event");
+    assert_eq!((&event["type"], &event["object"]["metadata"]["name"]), (&json!("ADDED"), &json!("second")));
 }

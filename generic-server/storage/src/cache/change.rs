@@ -175,6 +175,12 @@ impl WatchEvent {
         }
     }
 
+    /// Returns whether this DELETED event is for an object that still exists, but has become unreadable.
+    pub fn is_unreadable(&self) -> bool {
+        let WatchEvent::Object { change: Some(change), .. } = self else { return false };
+        matches!(change.current, Some(CacheEntry::Broken(_)))
+    }
+
     /// Returns the previous state of a modified object.
     pub fn previous(&self) -> Option<&Arc<Object>> {
         match self {

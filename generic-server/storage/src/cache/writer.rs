@@ -203,12 +203,13 @@ impl Shared {
         let tree = latest.advance(newest);
         for (event, (key, current)) in events.iter().zip(entries) {
             let previous = tree.set(&key, current.clone());
-            lost |= current.is_none() && matches!(previous, Some(CacheEntry::Broken(_)));
+            let is_broken = |entry: &Option<CacheEntry>| matches!(entry, Some(CacheEntry::Broken(_)));
+            lost |= is_broken(&previous) && !is_broken(&current);
             if current.is_some() || previous.is_some() {
                 changes.push(Arc::new(Change::new(event.revision, now, key, current, previous)));
             }
         }
-        // Deleting an unreadable object cannot produce an event, so watchers that knew it must relist.
+        // When an unreadable object is deleted or replaced, it is unknown which watchers had it, so all must relist.
         let news = if lost { self.window.reset(newest) } else { self.window.append(&changes) };
         self.revision.store(newest, Ordering::SeqCst);
         drop(latest);

@@ -209,13 +209,15 @@ async fn a_watch_without_bookmarks_gets_none_and_ends_in_time() {
 }
 
 #[tokio::test]
-async fn broken_values_look_deleted_to_watchers_until_they_are_mended() {
+async fn unreadable_value_is_marked_and_its_repair_forces_a_relist() {
     let (store, cache) = memory_and_cache().await;
     let mut watcher = cache.watch(Start::Now, all()).await.unwrap();
-    let r1 = put(&*store, "a/x", "l f 1").await;
-    let r2 = put(&*store, "a/x", "!").await;
-    let r3 = put(&*store, "a/x", "l f 2").await;
-    assert_eq!(drain(&mut watcher), [format!("A a/x=1@{r1}"), format!("D a/x=1@{r2}"), format!("A a/x=2@{r3}")]);
+    put(&*store, "a/x", "l f 1").await;
+    put(&*store, "a/x", "!").await;
+    assert!(!watcher.next().await.unwrap().unwrap().is_unreadable());
+    assert!(watcher.next().await.unwrap().unwrap().is_unreadable());
+    put(&*store, "a/x", "l f 2").await;
+    assert!(watcher.next().await.unwrap().is_err());
 }
 
 #[tokio::test]
