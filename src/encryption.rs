@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use apimachinery::{Value, config::Untyped};
 use auth::reload::{Followed, ReloadError, ReloadMetrics};
-use storage::encrypt::{Encryption, EncryptionError, EncryptionRules};
+use storage::encrypt::{Encryption, EncryptionError, EncryptionMetrics, EncryptionRules};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -27,7 +27,8 @@ pub(crate) async fn open(
 ) -> Result<Option<Arc<Encryption>>> {
     let Some(options) = &config.storage.encryption else { return Ok(None) };
     let allowed = EncryptionRules { kms_v1: config.features.is_on("KMSv1"), reload: options.reload };
-    let encryption = Encryption::load(&options.file, allowed).context("--encryption-provider-config")?;
+    let encryption = Encryption::load_with_metrics(&options.file, allowed, EncryptionMetrics::new(registry, server))
+        .context("--encryption-provider-config")?;
     if let Err(error) = encryption.wait_until_well(Duration::from_secs(3)).await {
         tracing::warn!(%error, "starting without a KMS provider");
     }

@@ -50,7 +50,7 @@ pub enum Unhealthy {
     /// The store reported an error.
     #[error(transparent)]
     Store(#[from] storage::Error),
-    /// The named KMS providers are unhealthy.
+    /// KMS providers are unhealthy. They are named if the check covers all of them.
     #[error("{}", kms_failures(.0))]
     Kms(Vec<(String, KmsError)>),
     /// The watch cache for this key prefix has not synced.
@@ -59,8 +59,10 @@ pub enum Unhealthy {
 }
 
 fn kms_failures(failed: &[(String, KmsError)]) -> String {
-    let failed: Vec<String> = failed.iter().map(|(name, why)| format!("{name}: {why}")).collect();
-    failed.join(", ")
+    let named =
+        |(name, why): &(String, KmsError)| if name.is_empty() { why.to_string() } else { format!("{name}: {why}") };
+    let all = failed.iter().map(named).collect::<Vec<_>>().join(", ");
+    if failed.len() > 1 { format!("[{all}]") } else { all }
 }
 
 /// The health checks served at one path.
@@ -340,8 +342,8 @@ pub struct KmsProvider(pub Arc<storage::encrypt::Encryption>, pub Option<usize>)
 #[async_trait]
 impl Check for KmsProvider {
     async fn check(&self) -> Result<(), Unhealthy> {
-        let wanted = self.0.kms_health().into_iter().enumerate().filter(|(at, _)| self.1.is_none_or(|one| one == *at));
-        let failed: Vec<_> = wanted.filter_map(|(_, (name, health))| Some((name, health.err()?))).collect();
+        let name = |at| if self.1.is_some() { String::new() } else { format!("kms-provider-{at}") };
+        let failed: Vec<_> = self.0.check_kms(self.1).await.into_iter().map(|(at, why)| (name(at), why)).collect();
         if failed.is_empty() { Ok(()) } else { Err(Unhealthy::Kms(failed)) }
     }
 }

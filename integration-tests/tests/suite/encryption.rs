@@ -235,6 +235,12 @@ fn a_kms_plugin_sees_no_value_and_may_be_away() {
     let mut encrypted = Encrypted::start(&rules);
     encrypted.create(SECRETS, &secret("one"));
     assert!(encrypted.on_disk("k8s:enc:kms:v2:vault:") && !encrypted.on_disk(MARK));
+    let series = "apiserver_storage_transformation_operations_total{resource=\"secrets\",status=\"OK\",\
+                  transformation_type=\"to_storage\",transformer_prefix=\"k8s:enc:kms:v2:vault:\"}";
+    assert_eq!(encrypted.server.metric(series) as u64, 1);
+    let series = "apiserver_envelope_encryption_kms_operations_latency_seconds_count{grpc_status_code=\"OK\",\
+                  method_name=\"/v2.KeyManagementService/Encrypt\",provider_name=\"vault\"}";
+    assert_eq!(encrypted.server.metric(series) as u64, 1);
     assert!(plugin.state().seen.iter().all(|seen| seen.len() == 32), "seeds alone");
     assert_eq!(encrypted.server.request("GET", "/readyz/kms-providers", None).text(), "ok");
     assert_eq!(encrypted.server.request("GET", "/livez/kms-providers", None).status, 404, "no reason to restart");
@@ -245,6 +251,8 @@ fn a_kms_plugin_sees_no_value_and_may_be_away() {
     encrypted.server.run_until(|line| line.contains("serving"));
     let readyz = encrypted.server.request("GET", "/readyz", None);
     assert!(readyz.status == 500 && readyz.text().contains("[-]kms-providers failed"), "{}", readyz.text());
+    let cause = encrypted.server.request("GET", "/readyz/kms-providers", None).text();
+    assert!(cause.contains("error: kms-provider-0: ") && cause.contains("rpc error: code = Unavailable"), "{cause}");
     assert_eq!(encrypted.read(&format!("{SECRETS}/one")).0, 500);
     assert_eq!(encrypted.read("/api/v1/namespaces/default").0, 200);
     let refused = encrypted.server.request("POST", SECRETS, Some(&secret("two")));

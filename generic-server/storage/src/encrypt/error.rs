@@ -4,6 +4,10 @@ use std::{io, path::PathBuf, time::Duration};
 
 use apimachinery::config::ConfigError;
 
+use super::metrics::NOT_GRPC;
+
+const RPC_ERROR: &str = "rpc error: code = ";
+
 /// An error loading an encryption configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionError {
@@ -127,6 +131,30 @@ pub enum KmsError {
     Cipher(#[from] CipherError),
 }
 
+impl KmsError {
+    /// Returns the error of a call that the plugin or the transport failed, in the words of Go's gRPC client.
+    pub(super) fn of_status(status: &tonic::Status) -> Self {
+        let code = match status.code() {
+            tonic::Code::Cancelled => "Canceled".to_owned(),
+            code => format!("{code:?}"),
+        };
+        let message = format!("{RPC_ERROR}{code} desc = {}", status.message());
+        if status.code() == tonic::Code::Unavailable { KmsError::Away(message) } else { KmsError::Call(message) }
+    }
+
+    /// Returns the name of the gRPC code, for metrics.
+    pub(super) fn status(&self) -> &str {
+        match self {
+            KmsError::Call(message) | KmsError::Away(message) => {
+                message.strip_prefix(RPC_ERROR).and_then(|rest| rest.split(' ').next()).unwrap_or(NOT_GRPC)
+            }
+            KmsError::Timeout { .. } => "DeadlineExceeded",
+            KmsError::DataKey(error) => error.status(),
+            _ => NOT_GRPC,
+        }
+    }
+}
+
 /// An error in the metadata stored with a KMS-encrypted value.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ObjectError {
@@ -172,7 +200,7 @@ pub enum CipherError {
     #[error("the stored data is not a multiple of the block size")]
     NoBlocks,
     /// The ciphertext was encrypted with another key, or modified.
-    #[error("the stored data cannot be decrypted with this key")]
+    #[error("cipher: message authentication failed")]
     Refused,
     /// Encryption failed.
     #[error("the value could not be encrypted")]

@@ -6,6 +6,7 @@ mod data_key;
 mod error;
 mod keys;
 mod kms;
+mod metrics;
 mod rule;
 mod store;
 
@@ -17,8 +18,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use futures_util::future::join_all;
 
 pub use self::error::{CipherError, EncryptionError, EncryptionFault, KmsError, ObjectError, UnwellPlugin};
+pub use self::metrics::EncryptionMetrics;
 use self::{keys::Cipher, kms::Kms, rule::Rule, store::Encrypted};
 use crate::Store;
 
@@ -44,6 +47,7 @@ pub struct Encryption {
     file: PathBuf,
     allowed: EncryptionRules,
     current: ArcSwap<Loaded>,
+    metrics: Arc<EncryptionMetrics>,
 }
 
 struct Loaded {
@@ -74,10 +78,23 @@ impl Encryption {
     /// # Errors
     /// Returns all errors in the file.
     pub fn load(file: &Path, allowed: EncryptionRules) -> Result<Arc<Encryption>, EncryptionError> {
+        Self::load_with_metrics(file, allowed, EncryptionMetrics::new(&prometheus::Registry::new(), ""))
+    }
+
+    /// Like [`load`](Self::load), and records into `metrics`.
+    ///
+    /// # Errors
+    /// Returns all errors in the file.
+    pub fn load_with_metrics(
+        file: &Path,
+        allowed: EncryptionRules,
+        metrics: EncryptionMetrics,
+    ) -> Result<Arc<Encryption>, EncryptionError> {
+        let metrics = Arc::new(metrics);
         let fault = |fault| EncryptionError::File { file: file.to_owned(), fault };
         let content = std::fs::read(file).map_err(|error| fault(EncryptionFault::Read(error)))?;
-        let current = ArcSwap::from_pointee(Loaded::read(content, allowed, None).map_err(fault)?);
-        Ok(Arc::new(Encryption { file: file.into(), allowed, current }))
+        let current = ArcSwap::from_pointee(Loaded::read(content, allowed, None, &metrics).map_err(fault)?);
+        Ok(Arc::new(Encryption { file: file.into(), allowed, current, metrics }))
     }
 
     /// Returns the file content currently in use.
@@ -104,7 +121,7 @@ impl Encryption {
     /// # Errors
     /// The configuration is unusable. The old one stays in use.
     pub async fn replace_content(&self, content: Vec<u8>) -> Result<(), EncryptionError> {
-        let next = Loaded::read(content, self.allowed, Some(&self.current.load_full()));
+        let next = Loaded::read(content, self.allowed, Some(&self.current.load_full()), &self.metrics);
         let next = next.map_err(|fault| EncryptionError::File { file: self.file.clone(), fault })?;
         next.wait_until_well(TIMEOUT).await?;
         self.current.store(Arc::new(next));
@@ -132,6 +149,15 @@ impl Encryption {
         self.current.load().kms.iter().map(|kms| (kms.name().to_owned(), kms.health())).collect()
     }
 
+    /// Probes the KMS provider at an index, or all of them, unless that was done recently. Returns the index and error
+    /// of each that is unhealthy.
+    pub async fn check_kms(&self, only: Option<usize>) -> Vec<(usize, KmsError)> {
+        let current = self.current.load_full();
+        let wanted = current.kms.iter().enumerate().filter(|(at, _)| only.is_none_or(|only| only == *at));
+        let checks: Vec<_> = wanted.map(|(at, kms)| async move { Some((at, kms.check().await.err()?)) }).collect();
+        join_all(checks).await.into_iter().flatten().collect()
+    }
+
     /// Returns whether any provider uses KMS v1.
     pub fn has_first_kms(&self) -> bool {
         self.current.load().kms.iter().any(|kms| kms.is_first())
@@ -151,7 +177,12 @@ impl Loaded {
         }
     }
 
-    fn read(content: Vec<u8>, allowed: EncryptionRules, before: Option<&Loaded>) -> Result<Loaded, EncryptionFault> {
+    fn read(
+        content: Vec<u8>,
+        allowed: EncryptionRules,
+        before: Option<&Loaded>,
+        metrics: &Arc<EncryptionMetrics>,
+    ) -> Result<Loaded, EncryptionFault> {
         let config = config::parse(&content, allowed)?;
         let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new() };
         let mut rules: HashMap<String, Vec<(usize, usize)>> = HashMap::new();
@@ -174,7 +205,7 @@ impl Loaded {
             if let Some(kms) = &provider.kms {
                 let (reached, protocol) = (kms.reached(), kms.protocol());
                 let known = before.and_then(|before| before.kms.iter().find(|old| old.is(reached, protocol)));
-                let plugin = known.cloned().map_or_else(|| Kms::start(reached, protocol), Ok)?;
+                let plugin = known.cloned().map_or_else(|| Kms::start(reached, protocol, metrics.clone()), Ok)?;
                 plugins.insert(place, plugin.clone());
                 loaded.kms.push(plugin);
             }

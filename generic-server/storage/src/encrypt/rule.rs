@@ -1,11 +1,18 @@
 //! One resource's encryption rule: encrypts and decrypts its values and detects stale ones.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::Instant,
+};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::{BROKEN, ENCRYPTED, Encryption, Provider, error::DecryptError};
+use super::{
+    BROKEN, ENCRYPTED, Encryption, Provider,
+    error::DecryptError,
+    metrics::{FROM_STORAGE, NOT_GRPC, OK, TO_STORAGE},
+};
 use crate::{Error, KeyValue};
 
 /// The maximum number of undecryptable values to retry. One is enough to detect that a key is available again.
@@ -72,28 +79,40 @@ impl Rule {
 
     pub(super) async fn encrypt(&self, key: &str, value: Bytes) -> Result<Bytes, Error> {
         let providers = self.providers();
-        let (prefix, tail) = (providers.as_ref().and_then(|providers| providers.first()), value.len() + 128);
-        let failed = |error: &(dyn std::error::Error + Sync)| {
-            Error::Unavailable(format!("the value of {key} cannot be encrypted: {error}"))
-        };
-        let out = |prefix: &str| {
-            let mut out = Vec::with_capacity(prefix.len() + tail);
+        let Some(provider) = providers.as_ref().and_then(|providers| providers.first()) else { return Ok(value) };
+        let begun = Instant::now();
+        let start = |prefix: &str| {
+            let mut out = Vec::with_capacity(prefix.len() + value.len() + 128);
             out.extend_from_slice(prefix.as_bytes());
             out
         };
-        match prefix {
-            None | Some(Provider::Identity) => Ok(value),
-            Some(Provider::Local { prefix, cipher }) => {
-                let mut out = out(prefix);
-                cipher.encrypt(key, &value, &mut out).map_err(|error| failed(&error))?;
-                Ok(out.into())
+        let result = match provider {
+            Provider::Identity => Ok(value),
+            Provider::Local { prefix, cipher } => {
+                let mut out = start(prefix);
+                cipher.encrypt(key, &value, &mut out).map(|()| out.into()).map_err(DecryptError::from)
             }
-            Some(Provider::Kms { prefix, kms }) => {
-                let mut out = out(prefix);
-                kms.encrypt(key, &value, &mut out).await.map_err(|error| failed(&error))?;
-                Ok(out.into())
+            Provider::Kms { prefix, kms } => {
+                let mut out = start(prefix);
+                kms.encrypt(key, &value, &mut out).await.map(|()| out.into()).map_err(DecryptError::from)
             }
-        }
+        };
+        self.count(TO_STORAGE, Some(provider), result.as_ref().err(), begun);
+        result.map_err(|error| Error::Unavailable(format!("the value of {key} cannot be encrypted: {error}")))
+    }
+
+    fn count(&self, direction: &str, provider: Option<&Provider>, error: Option<&DecryptError>, begun: Instant) {
+        let prefix = match provider {
+            None => "unknown",
+            Some(Provider::Identity) => "identity",
+            Some(Provider::Local { prefix, .. } | Provider::Kms { prefix, .. }) => prefix,
+        };
+        let status = match error {
+            None => OK,
+            Some(DecryptError::Kms(error)) => error.status(),
+            Some(_) => NOT_GRPC,
+        };
+        self.encryption.metrics.transformed(&self.names[0], direction, prefix, status, begun.elapsed());
     }
 
     /// Prefetches the data keys of these values so that decryption does not block.
@@ -130,7 +149,7 @@ impl Rule {
             false => Ok(None),
         };
         let Some(providers) = self.providers() else { return identity() };
-        let mut failed = None;
+        let (begun, mut failed) = (Instant::now(), None);
         for provider in &*providers {
             let Some(own) = provider.own(stored) else { continue };
             let result = match provider {
@@ -138,14 +157,19 @@ impl Rule {
                 Provider::Local { cipher, .. } => cipher.decrypt(key, own).map(Some).map_err(DecryptError::from),
                 Provider::Kms { kms, .. } => kms.decrypt(key, own).map(Some).map_err(DecryptError::from),
             };
-            match (result, provider) {
-                (Ok(value), _) => return Ok(value),
-                // An error from a key that matches the prefix is more informative than a missing match.
-                (Err(_), Provider::Identity) if failed.is_some() => {}
-                (Err(error), _) => failed = Some(error),
+            // As upstream, `identity` passes an encrypted value on without an error of its own.
+            if result.is_ok() || !matches!(provider, Provider::Identity) {
+                self.count(FROM_STORAGE, Some(provider), result.as_ref().err(), begun);
+                match result {
+                    Ok(value) => return Ok(value),
+                    Err(error) => failed = Some(error),
+                }
             }
         }
-        Err(failed.unwrap_or(DecryptError::NoProvider))
+        Err(failed.unwrap_or_else(|| {
+            self.count(FROM_STORAGE, None, Some(&DecryptError::NoProvider), begun);
+            DecryptError::NoProvider
+        }))
     }
 
     /// Returns whether a value would be stored differently if written now.

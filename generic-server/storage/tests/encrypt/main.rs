@@ -350,14 +350,14 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     create(&*store, "/registry/secrets/two", VALUE).await;
     let other = setup.load(&[("secrets", &setup.kms())]).wrap(setup.memory.clone(), "", "secrets");
     let error = read(&*other, KEY).await.unwrap_err();
-    assert_eq!(error, "failed to decrypt DEK, error: the vault is sealed");
+    assert_eq!(error, "failed to decrypt DEK, error: rpc error: code = Unavailable desc = the vault is sealed");
     plugin.set(Mood::Well);
     assert_eq!(read(&*other, KEY).await.unwrap(), VALUE);
     // A data key that the plugin returned incorrectly is requested again.
     plugin.set(Mood::Lying);
     let other = setup.load(&[("secrets", &setup.kms())]).wrap(setup.memory.clone(), "", "secrets");
     let error = read(&*other, KEY).await.unwrap_err();
-    assert_eq!(error, "the stored data cannot be decrypted with this key");
+    assert_eq!(error, "cipher: message authentication failed");
     plugin.set(Mood::Well);
     assert_eq!(read(&*other, KEY).await.unwrap(), VALUE);
     // The plugin's key rotates: a new server writes with the new key and reports old values as stale.

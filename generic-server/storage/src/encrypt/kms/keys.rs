@@ -57,6 +57,11 @@ impl LastKeys {
         Some(key.clone())
     }
 
+    /// Returns the share of the capacity that is in use.
+    pub(super) fn fill(&self) -> f64 {
+        self.known.len() as f64 / self.most as f64
+    }
+
     /// Evicts a key.
     pub(super) fn forget(&mut self, wrapped: &[u8]) {
         if let Some((used, _)) = self.known.remove(wrapped) {

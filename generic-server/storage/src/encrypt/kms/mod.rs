@@ -7,8 +7,19 @@ mod v2;
 
 use std::{sync::Arc, time::Duration};
 
-use self::{thread::Thread, v1::KmsV1, v2::KmsV2};
-use super::error::{EncryptionFault, KmsError, UnwellPlugin};
+use self::{
+    thread::{Meter, Thread},
+    v1::KmsV1,
+    v2::KmsV2,
+};
+use super::{
+    EncryptionMetrics,
+    error::{EncryptionFault, KmsError, UnwellPlugin},
+};
+
+/// How long health checks reuse a healthy and an unhealthy result (same as upstream).
+const HEALTHY_FOR: Duration = Duration::from_secs(20);
+const UNHEALTHY_FOR: Duration = Duration::from_secs(3);
 
 /// A plugin's configured name and connection settings.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,10 +48,15 @@ pub(super) enum Kms {
 
 impl Kms {
     /// Starts a plugin client.
-    pub(super) fn start(reached: Reached<'_>, protocol: Protocol) -> Result<Arc<Kms>, EncryptionFault> {
+    pub(super) fn start(
+        reached: Reached<'_>,
+        protocol: Protocol,
+        metrics: Arc<EncryptionMetrics>,
+    ) -> Result<Arc<Kms>, EncryptionFault> {
+        let meter = Meter { provider: reached.name.into(), metrics };
         Ok(Arc::new(match protocol {
-            Protocol::V1 { keys } => Kms::V1(KmsV1::start(reached, keys)?),
-            Protocol::V2 => Kms::V2(KmsV2::start(reached)?),
+            Protocol::V1 { keys } => Kms::V1(KmsV1::start(reached, keys, meter)?),
+            Protocol::V2 => Kms::V2(KmsV2::start(reached, meter)?),
         }))
     }
 
@@ -87,6 +103,28 @@ impl Kms {
             Kms::V1(kms) => kms.health(),
             Kms::V2(kms) => kms.health(),
         }
+    }
+
+    /// Answers a health check, by probing the plugin unless that was done recently. As upstream, only the check that
+    /// made the probe is told which step failed.
+    pub(super) async fn check(&self) -> Result<(), KmsError> {
+        let known = self.health();
+        let (is_new, result) = match self {
+            _ if !self.thread().claim_probe(if known.is_ok() { HEALTHY_FOR } else { UNHEALTHY_FOR }) => (false, known),
+            Kms::V1(kms) => (true, kms.probe().await),
+            Kms::V2(kms) => (true, kms.probe().await),
+        };
+        let (section, error) = match result {
+            Ok(()) => return Ok(()),
+            Err(KmsError::Probe { section, error }) => (section, *error),
+            Err(error) => ("status", error),
+        };
+        if !is_new {
+            return Err(error);
+        }
+        let name = self.name();
+        let step = format!("failed to perform {section} section of the healthz check for KMS Provider {name}");
+        Err(KmsError::Call(format!("{step}, error: {error}")))
     }
 
     /// Returns the plugin's name and error if it is unhealthy.

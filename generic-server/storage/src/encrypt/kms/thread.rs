@@ -6,8 +6,8 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Mutex, MutexGuard, PoisonError, mpsc},
-    time::Duration,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc},
+    time::{Duration, Instant},
 };
 
 use http::uri::PathAndQuery;
@@ -17,7 +17,10 @@ use tokio::{net::UnixStream, sync::oneshot};
 use tonic::transport::{Channel, Endpoint};
 
 use super::Reached;
-use crate::encrypt::error::{EncryptionFault, KmsError};
+use crate::encrypt::{
+    error::{EncryptionFault, KmsError},
+    metrics::{EncryptionMetrics, OK},
+};
 
 /// The extra time to wait for the thread, beyond the plugin's timeout.
 const MORE: Duration = Duration::from_secs(1);
@@ -27,6 +30,14 @@ const MORE: Duration = Duration::from_secs(1);
 pub(super) struct Connection {
     channel: Channel,
     timeout: Duration,
+    meter: Meter,
+}
+
+/// The metrics, and the name that a plugin has in them.
+#[derive(Clone)]
+pub(super) struct Meter {
+    pub(super) provider: Arc<str>,
+    pub(super) metrics: Arc<EncryptionMetrics>,
 }
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -38,6 +49,8 @@ pub(super) struct Thread {
     endpoint: String,
     timeout: Duration,
     jobs: tokio::sync::mpsc::UnboundedSender<Job>,
+    /// When a health check last probed the plugin.
+    probed: Mutex<Instant>,
 }
 
 impl Thread {
@@ -45,6 +58,7 @@ impl Thread {
     /// immediately, and again after each delay it returns.
     pub(super) fn start<P>(
         Reached { name, endpoint, timeout }: Reached<'_>,
+        meter: Meter,
         poll: impl Fn(Connection) -> P + Send + 'static,
     ) -> Result<Thread, EncryptionFault>
     where
@@ -57,9 +71,9 @@ impl Thread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| EncryptionFault::Client { what: "runtime", error })?;
         let thread = std::thread::Builder::new().name("storage-kms".into());
-        let started = thread.spawn(move || runtime.block_on(run(path, timeout, poll, asked)));
+        let started = thread.spawn(move || runtime.block_on(run(path, timeout, meter, poll, asked)));
         started.map_err(|error| EncryptionFault::Client { what: "thread", error })?;
-        Ok(Thread { name: name.into(), endpoint: endpoint.into(), timeout, jobs })
+        Ok(Thread { name: name.into(), endpoint: endpoint.into(), timeout, jobs, probed: Mutex::new(Instant::now()) })
     }
 
     /// Returns the plugin's name.
@@ -70,6 +84,16 @@ impl Thread {
     /// Returns the connection settings.
     pub(super) fn reached(&self) -> Reached<'_> {
         Reached { name: &self.name, endpoint: &self.endpoint, timeout: self.timeout }
+    }
+
+    /// Returns whether the last probe is older than `age`, in which case the caller makes the next.
+    pub(super) fn claim_probe(&self, age: Duration) -> bool {
+        let mut probed = lock(&self.probed);
+        let is_due = probed.elapsed() >= age;
+        if is_due {
+            *probed = Instant::now();
+        }
+        is_due
     }
 
     /// Runs `work` on the plugin's thread and awaits the result.
@@ -114,6 +138,7 @@ impl Thread {
 async fn run<P: Future<Output = Duration>>(
     path: String,
     timeout: Duration,
+    meter: Meter,
     poll: impl Fn(Connection) -> P,
     mut asked: tokio::sync::mpsc::UnboundedReceiver<Job>,
 ) {
@@ -122,7 +147,7 @@ async fn run<P: Future<Output = Duration>>(
         let path = path.clone();
         async move { UnixStream::connect(path).await.map(TokioIo::new) }
     }));
-    let connection = Connection { channel, timeout };
+    let connection = Connection { channel, timeout, meter };
     let polling = async {
         loop {
             let pause = poll(connection.clone()).await;
@@ -147,20 +172,20 @@ impl Connection {
         Q: Message + Default + Clone + 'static,
         A: Message + Default + 'static,
     {
-        let path = PathAndQuery::try_from(format!("/{service}/{method}"));
-        let path = path.map_err(|error| KmsError::Call(error.to_string()))?;
+        let (begun, name) = (Instant::now(), format!("/{service}/{method}"));
+        let path = PathAndQuery::try_from(&name).map_err(|error| KmsError::Call(error.to_string()))?;
         let answer = async {
             let mut client = tonic::client::Grpc::new(self.channel.clone());
             client.ready().await.map_err(|error| KmsError::Call(error.to_string()))?;
             let codec: tonic_prost::ProstCodec<Q, A> = tonic_prost::ProstCodec::default();
             let answer = client.unary(tonic::Request::new(request), path, codec).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
-                tonic::Code::Unavailable => KmsError::Away(status.message().to_owned()),
-                _ => KmsError::Call(status.message().to_owned()),
-            })
+            answer.map(tonic::Response::into_inner).map_err(|status| KmsError::of_status(&status))
         };
         let answer = tokio::time::timeout(self.timeout, answer).await;
-        answer.unwrap_or(Err(KmsError::Timeout { method, timeout: self.timeout }))
+        let answer = answer.unwrap_or(Err(KmsError::Timeout { method, timeout: self.timeout }));
+        let status = answer.as_ref().map_or_else(KmsError::status, |_| OK);
+        self.meter.metrics.called(&self.meter.provider, &name, status, begun.elapsed());
+        answer
     }
 }
 

@@ -16,12 +16,13 @@ use prost::Message;
 use super::{
     Reached,
     keys::{LastKeys, ValueKey},
-    thread::{Connection, Thread, lock},
+    thread::{Connection, Meter, Thread, lock},
 };
 use crate::{
     encrypt::{
         data_key::new_key,
         error::{EncryptionFault, KmsError, ObjectError},
+        metrics::{FROM_STORAGE, TO_STORAGE},
     },
     tally::DATA_KEY_MISSES,
 };
@@ -76,6 +77,7 @@ pub(in crate::encrypt) struct KmsV1 {
 }
 
 struct Shared {
+    meter: Meter,
     /// Whether the plugin has confirmed that it supports this protocol.
     checked: AtomicBool,
     health: Mutex<Result<(), KmsError>>,
@@ -88,27 +90,20 @@ struct Shared {
 
 impl KmsV1 {
     /// Starts the plugin client. `keys` is the configured `cachesize`.
-    pub(super) fn start(reached: Reached<'_>, keys: i32) -> Result<KmsV1, EncryptionFault> {
+    pub(super) fn start(reached: Reached<'_>, keys: i32, meter: Meter) -> Result<KmsV1, EncryptionFault> {
         let most = usize::try_from(keys).unwrap_or_default().max(LEAST_KEYS);
         let shared = Arc::new(Shared {
+            meter: meter.clone(),
             checked: AtomicBool::new(false),
             health: Mutex::new(Err(KmsError::NotAsked)),
             keys: Mutex::new(LastKeys::new(most)),
             counts_misses: keys > 0,
             away: Mutex::default(),
         });
-        let (polled, provider) = (shared.clone(), reached.name.to_owned());
-        let thread = Thread::start(reached, move |connection| {
-            let (shared, provider) = (polled.clone(), provider.clone());
-            async move {
-                let result = shared.probe(&connection).await;
-                if let Err(error) = &result {
-                    tracing::warn!(provider, %error, "the KMS provider is not well");
-                }
-                let pause = if result.is_ok() { POLL } else { POLL_FAILED };
-                *lock(&shared.health) = result;
-                pause
-            }
+        let polled = shared.clone();
+        let thread = Thread::start(reached, meter, move |connection| {
+            let shared = polled.clone();
+            async move { if shared.check(&connection).await.is_ok() { POLL } else { POLL_FAILED } }
         })?;
         Ok(KmsV1 { thread, shared, keys })
     }
@@ -121,6 +116,12 @@ impl KmsV1 {
     /// Returns the configured `cachesize`.
     pub(super) fn keys(&self) -> i32 {
         self.keys
+    }
+
+    /// Checks the plugin's health now.
+    pub(super) async fn probe(&self) -> Result<(), KmsError> {
+        let shared = self.shared.clone();
+        self.thread.ask(move |connection| async move { shared.check(&connection).await }).await
     }
 
     /// Returns an error if the plugin is unhealthy.
@@ -137,6 +138,7 @@ impl KmsV1 {
         let wrapped = self.thread.ask(wrap).await?;
         let length = u16::try_from(wrapped.len()).map_err(|_| ObjectError::Source(wrapped.len()))?;
         lock(&self.shared.keys).put(&wrapped, key.clone());
+        self.count(TO_STORAGE);
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(&wrapped);
         Ok(key.encrypt(path, value, out)?)
@@ -172,11 +174,17 @@ impl KmsV1 {
                 None => self.thread.ask_blocking(self.shared.clone().fetching(wrapped.to_vec()))?,
             },
         };
+        self.count(FROM_STORAGE);
         let opened = key.decrypt(path, text);
         if opened.is_err() {
             lock(&self.shared.keys).forget(wrapped); // the plugin may have returned a wrong key
         }
         Ok(opened?)
+    }
+
+    fn count(&self, direction: &str) {
+        let fill = lock(&self.shared.keys).fill();
+        self.shared.meter.metrics.arrived(direction, fill);
     }
 
     fn known(&self, wrapped: &[u8]) -> Option<Arc<ValueKey>> {
@@ -191,6 +199,16 @@ fn split(stored: &[u8]) -> Result<(&[u8], &[u8]), ObjectError> {
 }
 
 impl Shared {
+    /// Checks the plugin's health, and remembers the result.
+    async fn check(&self, connection: &Connection) -> Result<(), KmsError> {
+        let result = self.probe(connection).await;
+        if let Err(error) = &result {
+            tracing::warn!(provider = &*self.meter.provider, %error, "KMS provider health check failed");
+        }
+        lock(&self.health).clone_from(&result);
+        result
+    }
+
     /// Encrypts and decrypts a probe value.
     async fn probe(&self, connection: &Connection) -> Result<(), KmsError> {
         let failed = |section| move |error| KmsError::Probe { section, error: Box::new(error) };

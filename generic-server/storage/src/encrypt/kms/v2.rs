@@ -13,13 +13,14 @@ use prost::Message;
 
 use super::{
     Reached,
-    thread::{Connection, Thread, lock},
+    thread::{Connection, Meter, Thread, lock},
 };
 use crate::{
     encrypt::{
         data_key::{DataKey, Kept, SEED, TYPE_KEY, TYPE_SEED, derive, new_key},
         error::{CipherError, EncryptionFault, KmsError, ObjectError, UnwellPlugin},
         keys::random,
+        metrics::{FROM_STORAGE, TO_STORAGE},
     },
     tally::DATA_KEY_MISSES,
 };
@@ -119,6 +120,7 @@ pub(in crate::encrypt) struct KmsV2 {
 }
 
 struct Shared {
+    meter: Meter,
     current: Mutex<Option<Arc<Current>>>,
     health: Mutex<Result<(), KmsError>>,
     keys: Mutex<HashMap<Vec<u8>, Arc<Kept>>>,
@@ -128,25 +130,18 @@ struct Shared {
 
 impl KmsV2 {
     /// Starts the plugin client.
-    pub(super) fn start(reached: Reached<'_>) -> Result<KmsV2, EncryptionFault> {
+    pub(super) fn start(reached: Reached<'_>, meter: Meter) -> Result<KmsV2, EncryptionFault> {
         let shared = Arc::new(Shared {
+            meter: meter.clone(),
             current: Mutex::default(),
             health: Mutex::new(Err(KmsError::NotAsked)),
             keys: Mutex::default(),
             failures: Mutex::default(),
         });
-        let (polled, provider) = (shared.clone(), reached.name.to_owned());
-        let thread = Thread::start(reached, move |connection| {
-            let (shared, provider) = (polled.clone(), provider.clone());
-            async move {
-                let result = shared.poll(&connection).await;
-                if let Err(error) = &result {
-                    tracing::warn!(provider, %error, "the KMS provider is not well");
-                }
-                let pause = if result.is_ok() { POLL } else { POLL_FAILED };
-                *lock(&shared.health) = result;
-                pause
-            }
+        let polled = shared.clone();
+        let thread = Thread::start(reached, meter, move |connection| {
+            let shared = polled.clone();
+            async move { if shared.check(&connection).await.is_ok() { POLL } else { POLL_FAILED } }
         })?;
         Ok(KmsV2 { thread, shared })
     }
@@ -154,6 +149,12 @@ impl KmsV2 {
     /// Returns the plugin's thread.
     pub(super) fn thread(&self) -> &Thread {
         &self.thread
+    }
+
+    /// Checks the plugin's health now.
+    pub(super) async fn probe(&self) -> Result<(), KmsError> {
+        let shared = self.shared.clone();
+        self.thread.ask(move |connection| async move { shared.check(&connection).await }).await
     }
 
     /// Returns an error if the plugin is unhealthy.
@@ -171,6 +172,7 @@ impl KmsV2 {
         if current.until < Instant::now() {
             return Err(KmsError::Expired(self.thread.name().to_owned()));
         }
+        self.shared.meter.metrics.key_used(TO_STORAGE, self.thread.name(), &current.object.key_id);
         let mut object = current.object.clone();
         let salt: [u8; SEED] = random()?;
         object.data.extend_from_slice(&salt);
@@ -260,6 +262,7 @@ impl Shared {
 
     /// Decrypts a value. A data key that fails and has never worked is refetched next time.
     fn open(&self, kept: &Kept, path: &str, object: &EncryptedObject) -> Result<Vec<u8>, KmsError> {
+        self.meter.metrics.key_used(FROM_STORAGE, &self.meter.provider, &object.key_id);
         let opened = kept.decrypt(path, &object.data);
         if opened.is_err() && !kept.fits() {
             lock(&self.keys).remove(&fingerprint(object));
@@ -286,6 +289,7 @@ impl Shared {
             keys.clear();
         }
         keys.insert(fingerprint(object), key);
+        self.meter.metrics.seeds_cached(&self.meter.provider, keys.len());
     }
 }
 
@@ -296,6 +300,16 @@ fn fingerprint(object: &EncryptedObject) -> Vec<u8> {
 }
 
 impl Shared {
+    /// Checks the plugin's health, and remembers the result.
+    async fn check(&self, connection: &Connection) -> Result<(), KmsError> {
+        let result = self.poll(connection).await;
+        if let Err(error) = &result {
+            tracing::warn!(provider = &*self.meter.provider, %error, "KMS provider health check failed");
+        }
+        lock(&self.health).clone_from(&result);
+        result
+    }
+
     /// Polls the status, and generates a new seed if the plugin's key has changed.
     async fn poll(&self, connection: &Connection) -> Result<(), KmsError> {
         let status: StatusResponse = connection.call(SERVICE, "Status", StatusRequest {}).await?;
@@ -305,7 +319,9 @@ impl Shared {
         if status.healthz != "ok" {
             return Err(KmsError::Healthz(status.healthz));
         }
-        check_key_id(&status.key_id)?;
+        let Meter { provider, metrics } = &self.meter;
+        check_key_id(&status.key_id).inspect_err(|_| metrics.invalid_key_reported(provider, &status.key_id))?;
+        metrics.key_reported(provider, &status.key_id);
         let until = Instant::now() + WRITE_FOR;
         let current = lock(&self.current).clone();
         if let Some(current) = current.filter(|current| current.object.key_id == status.key_id) {
