@@ -1,6 +1,6 @@
 //! Sets up outbound connections: egress proxies, kubelets, peer API servers, and aggregated servers.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
@@ -9,14 +9,25 @@ use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
 use outbound::egress::{Egress, EgressMetrics, Network};
 use registry::Listers;
 
-use crate::{config::Config, pki::Pki};
+use crate::{
+    config::{Config, egress_ca_file},
+    pki::Pki,
+};
 
 /// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
 /// every client.
 pub(crate) fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
     outbound::read_environment();
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
-    Ok(Egress::new(selections, &EgressMetrics::registered(metrics))?)
+    let metrics = EgressMetrics::registered(metrics);
+    let mut egress = Egress::new(selections, &metrics)?;
+    let configuration = config.flags.get("egress-selector-config-file").map(Path::new);
+    for (network, proxy) in selections {
+        if let (Some(proxy), Some(file)) = (proxy, configuration.and_then(|path| egress_ca_file(path, *network))) {
+            egress = egress.following_ca((*network, proxy), &file, &metrics);
+        }
+    }
+    Ok(egress)
 }
 
 /// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.

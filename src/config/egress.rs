@@ -1,6 +1,9 @@
 //! Configuration of egress proxies (`--egress-selector-config-file`).
 
-use std::{collections::HashSet, path::Path};
+use std::{
+    collections::HashSet,
+    path::{Path, PathBuf},
+};
 
 use apimachinery::{
     Value, config,
@@ -72,6 +75,14 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
             None
         }
     }
+}
+
+/// Returns the path of the CA bundle that a configuration file names for a network's proxy.
+pub(crate) fn ca_file(configuration: &Path, network: Network) -> Option<PathBuf> {
+    let config = KIND.read(&crate::files::read(configuration).ok()?).ok()?;
+    let service = config.document.get("egressSelections")?.as_array()?.iter().find(|s| name(s) == network.name())?;
+    let path = said(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
+    (!path.is_empty()).then(|| path.into())
 }
 
 fn read(content: &[u8]) -> Result<Option<Selections>, String> {

@@ -161,7 +161,7 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
     let authenticator = JwtAuthenticator {
         issuer: Issuer {
             url,
-            certificate_authority: String::from_utf8_lossy(&authority.unwrap_or_default()).as_ref().into(),
+            certificate_authority: apimachinery::codec::text::decode(&authority.unwrap_or_default()).0.into(),
             audiences: vec![text("oidc-client-id")],
             ..Issuer::default()
         },

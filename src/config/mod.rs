@@ -34,6 +34,7 @@ pub use authorization::Authorization;
 pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use egress::Selections as EgressSelections;
+pub(crate) use egress::ca_file as egress_ca_file;
 use generic_server::metrics::MetricsFilter;
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;

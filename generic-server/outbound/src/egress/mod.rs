@@ -8,7 +8,7 @@ mod tunnel;
 
 use std::{
     fmt, io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::Instant,
 };
@@ -16,10 +16,12 @@ use std::{
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper_util::rt::TokioIo;
+use reload::Watched;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 pub use traces::{Dial, Stream};
+use x509::pem::{Bundle, authorities_of};
 
 pub use self::metrics::EgressMetrics;
 use crate::{
@@ -136,6 +138,25 @@ impl Egress {
         });
         let selections = Some(selections.collect::<Result<_, EgressConfigError>>()?);
         Ok(Egress { selections, loopback: Arc::default() })
+    }
+
+    /// Follows `file`, which the CA bundle of a network's proxy was read from. A change applies to new connections.
+    #[must_use]
+    pub fn following_ca(self, (network, proxy): (Network, &Proxy), file: &Path, metrics: &EgressMetrics) -> Self {
+        let (Proxy::ConnectTcp { address, tls: Some(tls) }, Some(dial)) = (proxy.clone(), self.to(network)) else {
+            return self;
+        };
+        let (files, path, metrics) = (vec![(file.to_owned(), tls.bundle.clone())], file.to_owned(), metrics.clone());
+        let rebuild = move |files: &[Vec<u8>]| -> Result<Dial, Box<dyn std::error::Error>> {
+            authorities_of(&path, &files[0], Bundle::Servers)?;
+            let tls = Some(ProxyTls { bundle: files[0].clone(), ..tls.clone() });
+            Ok(Dialer::new(Proxy::ConnectTcp { address: address.clone(), tls }, metrics.clone())?.dial())
+        };
+        let watched = Watched::new("egress proxy's CA bundle", files, dial.clone(), rebuild);
+        let following: Dial = Arc::new(move |address| watched.current()(address));
+        let replace =
+            |(own, dial): &Selection| (*own, if *own == network { Some(following.clone()) } else { dial.clone() });
+        Egress { selections: self.selections.as_ref().map(|all| all.iter().map(replace).collect()), ..self }
     }
 
     /// Sets the handler for calls to webhooks at the service `default/kubernetes`, in all clones. It serves a request

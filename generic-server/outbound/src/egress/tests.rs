@@ -191,6 +191,27 @@ async fn a_proxy_may_speak_tls_and_must_be_who_it_says() {
     assert!(error.to_string().starts_with("tls: failed to verify certificate: x509: "), "{error}");
 }
 
+#[tokio::test]
+async fn proxy_ca_follows_its_file() {
+    let ((address, identity), (_, other)) = (tls_proxy("proxy.example").await, tls_proxy("other.example").await);
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, &other.certificate).expect("written");
+    let server_name = Some("proxy.example".to_owned());
+    let tls = Some(ProxyTls { bundle: other.certificate, identity: identity.clone(), server_name });
+    let proxy = Proxy::ConnectTcp { address, tls };
+    let metrics = EgressMetrics::registered(&prometheus::Registry::new());
+    let egress = egress(proxy.clone()).0.following_ca((Network::Cluster, &proxy), file.path(), &metrics);
+    let (dial, target) = (egress.to(Network::Cluster).expect("a proxy"), echo().await);
+    assert!(dial(target.clone()).await.is_err());
+    std::fs::write(&file, &identity.certificate).expect("written");
+    let reloaded = async {
+        while dial(target.clone()).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(60), reloaded).await.expect("the new CA is trusted");
+}
+
 #[test]
 fn who_may_only_be_reached_through_a_proxy_needs_one() {
     let none = Egress::default();

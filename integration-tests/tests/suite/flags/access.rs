@@ -30,6 +30,21 @@ fn oidc_flags_select_and_map_claims() {
 }
 
 #[test]
+fn oidc_ca_file_is_reloaded() {
+    let (issuer, other) = (Issuer::start(), Issuer::start());
+    let flags = format!(
+        "--oidc-issuer-url={} --oidc-ca-file={{dir}}/ca --oidc-client-id=id --oidc-signing-algs=ES256",
+        issuer.url()
+    );
+    let server = start(&flags, &[("ca", &other.authority())]);
+    let token = issuer.key().sign(&claims(&issuer.url(), "id", "subject"));
+    let review = || server.ask(&token, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", Some(&json!({})));
+    assert_ne!(review().status, 201);
+    super::write(&server, "ca", &issuer.authority());
+    server.in_the_end("the new CA", || review().status == 201);
+}
+
+#[test]
 fn abac_and_webhook_flags_authorize() {
     let webhook = Webhook::start(&["localhost"], |mut review| {
         let is_v1 = review["apiVersion"] == "authorization.k8s.io/v1";
