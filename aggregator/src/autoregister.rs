@@ -22,8 +22,8 @@ use generic_server::{
 use registry::{Registry, options::DeleteOptions, read_error};
 use storage::cache::{Everything, Followed, Object, Scope, Snapshot, WatchEvent};
 use tokio::{
-    sync::OnceCell,
-    time::{Instant, MissedTickBehavior},
+    sync::{OnceCell, watch},
+    time::{Instant, Interval, MissedTickBehavior},
 };
 
 use crate::row::GROUP;
@@ -32,7 +32,7 @@ use crate::row::GROUP;
 pub(crate) const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 const BUILT_IN: &str = "onstart";
 const CUSTOM: &str = "true";
-/// The interval at which tables are compared with the objects.
+/// The interval at which unfinished work is checked, and a table that reports no changes is compared.
 const TICK: Duration = Duration::from_millis(200);
 
 /// The longest delay before unfinished work is retried.
@@ -78,6 +78,7 @@ impl Local {
     async fn run(&self, cx: &TaskContext) -> TaskResult {
         self.registry.cache().ready().await?;
         let mut follower = self.registry.cache().follow(Scope::All, Arc::new(Everything));
+        let mut changes = self.custom.load().changes();
         let mut seen = self.custom.load_full();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -92,7 +93,7 @@ impl Local {
                     }
                     Some(Followed::Event(WatchEvent::Bookmark { .. })) => continue,
                 },
-                _ = ticks.tick() => {
+                () = next_check(changes.as_mut(), &mut ticks, unfinished.is_empty()) => {
                     let before = std::mem::replace(&mut seen, self.custom.load_full());
                     (changed(&before, &seen), false)
                 }
@@ -218,6 +219,19 @@ impl Local {
             "spec" => spec,
         };
         done(self.registry.create_as_server(service).await)
+    }
+}
+
+/// Waits until the table may have changed, or unfinished work may be due.
+async fn next_check(changes: Option<&mut watch::Receiver<()>>, ticks: &mut Interval, is_idle: bool) {
+    let Some(changes) = changes else {
+        ticks.tick().await;
+        return;
+    };
+    tokio::select! {
+        Ok(()) = changes.changed() => {}
+        _ = ticks.tick(), if !is_idle => {}
+        else => std::future::pending().await,
     }
 }
 

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use generic_server::table::{Lookup, TableSource};
 use registry::read_error;
 use storage::cache::{CacheEntry, ReadAt};
+use tokio::sync::watch;
 
 use super::{Controller, name_of};
 
@@ -22,6 +23,10 @@ impl TableSource for Refresh {
             covered |= self.catch_up(&entry, lookup.version()).await?;
         }
         Ok(covered)
+    }
+
+    fn changes(&self) -> Option<watch::Receiver<()>> {
+        Some(self.0.tables.changes())
     }
 }
 

@@ -9,6 +9,7 @@ use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry};
 use registry::resource::Resource;
+use tokio::sync::watch;
 
 use super::Served;
 
@@ -19,6 +20,7 @@ type Group = BTreeMap<Str, Vec<Arc<TableEntry>>>;
 pub(crate) struct Tables {
     table: Arc<ArcSwap<ResourceTable>>,
     groups: Mutex<Groups>,
+    changed: watch::Sender<()>,
 }
 
 /// The rows of all CRDs, by group.
@@ -26,7 +28,12 @@ type Groups = HashMap<Str, Group>;
 
 impl Tables {
     pub(crate) fn new(table: Arc<ArcSwap<ResourceTable>>) -> Self {
-        Tables { table, groups: Mutex::default() }
+        Tables { table, groups: Mutex::default(), changed: watch::Sender::new(()) }
+    }
+
+    /// Returns a receiver that is signaled after each change of the table.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
     }
 
     /// Publishes the rows set so far in one step, and marks the table as loaded. Later changes appear immediately.
@@ -34,6 +41,7 @@ impl Tables {
         let groups = self.lock();
         let table = groups.keys().fold(self.table.load().to_loaded(), |table, group| with(&table, &groups, group));
         self.table.store(Arc::new(table));
+        self.changed.send_replace(());
     }
 
     fn lock(&self) -> MutexGuard<'_, Groups> {
@@ -63,6 +71,7 @@ impl Tables {
         let table = self.table.load();
         if table.is_loaded() {
             self.table.store(Arc::new(with(&table, groups, group)));
+            self.changed.send_replace(());
         }
     }
 }

@@ -9,6 +9,7 @@ use apimachinery::meta::{
 };
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use tokio::sync::watch;
 
 use super::ResourceTable;
 use crate::openapi::RemoteSpec;
@@ -65,6 +66,11 @@ pub trait TableSource: Send + Sync {
     fn remote_specs(&self) -> Vec<RemoteSpec> {
         Vec::new()
     }
+
+    /// Returns a receiver that is signaled after each change of the table, if the source reports them.
+    fn changes(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
 }
 
 /// Returns the current state of these tables. A row may still be missing because the server lags; see [`confirm`].
@@ -120,6 +126,11 @@ impl ResourceTable {
     /// Returns whether the table's source has loaded it. Until then, a missing row means nothing.
     pub fn is_loaded(&self) -> bool {
         !self.loading
+    }
+
+    /// See [`TableSource::changes`].
+    pub fn changes(&self) -> Option<watch::Receiver<()>> {
+        self.source.as_ref()?.changes()
     }
 
     /// See [`TableSource::remote_specs`].
