@@ -189,6 +189,12 @@ pub trait Store: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Returns whether a value that was read earlier may have become unreadable without a write, because the encryption
+    /// keys were replaced.
+    fn has_new_keys(&self) -> bool {
+        false
+    }
+
     /// Discards history before `revision`. Keys keep their last value at or before it.
     async fn compact(&self, revision: Revision) -> Result<(), Error>;
 

@@ -55,6 +55,10 @@ pub trait Layer: Send + Sync + 'static {
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         self.inner().is_stale(key).await
     }
+
+    fn has_new_keys(&self) -> bool {
+        self.inner().has_new_keys()
+    }
 }
 
 #[async_trait]
@@ -119,6 +123,10 @@ impl<L: Layer> Store for L {
 
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         Layer::is_stale(self, key).await
+    }
+
+    fn has_new_keys(&self) -> bool {
+        Layer::has_new_keys(self)
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {

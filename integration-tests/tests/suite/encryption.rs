@@ -162,6 +162,17 @@ fn keys_rotate_over_restarts_and_a_write_without_a_change_takes_the_new_one() {
 }
 
 #[test]
+fn key_removed_too_early_is_noticed_at_once() {
+    let following = ["--encryption-provider-config-automatic-reload=true"];
+    let mut encrypted = Encrypted::start_with(&following, &[("secrets", &key("aesgcm", &['a']))]);
+    encrypted.create(SECRETS, &secret("one"));
+    for (letters, status) in [(&['b'][..], 500), (&['b', 'a'], 200)] {
+        encrypted.configure(&[("secrets", &key("aesgcm", letters))]);
+        encrypted.server.in_the_end("the new keys", || encrypted.read(&format!("{SECRETS}/one")).0 == status);
+    }
+}
+
+#[test]
 fn keys_rotate_while_the_server_runs_and_a_wrong_file_changes_nothing() {
     let following = ["--encryption-provider-config-automatic-reload=true"];
     let mut encrypted = Encrypted::start_with(&following, &[("secrets", &key("aesgcm", &['a']))]);

@@ -198,8 +198,10 @@ impl Cache {
     /// Returns a key's entry; see [`ReadAt`]. If the cache may be behind or is not ready, queries the store instead of
     /// waiting.
     pub async fn get(&self, key: &str, at: ReadAt) -> Result<Option<CacheEntry>, CacheError> {
+        // A cached copy would hide that its key is gone, until a restart made it too late to rewrite the object.
+        let rereads = matches!(at, ReadAt::Latest) && self.store.has_new_keys();
         let least = match at {
-            ReadAt::Latest if self.delivered().is_none() => 0,
+            ReadAt::Latest if rereads || self.delivered().is_none() => 0,
             ReadAt::Any if self.phase() == Phase::Starting => 0,
             ReadAt::NotOlderThan(revision) if self.phase() == Phase::Starting => revision,
             ReadAt::Exact(revision) => return Box::pin(self.get_exact(key, revision)).await,
@@ -209,7 +211,7 @@ impl Cache {
             },
         };
         let latest = async {
-            if self.is_live() && self.has(self.asking.revision(&*self.store).await?) {
+            if !rereads && self.is_live() && self.has(self.asking.revision(&*self.store).await?) {
                 return Ok((self.latest().get(key).cloned(), Revision::MAX));
             }
             let (found, revision) = self.store.get(key).await?;

@@ -11,7 +11,7 @@ mod rule;
 mod store;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -55,6 +55,8 @@ struct Loaded {
     /// Providers by configured resource name: `secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`.
     rules: HashMap<String, Arc<Vec<Provider>>>,
     kms: Vec<Arc<Kms>>,
+    /// The resource names in the configurations that this one replaced.
+    replaced: HashSet<String>,
 }
 
 /// Settings that determine what an encryption configuration file may contain.
@@ -184,7 +186,8 @@ impl Loaded {
         metrics: &Arc<EncryptionMetrics>,
     ) -> Result<Loaded, EncryptionFault> {
         let config = config::parse(&content, allowed)?;
-        let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new() };
+        let replaced = before.iter().flat_map(|old| old.replaced.iter().chain(old.rules.keys())).cloned().collect();
+        let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new(), replaced };
         let mut rules: HashMap<String, Vec<(usize, usize)>> = HashMap::new();
         for (at, entry) in config.resources.iter().enumerate() {
             for resource in &entry.resources {

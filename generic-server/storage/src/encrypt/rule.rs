@@ -72,6 +72,12 @@ impl Rule {
         }
     }
 
+    /// Returns whether an earlier configuration had providers for this resource.
+    pub(super) fn was_replaced(&self) -> bool {
+        let current = self.encryption.current.load();
+        self.names.iter().any(|name| current.replaced.contains(name))
+    }
+
     fn providers(&self) -> Option<Arc<Vec<Provider>>> {
         let current = self.encryption.current.load();
         self.names.iter().find_map(|name| current.rules.get(name).cloned())

@@ -130,6 +130,10 @@ impl Layer for Encrypted {
         }))
     }
 
+    fn has_new_keys(&self) -> bool {
+        self.rule.was_replaced()
+    }
+
     async fn is_stale(&self, key: &str) -> Result<bool, Error> {
         let (found, _) = self.store.get(key).await?;
         Ok(match found {
