@@ -278,6 +278,9 @@ fn fold(shape: &Schema, value: &Value) -> Value {
             field.map_or_else(|| (key.clone(), value.clone()), |field| (field.name.clone(), fold(&field.schema, value)))
         }),
         (Shape::Map(values), Value::Object(_)) => members(&|key, value| (key.clone(), fold(values, value))),
+        (Shape::List(items), Value::Array(given)) => {
+            given.iter().map(|item| fold(items, item)).collect::<Vec<_>>().into()
+        }
         (Shape::String(_), Value::Int(_) | Value::Float(_) | Value::Bool(_)) => json::encode_text(value).into(),
         _ => value.clone(),
     }
