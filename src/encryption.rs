@@ -53,7 +53,7 @@ async fn replace(encryption: Arc<Encryption>, file: PathBuf, content: Vec<u8>) -
     Ok(())
 }
 
-/// Warns of what a valid file leaves unencrypted although it appears not to.
+/// Warns of entries in a valid file that do not encrypt as they appear to.
 fn warn_of_plaintext(path: &Path, content: &[u8]) {
     fn items<'a>(value: &'a Value, key: &str) -> &'a [Value] {
         value.get(key).and_then(Value::as_array).unwrap_or_default()
@@ -63,7 +63,12 @@ fn warn_of_plaintext(path: &Path, content: &[u8]) {
     for (i, entry) in items(&file.document, "resources").iter().enumerate() {
         for (j, name) in items(entry, "resources").iter().filter_map(Value::as_str).enumerate() {
             let (resource, group) = name.split_once('.').unwrap_or((name, ""));
+            let wildcard =
+                [format!("*.{group}"), "*.*".to_owned()].into_iter().find(|w| w != name && seen.contains(w.as_str()));
             let cause = match seen.insert(name) {
+                true if wildcard.is_some() => wildcard.map(|wildcard| {
+                    format!("{name:?} overrides the earlier {wildcard:?}; the Go server refuses this order")
+                }),
                 true => built_in.near_miss(group, resource).map(|cause| format!("nothing is encrypted here: {cause}")),
                 false => Some(format!("an earlier entry decides how {name:?} is written; this one only reads it")),
             };

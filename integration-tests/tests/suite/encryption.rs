@@ -162,6 +162,16 @@ fn keys_rotate_over_restarts_and_a_write_without_a_change_takes_the_new_one() {
 }
 
 #[test]
+fn name_with_a_final_dot_encrypts_and_still_reads_plaintext() {
+    let mut encrypted = Encrypted::start(&[("secrets", "{identity: {}}")]);
+    encrypted.create(SECRETS, &secret("one"));
+    encrypted.restart(&[("secrets.", &key("aesgcm", &['a']))]);
+    encrypted.create(SECRETS, &secret("two"));
+    assert!(encrypted.on_disk("k8s:enc:aesgcm:v1:a:"));
+    assert_eq!(encrypted.read(&format!("{SECRETS}/one")).1["data"]["k"], MARK);
+}
+
+#[test]
 fn key_removed_too_early_is_noticed_at_once() {
     let following = ["--encryption-provider-config-automatic-reload=true"];
     let mut encrypted = Encrypted::start_with(&following, &[("secrets", &key("aesgcm", &['a']))]);

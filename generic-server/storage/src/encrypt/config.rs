@@ -233,22 +233,7 @@ impl Validation {
                 self.provider(provider, &format!("{providers}[{at}]"));
             }
         }
-        if self.errors.is_empty() {
-            self.masked(config);
-        }
         self.errors
-    }
-
-    /// Refuses a resource that an earlier entry's wildcard covers.
-    fn masked(&mut self, config: &Config) {
-        let mut earlier = HashSet::new();
-        for resource in config.resources.iter().flat_map(|entry| &entry.resources) {
-            let (group, name) = group_resource(resource);
-            if let Some(wildcard) = [group, "*"].into_iter().find(|group| earlier.contains(&(*group, "*"))) {
-                self.errors.push(format!("resource {resource:?} is masked by earlier rule \"*.{wildcard}\""));
-            }
-            earlier.insert((group, name));
-        }
     }
 
     fn required(&mut self, field: &str, why: &str) {
@@ -430,11 +415,6 @@ mod tests {
         check("secrets", "{identity: {}}", "");
         check("secrets, '*.apps', deployments.extensions.example", &format!("{{aescbc: {{keys: [{key}]}}}}"), "");
         check("secrets", "{aescbc: {keys: [{name: k, secret: \"MDEyMzQ1Njc4\\nOWFiY2RlZh==\\n\"}]}}", "");
-        check(
-            "'*.'], providers: [{identity: {}}]}, {resources: [secrets",
-            "{identity: {}}",
-            "masked by earlier rule \"*.\"",
-        );
         check("", "{identity: {}}", "resources[0].resources: Required value: at least one");
         check("secrets", "", "resources[0].providers: Required value: at least one");
         check("Secrets", "{identity: {}}", "should not contain capital letters");

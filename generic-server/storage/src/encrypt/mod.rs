@@ -189,11 +189,13 @@ impl Loaded {
         let replaced = before.iter().flat_map(|old| old.replaced.iter().chain(old.rules.keys())).cloned().collect();
         let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new(), replaced };
         let mut rules: HashMap<String, Vec<(usize, usize)>> = HashMap::new();
+        let mut dotted = HashSet::new();
         for (at, entry) in config.resources.iter().enumerate() {
             for resource in &entry.resources {
                 // `secrets.` is `secrets`, in the group with an empty name.
-                let resource =
-                    resource.strip_suffix('.').filter(|name| *name != "*" && !name.contains('.')).unwrap_or(resource);
+                let bare = resource.strip_suffix('.').filter(|name| *name != "*" && !name.contains('.'));
+                dotted.extend(bare);
+                let resource = bare.unwrap_or(resource);
                 rules
                     .entry(resource.to_owned())
                     .or_default()
@@ -218,6 +220,9 @@ impl Loaded {
             for (entry, provider) in uses {
                 let plugin = plugins.get(&(entry, provider));
                 Provider::make(&config.resources[entry].providers[provider], plugin, &mut providers)?;
+            }
+            if dotted.contains(resource.as_str()) {
+                providers.push(Provider::Identity); // earlier releases stored such a resource in plaintext
             }
             loaded.rules.insert(resource, Arc::new(providers));
         }

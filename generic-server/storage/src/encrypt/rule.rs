@@ -163,19 +163,22 @@ impl Rule {
                 Provider::Local { cipher, .. } => cipher.decrypt(key, own).map(Some).map_err(DecryptError::from),
                 Provider::Kms { kms, .. } => kms.decrypt(key, own).map(Some).map_err(DecryptError::from),
             };
-            // As upstream, `identity` passes an encrypted value on without an error of its own.
-            if result.is_ok() || !matches!(provider, Provider::Identity) {
+            // `identity` passes an encrypted value on, and an error from a matching key says more than its own.
+            let passes_on = result.is_err() && matches!(provider, Provider::Identity);
+            if !passes_on {
                 self.count(FROM_STORAGE, Some(provider), result.as_ref().err(), begun);
-                match result {
-                    Ok(value) => return Ok(value),
-                    Err(error) => failed = Some(error),
-                }
+            }
+            match result {
+                Ok(value) => return Ok(value),
+                Err(_) if passes_on && failed.is_some() => {}
+                Err(error) => failed = Some(error),
             }
         }
-        Err(failed.unwrap_or_else(|| {
-            self.count(FROM_STORAGE, None, Some(&DecryptError::NoProvider), begun);
-            DecryptError::NoProvider
-        }))
+        let error = failed.unwrap_or(DecryptError::NoProvider);
+        if matches!(error, DecryptError::NoProvider | DecryptError::Identity) {
+            self.count(FROM_STORAGE, None, Some(&error), begun);
+        }
+        Err(error)
     }
 
     /// Returns whether a value would be stored differently if written now.

@@ -281,7 +281,7 @@ async fn a_plugin_of_the_first_protocol_encrypts_a_key_for_each_value() {
     let written = store.put(KEY, VALUE.into(), Expect::Absent, None).await;
     assert!(written.unwrap_err().to_string().contains("the vault is sealed"));
     let third = setup.load(&[("secrets", &setup.first_kms())]).wrap(setup.memory.clone(), "", "secrets");
-    assert_eq!(read(&*third, &last).await.unwrap_err(), "the vault is sealed");
+    assert_eq!(read(&*third, &last).await.unwrap_err(), "rpc error: code = Unavailable desc = the vault is sealed");
     // A key that the plugin returned incorrectly is requested again.
     plugin.set(Mood::Lying);
     let fourth = setup.load(&[("secrets", &setup.first_kms())]).wrap(setup.memory.clone(), "", "secrets");
