@@ -70,10 +70,10 @@ fn read_policy(path: &Path) -> Result<Policy> {
     })?;
     let read = Policy::read(&text)
         .map_err(|why| anyhow::anyhow!("--audit-policy-file: loading audit policy file: {why}: from file {shown}"))?;
-    for warning in read.warning.iter().flat_map(|all| all.lines()) {
-        tracing::warn!("{shown}: {warning}");
-    }
-    files::warn(path, Untyped::parse(&text).iter().flat_map(near_misses));
+    files::warn(
+        path,
+        Untyped::parse(&text).iter().flat_map(|file| [Policy::ignored(file), near_misses(file)].concat()),
+    );
     Ok(read.policy)
 }
 

@@ -208,6 +208,13 @@ impl Untyped {
         all
     }
 
+    /// Returns upstream's error for the unknown and duplicate fields, without lines or suggestions.
+    pub fn strict_error(&self, shape: &Schema) -> Option<ConfigError> {
+        let findings = self.findings(shape).into_iter().map(|(_, what, _)| what);
+        let problems: Vec<String> = self.repeated.iter().cloned().chain(findings).collect();
+        (!problems.is_empty()).then_some(ConfigError::Strict(problems))
+    }
+
     /// Builds a warning about the value at a path, such as `rules[0].level`.
     pub fn warning(&self, path: &str, cause: impl Into<String>) -> Warning {
         Warning { line: self.line(path), cause: cause.into() }

@@ -4,7 +4,7 @@
 use apimachinery::{
     Str, Value,
     codec::json,
-    config::{DocumentError, Unregistered, Untyped, field, flag, list, object, pointer, root, text, texts},
+    config::{DocumentError, Unregistered, Untyped, Warning, field, flag, list, object, pointer, root, text, texts},
     meta::{
         field_error,
         field_error::{BadValue, FieldError},
@@ -22,7 +22,7 @@ use crate::{event::Stage, level::Level};
 pub struct ReadPolicy {
     /// The policy.
     pub policy: Policy,
-    /// What is ignored in the file, such as unknown or duplicate members: one line for each.
+    /// A warning about unknown or duplicate members, which are ignored.
     pub warning: Option<String>,
 }
 
@@ -84,8 +84,12 @@ impl Policy {
         if policy.rules.is_empty() {
             return Err(PolicyError::NoRules);
         }
-        let warning = file.ignored(&shape).iter().map(ToString::to_string).reduce(|all, next| all + "\n" + &next);
-        Ok(ReadPolicy { policy, warning })
+        Ok(ReadPolicy { policy, warning: file.strict_error(&shape).map(|error| error.to_string()) })
+    }
+
+    /// Returns all that [`read`](Self::read) ignores in a file, with lines and suggestions.
+    pub fn ignored(file: &Untyped) -> Vec<Warning> {
+        file.ignored(&shape())
     }
 }
 

@@ -137,7 +137,7 @@ fn what_is_unknown_is_passed_over_with_a_warning() {
     let text =
         "apiVersion: audit.k8s.io/v1\nkind: Policy\nfoo: 1\nrules: [{level: None, bar: 2, resources: [{baz: 3}]}]\n";
     let read = Policy::read(text.as_bytes()).expect("a policy");
-    let expect = "line 3: unknown field \"foo\" is ignored\nline 4: unknown field \"rules[0].bar\" is ignored\n\
-                  line 4: unknown field \"rules[0].resources[0].baz\" is ignored";
+    let expect = "strict decoding error: unknown field \"foo\", unknown field \"rules[0].bar\", \
+                  unknown field \"rules[0].resources[0].baz\"";
     assert_eq!(read.warning.as_deref(), Some(expect));
 }
