@@ -201,7 +201,9 @@ impl Cleanup {
                 (true, None) => ("OverlappingBuiltInResource", "instances overlap with built-in resources in storage"),
                 (true, Some(_)) => ("InstanceDeletionCompleted", "removed all instances"),
             };
-            set_condition(new, &Condition::new(TERMINATING, false, reason, message));
+            // Differs: upstream sets it to false. Creates are still refused, and a client that waits for the condition
+            // would miss a cleanup that takes a millisecond.
+            set_condition(new, &Condition::new(TERMINATING, true, reason, message));
             MetaMut::of(new).remove_finalizer(CLEANUP);
         };
         self.edit(remove).await.map(|()| Next::Stop)

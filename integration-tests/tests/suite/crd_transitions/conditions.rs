@@ -25,7 +25,7 @@ fn invalid_ca_bundle_is_not_established() {
     assert_eq!(condition(&server, "a.test", "Established")[..2], ["True", "InitialNamesAccepted"]);
     assert_eq!(code(&server, "GET", &format!("{}/w", widgets("a.test"))), 404);
     assert_eq!(code(&server, "DELETE", &path), 200);
-    let done = ["False", "InstanceDeletionCompleted"];
+    let done = ["True", "InstanceDeletionCompleted"];
     server.in_the_end("cleaned up", || condition(&server, "a.test", "Terminating")[..2] == done);
     assert_ne!(server.request("POST", &widgets("a.test"), Some(&widget("a.test", "w"))).status, 201);
 }
