@@ -267,7 +267,7 @@ impl Cache {
 
     /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
-        let is_valid = !self.shared.epoch().is_over();
+        let is_valid = !self.shared.epoch().is_over() && !self.store.has_new_keys();
         let latest = self.shared.latest();
         match latest.get(&kv.key) {
             Some(known) if is_valid && known.revision() == kv.mod_revision => known.clone(),
