@@ -4,7 +4,9 @@
 mod admission_chain;
 mod auditing;
 mod authorization;
+mod backup;
 pub mod chain;
+mod commands;
 pub mod config;
 mod controllers;
 mod encryption;
@@ -24,7 +26,7 @@ mod tracer;
 mod uncached;
 mod version;
 
-pub use run::main;
+pub use commands::main;
 pub use version::VERSION;
 
 /// Returns the OS error message without its code.

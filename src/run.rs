@@ -1,6 +1,6 @@
-//! Runs the server, from command-line parsing to shutdown.
+//! Runs the server, from its configuration to shutdown.
 
-use std::{ffi::OsString, io::Write as _, process::ExitCode, sync::Arc, time::Duration};
+use std::{io::Write as _, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use generic_server::{
@@ -8,9 +8,8 @@ use generic_server::{
     tasks::Tasks,
     transport::{ConnectionOptions, Lifecycle, Tls, serve},
 };
-use registry::features::Versions;
 
-use crate::{VERSION, chain, config::Config, flags, pem_files::PemFiles, pki::Pki, plain_io_error, version};
+use crate::{chain, config::Config, flags::Parsed, pem_files::PemFiles, pki::Pki, plain_io_error};
 
 /// Interval between checks of generated certificates, so they are renewed well before expiry.
 const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
@@ -20,39 +19,9 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 
 /// Runs the server until a signal ends it.
-pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let failed = |error: &dyn std::fmt::Display| {
-        eprintln!("Error: {}", crate::logging::escaped(&error.to_string()));
-        ExitCode::FAILURE
-    };
-    let flags = match flags::parse(arguments) {
-        Ok(flags) => flags,
-        Err(error) => return failed(&error),
-    };
-    if flags.bool("help") {
-        print!("{}", flags::help());
-        return ExitCode::SUCCESS;
-    }
-    match flags.text("version").as_str() {
-        "raw" => {
-            println!("{}", version::build(VERSION, Versions::default()).raw());
-            return ExitCode::SUCCESS;
-        }
-        // Either unset or the version to report.
-        text if text.is_empty() || text.starts_with('v') => {}
-        _ => {
-            println!("Kubernetes {VERSION}");
-            return ExitCode::SUCCESS;
-        }
-    }
-    let pem_files = match PemFiles::check(&flags) {
-        Ok(files) => files,
-        Err(error) => return failed(&error),
-    };
-    let config = match Config::from_flags(&flags) {
-        Ok(config) => config,
-        Err(error) => return failed(&error),
-    };
+pub(crate) fn server(flags: &Parsed) -> Result<()> {
+    let pem_files = PemFiles::check(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
+    let config = Config::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
     crate::logging::start(&config.logging);
     for flag in &config.without_effect {
         tracing::warn!(flag, "this flag has no effect in this server");
@@ -61,20 +30,16 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         tracing::warn!("{warning}");
     }
     pem_files.warn();
+    let ended = runtime()?.block_on(run(config));
+    crate::logging::finish();
+    ended
+}
+
+/// Builds a runtime whose threads can decode the most deeply nested objects.
+pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     apimachinery::json::allow_upstream_depth();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK);
-    let runtime = match runtime.build() {
-        Ok(runtime) => runtime,
-        Err(error) => return failed(&error),
-    };
-    let ended = runtime.block_on(run(config));
-    crate::logging::finish();
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        // One line: what was attempted, then why it failed.
-        Err(error) => failed(&format!("{error:#}")),
-    }
+    runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK).build()
 }
 
 async fn run(config: Config) -> Result<()> {

@@ -7,9 +7,10 @@ mod table;
 mod value;
 
 pub(crate) use help::help;
-pub(crate) use parse::{Parsed, parse};
+pub(crate) use parse::{Parsed, parse, parse_command};
 use table::FLAGS;
-use value::ValueKind;
+pub(crate) use table::Flag;
+pub(crate) use value::ValueKind;
 
 #[cfg(test)]
 mod tests {

@@ -32,20 +32,38 @@ pub(crate) enum FlagError {
 #[derive(Debug)]
 pub(crate) struct Parsed {
     given: BTreeMap<&'static str, Value>,
+    /// The flags of the subcommand, beside the server's.
+    own: &'static [Flag],
+    /// The subcommand's positional arguments.
+    pub(crate) operands: Vec<OsString>,
 }
 
-/// Parses the arguments, excluding the program name.
+/// Parses the server's arguments, excluding the program name.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, FlagError> {
+    parse_command(arguments, &[], 0)
+}
+
+/// Parses a subcommand's arguments: the server's flags, its `own`, and up to `most` positional arguments.
+pub(crate) fn parse_command(
+    arguments: impl IntoIterator<Item = OsString>,
+    own: &'static [Flag],
+    most: usize,
+) -> Result<Parsed, FlagError> {
     let mut parser = lexopt::Parser::from_args(arguments);
+    let mut operands = Vec::new();
     let mut given: BTreeMap<&'static str, Value> = BTreeMap::new();
     while let Some(argument) = parser.next().map_err(|error| FlagError::Syntax(error.to_string()))? {
         let flag = match argument {
-            Arg::Long(name) => table::find(name).ok_or_else(|| FlagError::Unknown(redact_urls(name)))?,
-            Arg::Short('h') => find("help"),
-            Arg::Short('v') => find("v"),
+            Arg::Long(name) => table::find(own, name).ok_or_else(|| FlagError::Unknown(redact_urls(name)))?,
+            Arg::Short('h') => find(own, "help"),
+            Arg::Short('v') => find(own, "v"),
             Arg::Short(other) => return Err(FlagError::UnknownShort(other)),
             // Upstream ignores empty arguments.
             Arg::Value(value) if value.is_empty() => continue,
+            Arg::Value(value) if operands.len() < most => {
+                operands.push(value);
+                continue;
+            }
             Arg::Value(value) => return Err(FlagError::Leftover(redact_urls(&value.to_string_lossy()))),
         };
         let text = match (parser.optional_value(), flag.kind.bare()) {
@@ -61,7 +79,7 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Par
             }
         }
     }
-    Ok(Parsed { given })
+    Ok(Parsed { given, own, operands })
 }
 
 /// Returns the next argument even if it looks like a flag: as in pflag, `--a -1` sets the value to -1.
@@ -81,8 +99,8 @@ fn read(flag: &Flag, text: OsString) -> Result<Value, FlagError> {
     flag.kind.read(&text).map_err(|reason| invalid(text, reason))
 }
 
-fn find(name: &str) -> &'static Flag {
-    table::find(name).expect("config asks only for flags of the table; its tests read every one")
+fn find(own: &'static [Flag], name: &str) -> &'static Flag {
+    table::find(own, name).expect("config asks only for flags of the table; its tests read every one")
 }
 
 /// Defines a typed flag accessor. It panics if the table and config disagree on the flag's kind, which the config tests
@@ -132,7 +150,7 @@ impl Parsed {
     }
 
     fn value(&self, name: &str) -> Value {
-        let flag = find(name);
+        let flag = find(self.own, name);
         let given = self.given.get(flag.name).cloned();
         given.unwrap_or_else(|| Self::default_of(flag))
     }

@@ -47,6 +47,13 @@ pub(crate) struct Flag {
     pub(crate) help: &'static str,
 }
 
+impl Flag {
+    /// Defines a flag of a subcommand.
+    pub(crate) const fn own(name: &'static str, kind: ValueKind, default: &'static str, help: &'static str) -> Self {
+        row(Ours, name, kind, default, Used, help)
+    }
+}
+
 const fn row(
     section: Section,
     name: &'static str,
@@ -58,10 +65,10 @@ const fn row(
     Flag { section, name, kind, default, effect, help }
 }
 
-/// Finds a flag by name, spelled with `-` or `_`.
-pub(crate) fn find(name: &str) -> Option<&'static Flag> {
+/// Finds a flag by name, spelled with `-` or `_`, among a subcommand's `own` and the server's.
+pub(crate) fn find(own: &'static [Flag], name: &str) -> Option<&'static Flag> {
     let dashed = name.replace('_', "-");
-    FLAGS.iter().find(|flag| flag.name == dashed)
+    own.iter().chain(FLAGS).find(|flag| flag.name == dashed)
 }
 
 use Effect::*;
@@ -87,6 +94,10 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Ours, "root-ca-file", String, "", Used, "The authority that the controllers publish for pods to trust this server by. Unset: the one of this server's own certificate."),
     row(Ours, "from-snapshot", String, "", Used, "A snapshot or a fork (/debug/storage/snapshot, /debug/storage/fork) that the embedded store begins as, if --data-dir holds none yet."),
     row(Ours, "history", Duration, "", Used, "For how long the embedded store keeps what was, at least: lists and gets ask for it by resourceVersion or by ?at=TIME. Unset: about as long as etcd-compaction-interval."),
+    row(Ours, "tls-san", Strings, "", Used, "Additional DNS names and IP addresses for the generated serving certificate."),
+    row(Ours, "backup-dir", String, "", Used, "Directory for scheduled backups of the embedded store, certificates and keys. Unset: no scheduled backups."),
+    row(Ours, "backup-interval", Duration, "12h0m0s", Used, "Time between scheduled backups."),
+    row(Ours, "backup-retention", Int, "5", Used, "Number of scheduled backups to keep. Older ones are deleted after a successful backup."),
     // Generic
     row(Generic, "advertise-address", Ip, "", Used, "The address that members of the cluster reach this server at. Unset: the bind address, or the host's own."),
     row(Generic, "cors-allowed-origins", Strings, "", Used, "Regular expressions of the origins that may use this server from a browser. None: CORS is off."),

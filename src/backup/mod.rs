@@ -1,0 +1,1 @@
+//! Backups of a whole installation: the embedded store, certificates and keys.
