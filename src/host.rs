@@ -4,11 +4,7 @@ use std::sync::LazyLock;
 
 /// Returns the host name, exactly as the system has it. The server's identity derives from it, as upstream's does.
 pub(crate) fn name() -> &'static str {
-    static NAME: LazyLock<String> = LazyLock::new(|| {
-        let read = |path: &str| std::fs::read_to_string(path).ok();
-        let name = read("/proc/sys/kernel/hostname").or_else(|| read("/etc/hostname"));
-        or_localhost(&name.or_else(|| std::env::var("HOSTNAME").ok()).unwrap_or_default()).to_owned()
-    });
+    static NAME: LazyLock<String> = LazyLock::new(|| or_localhost(&platform::host_name()).to_owned());
     &NAME
 }
 

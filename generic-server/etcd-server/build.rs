@@ -1,4 +1,4 @@
-//! Generates the messages and services of `proto`, using the protoc named in .cargo/config.toml, as etcd-client does.
+//! Generates the messages and services of `proto`.
 
 fn main() -> std::io::Result<()> {
     println!("cargo:rerun-if-changed=proto");

@@ -15,10 +15,7 @@ use async_trait::async_trait;
 pub use filter::MetricsFilter;
 use histograms::{HistogramVec, LATENCY_BUCKETS, register};
 use http::{HeaderValue, Method, StatusCode, header::USER_AGENT};
-use prometheus::{
-    Encoder, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
-    process_collector::ProcessCollector,
-};
+use prometheus::{Encoder, HistogramOpts, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use registry::resource::Resource;
 use series::{AllSeries, SeriesKey};
 pub(crate) use steps::{Laps, PipelineStep, note as step_took};
@@ -59,7 +56,7 @@ impl Metrics {
         register(&registry, Ok(HANDSHAKE_ERRORS.clone()));
         registry::register_timestamp_comparisons(&registry);
         registry.register(Box::new(steps::StepTimes::new())).expect("each name is registered once");
-        registry.register(Box::new(ProcessCollector::for_self())).expect("each name is registered once");
+        registry.register(platform::process_collector()).expect("each name is registered once");
         let labels = ["verb", "group", "version", "resource", "subresource", "scope", "component"];
         let with = |more: &[&'static str]| labels.iter().chain(more).copied().collect::<Vec<_>>();
         let metrics = Metrics {

@@ -1,9 +1,6 @@
 //! Metrics, under the names that etcd dashboards and alerts expect.
 
-use prometheus::{
-    Encoder as _, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder,
-    process_collector::ProcessCollector,
-};
+use prometheus::{Encoder as _, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
 use crate::{VERSION, database::Database};
 
@@ -49,7 +46,7 @@ impl Metrics {
             registry,
         };
         let more: [Box<dyn prometheus::core::Collector>; 3] =
-            [Box::new(metrics.handled.clone()), Box::new(version), Box::new(ProcessCollector::for_self())];
+            [Box::new(metrics.handled.clone()), Box::new(version), platform::process_collector()];
         for collector in more {
             metrics.registry.register(collector).expect("each is registered once");
         }

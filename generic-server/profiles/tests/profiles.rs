@@ -15,8 +15,7 @@ use flate2::read::MultiGzDecoder;
 use profiles::ProfileError;
 use prost::Message;
 
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+platform::use_jemalloc!();
 
 /// The fields of pprof's messages that these tests inspect.
 #[derive(Message)]

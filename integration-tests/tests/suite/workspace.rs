@@ -1,4 +1,4 @@
-//! Workspace structure: dependencies point one way, and the build needs no protoc.
+//! Workspace structure: dependencies point one way.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,8 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 11] = [
+const LAYERS: [&[&str]; 12] = [
+    &["platform", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],
@@ -157,15 +158,4 @@ fn path_back(imports: &BTreeMap<String, BTreeSet<String>>, module: &str) -> Vec<
         }
     }
     Vec::new()
-}
-
-#[test]
-fn the_shim_finds_a_protoc_where_there_is_none() {
-    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/protoc"))
-        .arg("--version")
-        .env("PATH", "/usr/bin:/bin")
-        .output()
-        .expect("the shim runs");
-    let text = String::from_utf8_lossy(&output.stdout);
-    assert!(text.starts_with("libprotoc"), "{text}{}", String::from_utf8_lossy(&output.stderr));
 }

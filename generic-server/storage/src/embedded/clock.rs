@@ -2,8 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// A monotonic millisecond clock: the wall clock at startup, advanced by the system's uptime, which includes suspend.
 /// Wall clock jumps have no effect while the store is open. Setting the wall clock back between runs neither keeps keys
 /// beyond their TTL nor freezes time, because this clock starts no earlier than the newest stored write.
@@ -17,7 +15,7 @@ pub(crate) struct Clock {
 impl Clock {
     /// Creates a clock that starts at `wall`, but not before `newest` (ms).
     pub(crate) fn new(wall: SystemTime, newest: u64) -> Clock {
-        Clock::with(uptime, wall, newest)
+        Clock::with(platform::uptime, wall, newest)
     }
 
     fn with(uptime: fn() -> Duration, wall: SystemTime, newest: u64) -> Clock {
@@ -36,12 +34,6 @@ impl Clock {
     }
 }
 
-/// Returns the time since boot, including suspend.
-fn uptime() -> Duration {
-    let time = clock_gettime(ClockId::Boottime);
-    Duration::new(time.tv_sec.try_into().unwrap_or(0), time.tv_nsec.try_into().unwrap_or(0))
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,16 +50,5 @@ mod tests {
         assert_eq!((clock.now(), clock.until(deadline)), (50_000, Duration::from_secs(3600)));
         SECONDS.fetch_add(7200, Ordering::Relaxed);
         assert_eq!((clock.now(), clock.until(deadline)), (7_250_000, Duration::ZERO));
-    }
-
-    #[test]
-    fn uptime_is_the_kernels_which_counts_sleep() {
-        // The first number in /proc/uptime is the boot-time clock (proc(5)), rounded down to hundredths.
-        let told = || {
-            let text = std::fs::read_to_string("/proc/uptime").unwrap();
-            Duration::from_secs_f64(text.split_once(' ').unwrap().0.parse().unwrap())
-        };
-        let (before, found, after) = (told(), uptime(), told());
-        assert!(before <= found && found <= after + Duration::from_millis(10), "{before:?} {found:?} {after:?}");
     }
 }

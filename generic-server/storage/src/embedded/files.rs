@@ -80,8 +80,7 @@ impl FileSystem for LocalFiles {
     fn share(&self, from: &Path, to: &Path) -> io::Result<bool> {
         let (shown, mut options) = (File::open(from)?, OpenOptions::new());
         let made = options.write(true).create(true).truncate(true).mode(0o600).open(to)?;
-        // The cause of a failure is irrelevant, since the fallback is to copy.
-        if rustix::fs::ioctl_ficlone(&made, &shown).is_ok() {
+        if platform::clone_file(&shown, &made) {
             return Ok(true);
         }
         self.remove(to)?;

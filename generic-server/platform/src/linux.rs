@@ -1,0 +1,60 @@
+//! The Linux implementations.
+
+use std::{
+    ffi::{CStr, OsStr},
+    fs::File,
+    io,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::{ffi::OsStrExt as _, net::SocketAddr},
+    },
+    time::Duration,
+};
+
+use prometheus::{core::Collector, process_collector::ProcessCollector};
+use rustix::time::ClockId;
+
+/// The options of [`use_jemalloc`](crate::use_jemalloc).
+pub const JEMALLOC_OPTIONS: &CStr =
+    c"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,prof:true,prof_active:true,lg_prof_sample:20";
+
+/// Returns the time since boot, including suspend.
+pub fn uptime() -> Duration {
+    crate::read_clock(ClockId::Boottime)
+}
+
+/// Makes `to` share the blocks of `from` (a reflink). If this returns false, `to` is unchanged and the caller copies.
+pub fn clone_file(from: &File, to: &File) -> bool {
+    rustix::fs::ioctl_ficlone(to, from).is_ok()
+}
+
+/// Returns the `process_*` metrics.
+pub fn process_collector() -> Box<dyn Collector> {
+    Box::new(ProcessCollector::for_self())
+}
+
+/// Parses the name of a Unix socket. One that begins with `@` is in the abstract namespace.
+pub(crate) fn socket_address(name: &OsStr) -> io::Result<SocketAddr> {
+    name.as_bytes().strip_prefix(b"@").map_or_else(|| SocketAddr::from_pathname(name), SocketAddr::from_abstract_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uptime_counts_suspend() {
+        // The first number in /proc/uptime is the boot-time clock (proc(5)), rounded down to hundredths.
+        let reported = || {
+            let text = std::fs::read_to_string("/proc/uptime").unwrap();
+            Duration::from_secs_f64(text.split_once(' ').unwrap().0.parse().unwrap())
+        };
+        let (before, found, after) = (reported(), uptime(), reported());
+        assert!(before <= found && found <= after + Duration::from_millis(10), "{before:?} {found:?} {after:?}");
+    }
+
+    #[test]
+    fn at_sign_means_abstract_socket() {
+        assert_eq!(socket_address("@a/b".as_ref()).unwrap().as_abstract_name(), Some(&b"a/b"[..]));
+    }
+}
