@@ -1,6 +1,6 @@
 //! Determines the build's commit, tree state and time. Packagers building outside a checkout set these in
 //! `KUBE_GIT_COMMIT`, `KUBE_GIT_TREE_STATE` and `SOURCE_DATE_EPOCH`. For release builds, also configures the linker to
-//! fold identical functions, order functions and pack relocations.
+//! fold identical functions, pack relocations, and order functions by the script in `KUBE_LINKER_SCRIPT`.
 
 use std::{
     env,
@@ -26,7 +26,7 @@ const SOURCES: [&str; 13] = [
 ];
 
 fn main() {
-    for name in ["KUBE_GIT_COMMIT", "KUBE_GIT_TREE_STATE", "SOURCE_DATE_EPOCH"] {
+    for name in ["KUBE_GIT_COMMIT", "KUBE_GIT_TREE_STATE", "SOURCE_DATE_EPOCH", "KUBE_LINKER_SCRIPT"] {
         println!("cargo::rerun-if-env-changed={name}");
     }
     for path in SOURCES {
@@ -49,10 +49,11 @@ fn main() {
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|it| it == value);
     if is("PROFILE", "release") && is("TARGET", "x86_64-unknown-linux-gnu") {
         println!("cargo::rustc-link-arg-bins=-Wl,--icf=all");
-        // Group the code that a default server runs, so less of the executable is resident (tools/order-functions).
-        println!("cargo::rerun-if-changed=tools/startup.ld");
-        let root = env::var("CARGO_MANIFEST_DIR").expect("cargo sets it");
-        println!("cargo::rustc-link-arg-bins=-T{root}/tools/startup.ld");
+        // Group the code that a default server runs, so less of the executable is resident (tools/build-dist).
+        if let Some(script) = given("KUBE_LINKER_SCRIPT") {
+            println!("cargo::rerun-if-changed={script}");
+            println!("cargo::rustc-link-arg-bins=-T{script}");
+        }
         // Packed relocations save loading a megabyte at each startup. They need loader support (glibc 2.36).
         if glibc().is_some_and(|version| version >= (2, 36)) {
             println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
