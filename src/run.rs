@@ -9,7 +9,14 @@ use generic_server::{
     transport::{ConnectionOptions, Lifecycle, Tls, serve},
 };
 
-use crate::{chain, config::Config, flags::Parsed, pem_files::PemFiles, pki::Pki, plain_io_error};
+use crate::{
+    chain,
+    config::Config,
+    flags::Parsed,
+    pem_files::PemFiles,
+    pki::{DataDirLock, Pki},
+    plain_io_error,
+};
 
 /// Interval between checks of generated certificates, so they are renewed well before expiry.
 const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
@@ -43,6 +50,9 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 }
 
 async fn run(config: Config) -> Result<()> {
+    let lock = config.storage.etcd.is_none().then(|| DataDirLock::acquire(&config.data_dir)).transpose();
+    let _lock =
+        lock.with_context(|| format!("cannot open the store in {}", config.data_dir.join("store").display()))?;
     let pki = Pki::ensure(&config)?;
     let tls = Tls::load(pki.tls.clone()).context("TLS")?;
     let socket = config.debug_socket.as_deref().map(|path| {

@@ -3,6 +3,7 @@
 
 mod authority;
 mod kubeconfig;
+mod lock;
 mod store;
 
 use std::{
@@ -12,6 +13,7 @@ use std::{
 
 use authority::{Authority, Leaf, Use};
 use generic_server::transport::{CertificateFiles, TlsOptions};
+pub(crate) use lock::DataDirLock;
 use store::Folder;
 pub use store::PkiError;
 

@@ -64,7 +64,7 @@ impl Folder {
 }
 
 /// Durably creates a directory and any missing parents.
-fn make_dirs(path: &Path) -> io::Result<()> {
+pub(super) fn make_dirs(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
