@@ -57,9 +57,7 @@ fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
             Authorities::one(files, settings.signing_duration)
         }
         (None, None) => {
-            tracing::info!(
-                "no authority to sign requests for certificates with: --cluster-signing-cert-file is not given"
-            );
+            tracing::info!("CertificateSigningRequests are not signed; set --cluster-signing-cert-file to sign them");
             Authorities::default()
         }
     };

@@ -176,7 +176,9 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>) -> Result
         let made = Pki::make_service_account_key(&config).map_err(anyhow::Error::from);
         match made.and_then(|()| Ok(read_keys()?)) {
             Ok(made) => drop(keys.set(made)),
-            Err(error) => tracing::error!("no service account tokens: {error:#}"),
+            Err(error) => {
+                tracing::error!("cannot create the service account signing key, so tokens cannot be issued: {error:#}")
+            }
         }
     });
     Ok(())

@@ -31,7 +31,7 @@ pub(crate) fn server(flags: &Parsed) -> Result<()> {
     let config = Config::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
     crate::logging::start(&config.logging);
     for flag in &config.without_effect {
-        tracing::warn!(flag, "this flag has no effect in this server");
+        tracing::warn!(flag, "this flag has no effect in this server; it can be removed");
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -54,7 +54,7 @@ async fn run(config: Config) -> Result<()> {
     let _lock =
         lock.with_context(|| format!("cannot open the store in {}", config.data_dir.join("store").display()))?;
     let pki = Pki::ensure(&config)?;
-    let tls = Tls::load(pki.tls.clone()).context("TLS")?;
+    let tls = Tls::load(pki.tls.clone()).context("cannot load the TLS configuration")?;
     let socket = config.debug_socket.as_deref().map(|path| {
         DebugSocket::bind(path, crate::logging::set_verbosity)
             .map_err(|error| anyhow::anyhow!("--debug-socket-path: {}: {}", path.display(), plain_io_error(&error)))
@@ -86,7 +86,7 @@ async fn run(config: Config) -> Result<()> {
     };
     chain.tasks.begin_shutdown();
     lifecycle.shutdown().await;
-    let served = serving.await.context("the listener");
+    let served = serving.await.context("the HTTPS listener failed");
     if let Some(auditor) = &chain.auditor {
         auditor.close().await;
     }
@@ -99,7 +99,7 @@ async fn run(config: Config) -> Result<()> {
         store.close().await;
     }
     match failed {
-        Some(error) => Err(anyhow::Error::new(error).context("the store has ended")),
+        Some(error) => Err(anyhow::Error::new(error).context("fatal storage error")),
         None => served,
     }
 }
@@ -123,8 +123,14 @@ async fn renew_certificates(config: Config, lifecycle: Lifecycle) {
         let config = Arc::clone(&config);
         match tokio::task::spawn_blocking(move || Pki::ensure(&config)).await {
             Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot renew certificates"),
-            Err(error) => tracing::warn!(%error, "cannot renew certificates"),
+            Ok(Err(error)) => tracing::warn!(
+                %error,
+                "failed to renew certificates, retrying; check that the pki directory is writable"
+            ),
+            Err(error) => tracing::warn!(
+                %error,
+                "failed to renew certificates, retrying; check that the pki directory is writable"
+            ),
         }
     }
 }

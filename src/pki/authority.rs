@@ -151,7 +151,7 @@ impl Authority {
 fn pair(certificate: &str, key: &str) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
     let (mut chain, leaf) = Pem::parse(certificate.as_bytes()).chain()?;
     let key = Pem::parse(key.as_bytes()).key_for(&leaf, &x509::provider());
-    let key = key.map_err(|error| anyhow::anyhow!("the key beside it: {error}"))?;
+    let key = key.map_err(|error| anyhow::anyhow!("cannot load the CA's private key: {error}"))?;
     Ok((chain.swap_remove(0), KeyPair::try_from(&key.der)?))
 }
 
