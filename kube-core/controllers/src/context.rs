@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use apimachinery::Str;
 use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers, features::Features};
+use tokio::sync::watch;
 
 use crate::{
     authorities::Authorities,
@@ -34,6 +35,8 @@ pub(crate) struct ControllerContext {
     pub(crate) single: bool,
     /// The PEM CA bundle that clients in pods use to trust this server.
     pub(crate) root_ca: Str,
+    /// Its later versions. See [`crate::root_ca::restart_on_change`].
+    pub(crate) root_ca_updates: watch::Receiver<Str>,
     /// The CAs that sign certificate requests.
     pub(crate) authorities: Arc<Authorities>,
     /// The keys that sign the tokens in Secrets.

@@ -61,6 +61,7 @@ use leadership::Election;
 pub use names::names;
 use registry::{Lister, Listers};
 pub use selection::{Selection, UnknownController};
+use tokio::sync::watch;
 
 /// The settings and dependencies of the controllers.
 pub struct ControllerOptions<'a> {
@@ -89,15 +90,26 @@ pub struct ControllerOptions<'a> {
 /// Builds the tasks for the selected controllers. Returns an empty list if none are selected. The token
 /// controller needs a key, and so is left out: see [`build_signing`].
 pub fn build(options: ControllerOptions<'_>) -> Vec<Task> {
-    tasks(options, None)
+    let (_, root_ca) = watch::channel(options.root_ca.clone());
+    tasks(options, None, &root_ca)
 }
 
 /// Like [`build`], but includes the controller that fills in token Secrets, signed with these keys.
 pub fn build_signing(options: ControllerOptions<'_>, token_keys: KeySource) -> Vec<Task> {
-    tasks(options, Some(&token_keys))
+    let (_, root_ca) = watch::channel(options.root_ca.clone());
+    build_reloading(options, token_keys, root_ca)
 }
 
-fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>) -> Vec<Task> {
+/// Like [`build_signing`], but publishes the latest value of `root_ca` in place of [`ControllerOptions::root_ca`].
+pub fn build_reloading(
+    options: ControllerOptions<'_>,
+    token_keys: KeySource,
+    root_ca: watch::Receiver<Str>,
+) -> Vec<Task> {
+    tasks(options, Some(&token_keys), &root_ca)
+}
+
+fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>, root_ca: &watch::Receiver<Str>) -> Vec<Task> {
     if options.selection.is_empty() {
         return Vec::new();
     }
@@ -126,6 +138,7 @@ fn tasks(options: ControllerOptions<'_>, token_keys: Option<&KeySource>) -> Vec<
             families: families.clone(),
             single: options.single,
             root_ca: options.root_ca.clone(),
+            root_ca_updates: root_ca.clone(),
             authorities: authorities.clone(),
             token_keys: token_keys.cloned(),
             term: Weak::new(),

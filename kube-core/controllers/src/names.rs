@@ -52,14 +52,14 @@ pub(crate) const NAMES: &[Name] = &[
         alias: "serviceaccount-token",
         account: "",
         in_all: true,
-        work: |shared, ready| Box::pin(token_secrets::run(shared, ready)),
+        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, token_secrets::run)),
     },
     Name {
         name: "root-ca-certificate-publisher-controller",
         alias: "root-ca-cert-publisher",
         account: "root-ca-cert-publisher",
         in_all: true,
-        work: |shared, ready| Box::pin(root_ca::run(shared, ready)),
+        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, root_ca::run)),
     },
     Name {
         name: "garbage-collector-controller",
@@ -129,7 +129,7 @@ pub(crate) const NAMES: &[Name] = &[
         alias: "",
         account: "kube-apiserver-serving-clustertrustbundle-publisher",
         in_all: true,
-        work: |shared, ready| Box::pin(certificates::publish(shared, ready)),
+        work: |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, certificates::publish)),
     },
     Name {
         name: "certificatesigningrequest-cleaner-controller",

@@ -28,6 +28,23 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     per_namespace::run(shared, ready, wanted).await;
 }
 
+/// Runs a controller that publishes the root CA, and restarts it with each new one, so that it syncs all its objects.
+pub(crate) async fn restart_on_change<F: Future<Output = ()>>(
+    shared: Arc<ControllerContext>,
+    ready: Ready,
+    controller: fn(Arc<ControllerContext>, Ready) -> F,
+) {
+    let mut updates = shared.root_ca_updates.clone();
+    loop {
+        let root_ca = updates.borrow_and_update().clone();
+        let current = Arc::new(ControllerContext { root_ca, ..ControllerContext::clone(&shared) });
+        tokio::select! {
+            () = controller(current, ready.clone()) => return,
+            Ok(()) = updates.changed() => {}
+        }
+    }
+}
+
 /// Repairs the config map: the data must match exactly and the annotation must be non-empty.
 fn mend(current: &Value, wanted: &Value) -> Option<Value> {
     let described = current.str_at(&["metadata", "annotations", DESCRIPTION]).is_some_and(|text| !text.is_empty());
