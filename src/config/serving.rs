@@ -2,12 +2,13 @@
 
 use std::{net::IpAddr, path::PathBuf};
 
+use apimachinery::meta::names;
 use generic_server::transport::{
     BindOptions, CertificateFiles, ConnectionOptions, ShutdownOptions, SniCertificate, known_cipher_suites,
 };
 use http::{HeaderValue, header};
 
-use super::{Findings, Requests};
+use super::{Config, Findings, Requests};
 use crate::flags::Parsed;
 
 /// Cipher suites that Go supports but this server does not. They are accepted and ignored.
@@ -78,6 +79,7 @@ impl Serving {
     }
 
     pub(super) fn from_flags(flags: &Parsed, requests: &Requests, findings: &mut Findings) -> Self {
+        check_sans(flags, findings);
         let (external_hostname, external_port) = split_port(&flags.text("external-hostname"));
         Self {
             bind: bind(flags, findings),
@@ -100,6 +102,43 @@ impl Serving {
             external_port,
         }
     }
+}
+
+impl Config {
+    /// Returns the DNS names and IP addresses of `--tls-san`.
+    pub(crate) fn tls_sans(&self) -> Vec<String> {
+        let list = self.flags.get("tls-san").and_then(|list| list.strip_prefix('[')?.strip_suffix(']'));
+        list.into_iter().flat_map(|list| list.split(',')).filter_map(san).collect()
+    }
+}
+
+fn check_sans(flags: &Parsed, findings: &mut Findings) {
+    let sans = flags.list("tls-san");
+    for invalid in sans.iter().filter(|text| san(text).is_none()) {
+        findings.error(format!(
+            "--tls-san: {invalid:?} is not a DNS name or an IP address; give a host without a scheme or port, such as \
+             api.example.com or 192.0.2.1"
+        ));
+    }
+    if !sans.is_empty() && !flags.text("tls-cert-file").is_empty() {
+        findings.warn("--tls-san has no effect with --tls-cert-file; add the names to that certificate instead");
+    }
+}
+
+/// Normalizes a subject alternative name: an IP address, or a DNS name whose first label may be `*`.
+fn san(text: &str) -> Option<String> {
+    let text = text.trim();
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    if let Ok(address) = bare.parse::<IpAddr>() {
+        return Some(address.to_string());
+    }
+    let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
+    let domain = name.strip_prefix("*.").unwrap_or(&name);
+    // A name that ends in a number is a mistyped address.
+    let is_numeric = domain.rsplit('.').next().is_some_and(|last| last.bytes().all(|byte| byte.is_ascii_digit()));
+    let is_valid =
+        names::dns1123_subdomain_with_underscore(domain).is_empty() && domain.split('.').all(|label| label.len() <= 63);
+    (is_valid && !is_numeric).then_some(name)
 }
 
 /// Splits `host`, `host:port` or `[host]:port`. A bare IPv6 address has no port.
@@ -244,4 +283,28 @@ fn advertise_address(flags: &Parsed, findings: &mut Findings) -> Option<IpAddr> 
         findings.error(format!("--advertise-address: {address} is not an address that others can reach"));
     }
     Some(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sans_are_hosts() {
+        for (given, normal) in [
+            ("API.Example.com.", "api.example.com"),
+            ("*.example.com", "*.example.com"),
+            (" my_host", "my_host"),
+            ("192.0.2.1", "192.0.2.1"),
+            ("[2001:DB8:0::1]", "2001:db8::1"),
+        ] {
+            assert_eq!(san(given).as_deref(), Some(normal));
+        }
+        let long = "a".repeat(64);
+        for invalid in
+            ["", "*", "a.*.b", "a b", "a,b", "a:6443", "https://a", "10.0.0.256", "10.0.0.0/8", "é.fr", &long]
+        {
+            assert_eq!(san(invalid), None, "{invalid}");
+        }
+    }
 }
