@@ -16,7 +16,16 @@ use outbound::egress::{Egress, Network};
 use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
-use crate::{config::Config, files};
+use crate::{config::Config, files, flags::Parsed};
+
+/// Returns the warning for a command line that chooses no authorizer.
+pub(crate) fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
+    (!flags.is_given("authorization-mode") && flags.text("authorization-config").is_empty()).then_some(
+        "AUTHORIZATION IS OFF: --authorization-mode is not set and defaults to AlwaysAllow, so every authenticated user \
+         and service account can do anything. Start with --authorization-mode=Node,RBAC, or pass \
+         --authorization-mode=AlwaysAllow if this is intended",
+    )
+}
 
 /// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
 /// reloaded on change until `cancel`. `server` is this server's name in metrics.

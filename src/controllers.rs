@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use controllers::{Authorities, AuthorityFiles, ControllerOptions, PipelineSlot};
@@ -25,8 +25,7 @@ pub(crate) fn controllers(
     if settings.selection.is_empty() {
         return Ok((Vec::new(), pipeline_slot));
     }
-    let root_ca = settings.root_ca.as_ref().unwrap_or(&pki.server_ca);
-    let root_ca = std::fs::read_to_string(root_ca).with_context(|| format!("cannot read {}", root_ca.display()))?;
+    let root_ca = pki.root_ca().follow()?;
     let authorities = authorities(config, pki)?;
     let options = ControllerOptions {
         selection: &settings.selection,
@@ -37,10 +36,10 @@ pub(crate) fn controllers(
         metrics,
         single: config.storage.etcd.is_none(),
         identity: identity(crate::host::name()),
-        root_ca: root_ca.into(),
+        root_ca: root_ca.borrow().clone(),
         authorities,
     };
-    Ok((controllers::build_signing(options, token_keys), pipeline_slot))
+    Ok((controllers::build_reloading(options, token_keys, root_ca), pipeline_slot))
 }
 
 /// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client

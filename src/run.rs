@@ -1,6 +1,6 @@
 //! Runs the server, from its configuration to shutdown.
 
-use std::{io::Write as _, sync::Arc, time::Duration};
+use std::{io::Write as _, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use generic_server::{
@@ -14,12 +14,9 @@ use crate::{
     config::Config,
     flags::Parsed,
     pem_files::PemFiles,
-    pki::{DataDirLock, Pki},
+    pki::{DataDirLock, Expiry, Pki, Renewal},
     plain_io_error,
 };
-
-/// Interval between checks of generated certificates, so they are renewed well before expiry.
-const RENEW_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 
 /// Idle timeout for blocking threads. They take turns, so with tokio's ten seconds even a little work would keep the
 /// thirty startup threads alive.
@@ -37,7 +34,8 @@ pub(crate) fn server(flags: &Parsed) -> Result<()> {
         tracing::warn!("{warning}");
     }
     pem_files.warn();
-    let ended = runtime()?.block_on(run(config));
+    platform::raise_descriptor_limit();
+    let ended = runtime()?.block_on(run(config, crate::authorization::fallback_warning(flags)));
     crate::logging::finish();
     ended
 }
@@ -49,7 +47,7 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     runtime.enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).thread_stack_size(apimachinery::json::DEEP_STACK).build()
 }
 
-async fn run(config: Config) -> Result<()> {
+async fn run(config: Config, authorization_warning: Option<&str>) -> Result<()> {
     let lock = config.storage.etcd.is_none().then(|| DataDirLock::acquire(&config.data_dir)).transpose();
     let _lock =
         lock.with_context(|| format!("cannot open the store in {}", config.data_dir.join("store").display()))?;
@@ -67,7 +65,10 @@ async fn run(config: Config) -> Result<()> {
     let pipeline = chain.pipeline.clone();
     let reported = config.version.clone();
     let service = move |request| pipeline.clone().handle(request);
-    if let Some(path) = pki.write_kubeconfig(config.serving.bind.address, port)? {
+    let expiry = Box::new(Expiry::new(&config, &pki));
+    chain.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
+    let mut renewal = Renewal::new(config.clone(), pki, SocketAddr::new(config.serving.bind.address, port));
+    if let Some(path) = renewal.write_kubeconfig()? {
         say(&format!("export KUBECONFIG={}", path.display()));
     }
     let request_timeout = chain.pipeline.request_timeout;
@@ -77,13 +78,18 @@ async fn run(config: Config) -> Result<()> {
     if let Some(socket) = socket {
         tokio::spawn(socket.serve(lifecycle.stopped_listening().clone()));
     }
-    tokio::spawn(renew_certificates(config, lifecycle.clone()));
+    tokio::spawn(renewal.run(lifecycle.requested().clone()));
     tracing::info!(version = reported, port, "serving");
+    // Last of the startup messages, where it is seen.
+    if let Some(warning) = authorization_warning {
+        tracing::warn!("{warning}");
+    }
     // A signal must also stop a server that never becomes ready, and so must a fatal store error.
     let failed = tokio::select! {
         () = serve_until_requested(&lifecycle, &chain.tasks) => None,
         error = chain.store.failed() => Some(error),
     };
+    notify("STOPPING=1");
     chain.tasks.begin_shutdown();
     lifecycle.shutdown().await;
     let served = serving.await.context("the HTTPS listener failed");
@@ -106,6 +112,7 @@ async fn run(config: Config) -> Result<()> {
 
 async fn serve_until_requested(lifecycle: &Lifecycle, tasks: &Tasks) {
     if lifecycle.requested().run_until_cancelled(tasks.wait_ready()).await.is_some() {
+        notify("READY=1");
         say("ready");
     }
     lifecycle.requested().cancelled().await;
@@ -116,21 +123,9 @@ fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Renews generated certificates. They are reloaded like any others.
-async fn renew_certificates(config: Config, lifecycle: Lifecycle) {
-    let config = Arc::new(config);
-    while lifecycle.requested().run_until_cancelled(tokio::time::sleep(RENEW_INTERVAL)).await.is_some() {
-        let config = Arc::clone(&config);
-        match tokio::task::spawn_blocking(move || Pki::ensure(&config)).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => tracing::warn!(
-                %error,
-                "failed to renew certificates, retrying; check that the pki directory is writable"
-            ),
-            Err(error) => tracing::warn!(
-                %error,
-                "failed to renew certificates, retrying; check that the pki directory is writable"
-            ),
-        }
+/// Reports a state to systemd, if the unit has `Type=notify`.
+fn notify(state: &str) {
+    if let Err(error) = platform::notify_service_manager(state) {
+        tracing::warn!(state, %error, "cannot notify the service manager at $NOTIFY_SOCKET");
     }
 }

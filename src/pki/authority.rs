@@ -1,182 +1,185 @@
-//! The server's own CA and the certificates it issues. All keys are ECDSA P-256, which take 0.1 ms to generate; RSA key
-//! generation would dominate the first startup.
+//! The server's own CAs. A CA's key is generated once and never replaced; its certificate is renewed under that key, so
+//! that what it issued stays valid.
+//!
+//! Keys are ECDSA P-256, which take 0.1 ms to generate; RSA key generation would dominate the first startup.
 
 use std::{
-    net::IpAddr,
-    path::PathBuf,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    path::{Path, PathBuf},
+    time::Duration,
 };
 
+use anyhow::{Context as _, anyhow, ensure};
 use generic_server::transport::CertificateFiles;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_RSA_SHA256, RsaKeySize, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer, KeyIdMethod, KeyPair,
+    KeyUsagePurpose, PKCS_RSA_SHA256, RsaKeySize, SerialNumber, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
-use x509::pem::Pem;
-use x509_parser::{
-    certificate::X509Certificate,
-    extensions::{GeneralName, ParsedExtension},
-    parse_x509_certificate,
+use x509::pem::{Pem, encode_certificate};
+use x509_parser::{asn1_rs::Tag, certificate::X509Certificate, extensions::ParsedExtension, parse_x509_certificate};
+
+use super::{
+    pass::{DAY, Pass, Phase},
+    store::{Folder, PkiError},
 };
 
-use super::store::{Folder, PkiError};
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
-const AUTHORITY_DAYS: u32 = 3650;
-const LEAF_DAYS: u32 = 365;
-/// The remaining validity below which leaf certificates are renewed.
-const RENEW_BEFORE: Duration = DAY.saturating_mul(30);
-
-/// A CA with its private key.
-pub(super) struct Authority {
-    certificate: PathBuf,
-    /// The signing key's identifier, which issued certificates also carry.
-    key_identifier: Vec<u8>,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-/// A certificate's usage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Use {
-    Server,
-    Client,
-}
-
-/// A certificate to be issued.
-#[derive(Debug)]
-pub(super) struct Leaf {
-    pub(super) common_name: String,
-    pub(super) organization: Option<String>,
-    pub(super) names: Vec<String>,
-    pub(super) addresses: Vec<IpAddr>,
-    pub(super) used_for: Use,
-}
-
-impl Leaf {
-    pub(super) fn client(common_name: &str, organization: Option<&str>) -> Self {
-        Self {
-            common_name: common_name.to_owned(),
-            organization: organization.map(str::to_owned),
-            names: Vec::new(),
-            addresses: Vec::new(),
-            used_for: Use::Client,
-        }
-    }
-}
-
-impl Authority {
-    /// Loads the CA stored under this name, or creates one if it is missing or expired.
-    pub(super) fn ensure(folder: &Folder, file: &str, common_name: &str) -> Result<Self, PkiError> {
-        let (certificate, key) = (format!("{file}.crt"), format!("{file}.key"));
-        if let (Some(pem), Some(key_pem)) = (folder.read(&certificate)?, folder.read(&key)?) {
-            let wrong = |what: String| PkiError::new(&folder.path(&certificate), what);
-            let (der, key) = pair(&pem, &key_pem).map_err(|error| wrong(error.to_string()))?;
-            let (_, x509) = parse_x509_certificate(&der).map_err(|error| wrong(error.to_string()))?;
-            if time_left(&x509) > DAY {
-                let key_identifier = subject_key_identifier(&x509).unwrap_or_default();
-                let issuer = Issuer::from_ca_cert_der(&der, key).map_err(|error| wrong(error.to_string()))?;
-                return Ok(Self { certificate: folder.path(&certificate), key_identifier, issuer });
-            }
-            tracing::warn!(certificate = %folder.path(&certificate).display(), "the authority has expired: making a new one");
-        }
-        Self::make(folder, &certificate, &key, common_name)
-    }
-
-    fn make(folder: &Folder, certificate: &str, key: &str, common_name: &str) -> Result<Self, PkiError> {
-        let failed = |error: rcgen::Error| PkiError::new(&folder.path(certificate), error);
-        let pair = KeyPair::generate().map_err(failed)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = subject(common_name, None);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::CrlSign];
-        set_validity(&mut params, AUTHORITY_DAYS);
-        let made = params.self_signed(&pair).map_err(failed)?;
-        let key_identifier = params.key_identifier(&pair);
-        // Write the key first: a certificate without one would look as if its key were deliberately kept elsewhere.
-        folder.write(key, &pair.serialize_pem())?;
-        folder.write(certificate, &made.pem())?;
-        Ok(Self { certificate: folder.path(certificate), key_identifier, issuer: Issuer::new(params, pair) })
-    }
-
-    /// Returns the path of the CA certificate.
-    pub(super) fn certificate_path(&self) -> PathBuf {
-        self.certificate.clone()
-    }
-
-    /// Returns the certificate stored under this name, or issues one if it is missing, about to expire, from another
-    /// CA, or lacks a name.
-    pub(super) fn issue(&self, folder: &Folder, file: &str, leaf: &Leaf) -> Result<CertificateFiles, PkiError> {
-        let (certificate, key) = (format!("{file}.crt"), format!("{file}.key"));
-        let files = CertificateFiles { certificate: folder.path(&certificate), key: folder.path(&key) };
-        let kept = match (folder.read(&certificate)?, folder.read(&key)?) {
-            (Some(certificate), Some(key)) => self.is_good(&certificate, &key, leaf),
-            _ => false,
-        };
-        if kept {
-            return Ok(files);
-        }
-        let failed = |error: rcgen::Error| PkiError::new(&files.certificate, error);
-        let pair = KeyPair::generate().map_err(failed)?;
-        let mut params = CertificateParams::default();
-        params.distinguished_name = subject(&leaf.common_name, leaf.organization.as_deref());
-        for name in &leaf.names {
-            params.subject_alt_names.push(SanType::DnsName(name.as_str().try_into().map_err(failed)?));
-        }
-        params.subject_alt_names.extend(leaf.addresses.iter().copied().map(SanType::IpAddress));
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = match leaf.used_for {
-            Use::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            Use::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
-        };
-        params.use_authority_key_identifier_extension = true;
-        set_validity(&mut params, LEAF_DAYS);
-        let made = params.signed_by(&pair, &self.issuer).map_err(failed)?;
-        folder.write(&key, &pair.serialize_pem())?;
-        folder.write(&certificate, &made.pem())?;
-        Ok(files)
-    }
-
-    fn is_good(&self, certificate: &str, key: &str, leaf: &Leaf) -> bool {
-        let Ok((der, _)) = pair(certificate, key) else { return false };
-        let Ok((_, x509)) = parse_x509_certificate(&der) else { return false };
-        time_left(&x509) > RENEW_BEFORE
-            && authority_key_identifier(&x509).is_some_and(|issuer| issuer == self.key_identifier)
-            && has_names(&x509, leaf)
-    }
-}
-
-/// Parses a certificate and its key.
-fn pair(certificate: &str, key: &str) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
-    let (mut chain, leaf) = Pem::parse(certificate.as_bytes()).chain()?;
-    let key = Pem::parse(key.as_bytes()).key_for(&leaf, &x509::provider());
-    let key = key.map_err(|error| anyhow::anyhow!("cannot load the CA's private key: {error}"))?;
-    Ok((chain.swap_remove(0), KeyPair::try_from(&key.der)?))
-}
-
-/// Returns the path of the service account signing key. It is generated once and never renewed, because tokens outlive
-/// certificates.
-pub(super) fn service_account_key(folder: &Folder) -> Result<PathBuf, PkiError> {
-    if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {
-        let made = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048);
-        let pair = made.map_err(|error| PkiError::new(&folder.path(SERVICE_ACCOUNT_KEY), error))?;
-        folder.write("sa.pub", &pair.public_key_pem())?;
-        folder.write(SERVICE_ACCOUNT_KEY, &pair.serialize_pem())?;
-    }
-    Ok(folder.path(SERVICE_ACCOUNT_KEY))
-}
+const LIFETIME: i64 = 3650 * DAY;
+/// The remaining validity below which a CA is renewed. A kubeconfig holds a copy of the CA, which then outlasts its
+/// client certificate.
+const RENEW_BEFORE: i64 = 395 * DAY;
 
 /// File name of the service account signing key.
 pub(super) const SERVICE_ACCOUNT_KEY: &str = "sa.key";
 
-/// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.
-pub(super) fn common_name(file: &std::path::Path) -> Option<String> {
-    let (_, certificate) = Pem::parse(&std::fs::read(file).ok()?).chain().ok()?;
-    Some(certificate.subject().common_name.clone())
+/// A CA in the data directory.
+pub(super) struct Authority {
+    files: CertificateFiles,
+    der: CertificateDer<'static>,
+    /// `None` if the key is kept elsewhere.
+    issuer: Option<Issuer<'static, KeyPair>>,
 }
 
-fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
+impl Authority {
+    /// Loads the CA stored under this name. Creates what is missing, and renews a certificate that nears its end or is
+    /// not valid yet.
+    pub(super) fn ensure(folder: &Folder, file: &str, common_name: &str, pass: Pass) -> Result<Self, PkiError> {
+        let names = (format!("{file}.crt"), format!("{file}.key"));
+        let files = CertificateFiles { certificate: folder.path(&names.0), key: folder.path(&names.1) };
+        let wrong = |error: anyhow::Error| PkiError::new(&files.certificate, format!("{error:#}"));
+        let (pem, key) = match (folder.read(&names.0)?, folder.read(&names.1)?) {
+            (Some(pem), key) => (pem, key),
+            (None, _) if pass.phase == Phase::Running => return Err(wrong(anyhow!("the file is gone; restore it"))),
+            (None, key) => {
+                let key = key.map_or_else(|| create_key(folder, &names.1), Ok)?;
+                let pair = KeyPair::from_pem(&key).map_err(|error| PkiError::new(&files.key, error))?;
+                let made = params(subject(common_name, None), pass.now + LIFETIME).self_signed(&pair);
+                let pem = made.map_err(|error| wrong(error.into()))?.pem();
+                folder.write(&names.0, &pem)?;
+                (pem, Some(key))
+            }
+        };
+        let (chain, _) = Pem::parse(pem.as_bytes()).chain().map_err(|error| wrong(error.into()))?;
+        let key = key.map(|key| pair(&pem, &key).map(|(_, key)| key)).transpose().map_err(wrong)?;
+        let path = files.certificate.display();
+        let renewal = renewed(&chain, key.as_ref(), pass.now)
+            .and_then(|pem| Ok(pem.map(|pem| folder.write(&names.0, &pem)).transpose()?));
+        match renewal {
+            Ok(Some(())) if pass.phase != Phase::DryRun => {
+                tracing::info!(%path, "renewed the CA certificate with its existing key")
+            }
+            // A running server checks every minute, and has a metric for this.
+            Err(error) if pass.phase != Phase::Running => {
+                tracing::warn!(%path, "the CA certificate expires soon or is not valid now, and cannot be renewed: {error:#}");
+            }
+            _ => {}
+        }
+        let issuer = key.map(|key| Issuer::from_ca_cert_der(&chain[0], key)).transpose();
+        let issuer = issuer.map_err(|error| wrong(error.into()))?;
+        Ok(Self { files, der: chain[0].clone(), issuer })
+    }
+
+    /// Returns the path of the CA certificate, which is empty if a dry run did not create it.
+    pub(super) fn certificate_path(&self) -> PathBuf {
+        Some(&self.files.certificate).filter(|path| path.exists()).cloned().unwrap_or_default()
+    }
+
+    /// Returns the CA's files, if they can sign.
+    pub(super) fn signer(&self) -> Option<CertificateFiles> {
+        (self.files.certificate.exists() && self.files.key.exists()).then(|| self.files.clone())
+    }
+
+    pub(super) fn issuer(&self) -> Option<&Issuer<'static, KeyPair>> {
+        self.issuer.as_ref()
+    }
+
+    /// Returns the error for work that needs the key while it is missing.
+    pub(super) fn missing_key(&self) -> PkiError {
+        let certificate = self.files.certificate.display();
+        let advice = "restore it, or remove that certificate to create a new CA, which invalidates all kubeconfigs";
+        PkiError::new(&self.files.key, format!("the key of {certificate} is missing; {advice}"))
+    }
+
+    pub(super) fn has_issued(&self, certificate: &[u8]) -> bool {
+        has_signed(&self.der, certificate)
+    }
+}
+
+fn create_key(folder: &Folder, name: &str) -> Result<String, PkiError> {
+    let key = KeyPair::generate().map_err(|error| PkiError::new(&folder.path(name), error))?.serialize_pem();
+    folder.write(name, &key)?;
+    Ok(key)
+}
+
+fn params(name: DistinguishedName, not_after: i64) -> CertificateParams {
+    let mut params = base_params(name, not_after);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::CrlSign];
+    params
+}
+
+/// Returns the CA's file with its first certificate renewed, if that is due. The validity only ever grows, so a renewal
+/// under a wrong clock takes nothing away.
+fn renewed(chain: &[CertificateDer<'_>], key: Option<&KeyPair>, now: i64) -> anyhow::Result<Option<String>> {
+    let (_, old) = parse_x509_certificate(&chain[0])?;
+    let (not_before, not_after) = validity(&old);
+    if not_before <= now && not_after - now > RENEW_BEFORE {
+        return Ok(None);
+    }
+    let key = key.context("its key is missing")?;
+    ensure!(has_signed(&chain[0], &chain[0]), "another CA issued it");
+    let mut params = params(name_of(&old)?, not_after.max(now + LIFETIME));
+    for extension in old.extensions() {
+        match extension.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => {
+                params.key_identifier_method = KeyIdMethod::PreSpecified(id.0.to_vec())
+            }
+            ParsedExtension::BasicConstraints(basic) => {
+                if let Some(length) = basic.path_len_constraint {
+                    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(length.try_into()?));
+                }
+            }
+            ParsedExtension::KeyUsage(_)
+            | ParsedExtension::AuthorityKeyIdentifier(_)
+            | ParsedExtension::SubjectAlternativeName(_) => {}
+            // It may restrict the CA.
+            _ => anyhow::bail!("it has the extension {}", extension.oid),
+        }
+    }
+    let made = params.self_signed(key)?;
+    ensure!(has_signed(made.der(), &chain[0]), "its subject cannot be reproduced");
+    Ok(Some([made.der()].into_iter().chain(&chain[1..]).map(|der| encode_certificate(der)).collect()))
+}
+
+/// Copies a subject with its string types, because issuers are compared by their encoding.
+fn name_of(certificate: &X509Certificate<'_>) -> anyhow::Result<DistinguishedName> {
+    let mut name = DistinguishedName::new();
+    for attribute in certificate.subject().iter_attributes() {
+        let oid: Vec<u64> = attribute.attr_type().iter().into_iter().flatten().collect();
+        let text = attribute.as_str()?;
+        let value = match attribute.attr_value().tag() {
+            Tag::PrintableString => DnValue::PrintableString(text.try_into()?),
+            Tag::Ia5String => DnValue::Ia5String(text.try_into()?),
+            _ => DnValue::Utf8String(text.to_owned()),
+        };
+        name.push(DnType::from_oid(&oid), value);
+    }
+    Ok(name)
+}
+
+/// Returns the parameters that all generated certificates share. They are valid from 1970, so that one made under a
+/// clock that is ahead also works once the clock is right, and so that a clock that is behind accepts them.
+pub(super) fn base_params(name: DistinguishedName, not_after: i64) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = name;
+    params.not_before = date_time_ymd(1970, 1, 1);
+    params.not_after = params.not_before + Duration::from_secs(not_after.unsigned_abs());
+    // The default serial number derives from the key, which a renewal may keep.
+    let mut serial = [0; 16];
+    params.serial_number = aws_lc_rs::rand::fill(&mut serial).ok().map(|()| SerialNumber::from_slice(&serial));
+    params
+}
+
+pub(super) fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     let mut name = DistinguishedName::new();
     if let Some(organization) = organization {
         name.push(DnType::OrganizationName, organization);
@@ -185,52 +188,51 @@ fn subject(common_name: &str, organization: Option<&str>) -> DistinguishedName {
     name
 }
 
-/// Sets the validity from yesterday (to allow for clock skew) until `days` days from now.
-fn set_validity(params: &mut CertificateParams, days: u32) {
-    let epoch = date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + (since_epoch() - DAY);
-    params.not_after = epoch + (since_epoch() + DAY * days);
+/// Returns the first and last second of validity, in Unix seconds.
+pub(super) fn validity(certificate: &X509Certificate<'_>) -> (i64, i64) {
+    (certificate.validity().not_before.timestamp(), certificate.validity().not_after.timestamp())
 }
 
-fn since_epoch() -> Duration {
-    // Certificates have one-second resolution.
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(DAY);
-    Duration::from_secs(now.as_secs()).max(DAY)
-}
-
-fn time_left(certificate: &X509Certificate<'_>) -> Duration {
-    let end = u64::try_from(certificate.validity().not_after.timestamp()).unwrap_or(0);
-    Duration::from_secs(end).saturating_sub(since_epoch())
-}
-
-fn subject_key_identifier(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
-    certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::SubjectKeyIdentifier(identifier) => Some(identifier.0.to_vec()),
-        _ => None,
-    })
-}
-
-fn authority_key_identifier(certificate: &X509Certificate<'_>) -> Option<Vec<u8>> {
-    certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
-        ParsedExtension::AuthorityKeyIdentifier(identifier) => {
-            identifier.key_identifier.as_ref().map(|id| id.0.to_vec())
-        }
-        _ => None,
-    })
-}
-
-fn has_names(certificate: &X509Certificate<'_>, leaf: &Leaf) -> bool {
-    let alternatives = certificate.subject_alternative_name().ok().flatten();
-    let names = alternatives.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
-    let has_name =
-        |wanted: &String| names.iter().any(|name| matches!(name, GeneralName::DNSName(name) if name == wanted));
-    let has_address = |wanted: &IpAddr| {
-        let bytes = match wanted {
-            IpAddr::V4(address) => address.octets().to_vec(),
-            IpAddr::V6(address) => address.octets().to_vec(),
-        };
-        names.iter().any(|name| matches!(name, GeneralName::IPAddress(address) if *address == bytes))
+/// Returns whether one certificate names the other as its issuer and bears its signature, whatever their dates.
+pub(super) fn has_signed(issuer: &[u8], certificate: &[u8]) -> bool {
+    let (Ok((_, issuer)), Ok((_, certificate))) = (parse_x509_certificate(issuer), parse_x509_certificate(certificate))
+    else {
+        return false;
     };
-    let subject = certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
-    subject == Some(&leaf.common_name) && leaf.names.iter().all(has_name) && leaf.addresses.iter().all(has_address)
+    certificate.issuer().as_raw() == issuer.subject().as_raw()
+        && match certificate.verify_signature(Some(issuer.public_key())) {
+            Err(x509_parser::error::X509Error::SignatureUnsupportedAlgorithm) => true,
+            verified => verified.is_ok(),
+        }
+}
+
+/// Parses a certificate and its key.
+pub(super) fn pair(certificate: &str, key: &str) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
+    let (mut chain, leaf) = Pem::parse(certificate.as_bytes()).chain()?;
+    let key = Pem::parse(key.as_bytes()).key_for(&leaf, &x509::provider());
+    let key = key.map_err(|error| anyhow!("cannot load its private key: {error}"))?;
+    Ok((chain.swap_remove(0), KeyPair::try_from(&key.der)?))
+}
+
+/// Generates the service account signing key if it is missing. It is never renewed, because tokens outlive
+/// certificates.
+pub(super) fn ensure_service_account_key(folder: &Folder) -> Result<(), PkiError> {
+    if folder.read(SERVICE_ACCOUNT_KEY)?.is_some() {
+        return Ok(());
+    }
+    let made = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048);
+    let pair = made.map_err(|error| PkiError::new(&folder.path(SERVICE_ACCOUNT_KEY), error))?;
+    let _lock = folder.lock()?;
+    // Another replica may have been faster.
+    if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {
+        folder.write("sa.pub", &pair.public_key_pem())?;
+        folder.write(SERVICE_ACCOUNT_KEY, &pair.serialize_pem())?;
+    }
+    Ok(())
+}
+
+/// Returns the common name of a file's first certificate (empty if it has none); `None` if there is no certificate.
+pub(super) fn common_name(file: &Path) -> Option<String> {
+    let (_, certificate) = Pem::parse(&std::fs::read(file).ok()?).chain().ok()?;
+    Some(certificate.subject().common_name.clone())
 }

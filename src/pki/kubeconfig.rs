@@ -1,37 +1,101 @@
-//! Generates a self-contained admin kubeconfig.
+//! Renders self-contained kubeconfigs.
 
 use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use generic_server::transport::CertificateFiles;
 
-use super::store::{PkiError, read};
+/// Where a server is, and how a client verifies it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Cluster {
+    /// The URL.
+    pub(crate) server: String,
+    /// The name to ask for in the TLS handshake, if not the URL's host.
+    pub(crate) server_name: Option<String>,
+    /// The CA bundle, as PEM.
+    pub(crate) authorities: Vec<u8>,
+}
 
-/// Renders a kubeconfig for the server at `host:port`.
-pub(super) fn admin(server: &str, server_ca: &Path, client: &CertificateFiles) -> Result<String, PkiError> {
-    let encoded = |path: &Path| read(path).map(|content| STANDARD.encode(content));
-    Ok(format!(
-        "apiVersion: v1
+/// A client certificate and its key, as PEM.
+pub(crate) struct Credentials {
+    pub(crate) certificate: Vec<u8>,
+    pub(crate) key: Vec<u8>,
+}
+
+impl Cluster {
+    /// Reads the cluster back from a kubeconfig that [`Cluster::kubeconfig`] rendered.
+    pub(crate) fn read(path: &Path) -> Option<Self> {
+        let document = apimachinery::config::read_document(&std::fs::read(path).ok()?).ok()?;
+        let clusters = document.get("clusters")?.as_array()?;
+        let cluster = clusters.iter().find(|entry| entry.str_at(&["name"]) == Some("local"))?.get("cluster")?;
+        Some(Cluster {
+            server: cluster.str_at(&["server"])?.to_owned(),
+            server_name: cluster.str_at(&["tls-server-name"]).map(str::to_owned),
+            authorities: STANDARD.decode(cluster.str_at(&["certificate-authority-data"])?).ok()?,
+        })
+    }
+
+    /// Renders a kubeconfig with one context.
+    pub(crate) fn kubeconfig(&self, context: &str, user: &str, credentials: &Credentials) -> String {
+        let server_name = self.server_name.as_ref().map(|name| format!("\n    tls-server-name: {}", scalar(name)));
+        format!(
+            "apiVersion: v1
 kind: Config
 clusters:
 - name: local
   cluster:
-    server: https://{server}
+    server: {server}{server_name}
     certificate-authority-data: {ca}
 users:
-- name: admin
+- name: {user}
   user:
     client-certificate-data: {certificate}
     client-key-data: {key}
 contexts:
-- name: local
+- name: {context}
   context:
     cluster: local
-    user: admin
-current-context: local
+    user: {user}
+current-context: {context}
 ",
-        ca = encoded(server_ca)?,
-        certificate = encoded(&client.certificate)?,
-        key = encoded(&client.key)?,
-    ))
+            server = scalar(&self.server),
+            server_name = server_name.unwrap_or_default(),
+            user = scalar(user),
+            context = scalar(context),
+            ca = STANDARD.encode(&self.authorities),
+            certificate = STANDARD.encode(&credentials.certificate),
+            key = STANDARD.encode(&credentials.key),
+        )
+    }
+}
+
+/// Renders a YAML string on one line. It is quoted unless it clearly cannot be read as anything else.
+fn scalar(text: &str) -> String {
+    const KEYWORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
+    let is_plain = text.starts_with(|c: char| c.is_ascii_alphabetic())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.@:/[]".contains(c))
+        && !text.ends_with(':')
+        && !KEYWORDS.iter().any(|keyword| text.eq_ignore_ascii_case(keyword));
+    if is_plain {
+        return text.to_owned();
+    }
+    let escape = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        ' '..='~' => c.to_string(),
+        _ => format!("\\U{:08X}", u32::from(c)),
+    };
+    format!("\"{}\"", text.chars().map(escape).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_text() {
+        for name in ["jane", "No", "~", "1e3", "a:", "a: b #c", "*x", "a\nb: c", "\"\\", " é\u{85}\u{2028}😀\u{7f} "]
+        {
+            let document = apimachinery::config::read_document(format!("name: {}", scalar(name)).as_bytes());
+            assert_eq!(document.expect(name).str_at(&["name"]), Some(name));
+        }
+    }
 }

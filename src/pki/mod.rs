@@ -2,20 +2,33 @@
 //! reused, and renewed before they expire. With etcd and flags for them all, nothing is written.
 
 mod authority;
+mod expiry;
 mod kubeconfig;
+mod leaf;
 mod lock;
+mod pass;
+mod renewal;
 mod store;
+mod trust;
+mod user;
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
 
-use authority::{Authority, Leaf, Use};
-use generic_server::transport::{CertificateFiles, TlsOptions};
+use authority::Authority;
+pub(crate) use expiry::Expiry;
+use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
+pub(crate) use kubeconfig::{Cluster, Credentials};
+use leaf::{Leaf, San};
 pub(crate) use lock::DataDirLock;
+use pass::{Pass, Phase};
+pub(crate) use renewal::Renewal;
 use store::Folder;
 pub use store::PkiError;
+use trust::Trust;
+pub(crate) use user::User;
 
 use crate::config::{Config, RequestHeader};
 
@@ -46,6 +59,14 @@ pub struct Pki {
     /// it issues.
     pub signer: Option<CertificateFiles>,
     admin: Option<CertificateFiles>,
+    /// The serving certificate for [`LOOPBACK_NAME`].
+    loopback: Option<CertificateFiles>,
+    /// The generated CA, if anything depends on it.
+    own_ca: Option<PathBuf>,
+    /// Whether any certificate is generated.
+    has_generated: bool,
+    /// `--root-ca-file`.
+    root_ca_file: Option<PathBuf>,
     kubeconfig: PathBuf,
 }
 
@@ -55,8 +76,21 @@ impl Pki {
     /// # Errors
     /// A directory or file cannot be read or written, or has invalid contents.
     pub fn ensure(config: &Config) -> Result<Self, PkiError> {
+        Self::ensure_in(config, Pass::now(Phase::Start))
+    }
+
+    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would generate
+    /// have empty paths.
+    pub(crate) fn inspect(config: &Config) -> (Self, Vec<PkiError>) {
+        match Self::ensure_in(config, Pass::now(Phase::DryRun)) {
+            Ok(pki) => (pki, Vec::new()),
+            Err(error) => (Self::given(config), vec![error]),
+        }
+    }
+
+    fn ensure_in(config: &Config, pass: Pass) -> Result<Self, PkiError> {
         let mut pki = Self::given(config);
-        if let Err(error) = pki.generate_missing(config) {
+        if let Err(error) = pki.generate_missing(config, pass) {
             pki = Self::without_generated(config, error)?;
         }
         pki.tls.client_ca_files =
@@ -92,6 +126,10 @@ impl Pki {
             service_account_keys,
             signer: None,
             admin: None,
+            loopback: None,
+            own_ca: None,
+            has_generated: false,
+            root_ca_file: config.controllers.root_ca.clone(),
             kubeconfig: config.data_dir.join("admin.kubeconfig"),
         }
     }
@@ -113,40 +151,63 @@ impl Pki {
     }
 
     /// Fills in the empty paths. Each CA is loaded or generated only if something depends on it.
-    fn generate_missing(&mut self, config: &Config) -> Result<(), PkiError> {
-        if config.storage.etcd.is_none() {
-            // The embedded store holds secrets too, so its directory is for the owner alone.
-            Folder::open(&folder(config))?;
+    fn generate_missing(&mut self, config: &Config, pass: Pass) -> Result<(), PkiError> {
+        let needs_ca =
+            [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path));
+        let needs_front_proxy = is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate);
+        self.has_generated = needs_ca || needs_front_proxy;
+        if !self.has_generated && config.storage.etcd.is_some() {
+            return Ok(());
         }
-        if [&self.server_ca, &self.client_ca, &self.kubelet_client.certificate].into_iter().any(|path| is_unset(path)) {
-            self.generate_with_ca(config, &Folder::open(&folder(config))?)?;
+        // The embedded store holds secrets too, so its directory is for the owner alone.
+        let folder = pass.folder(&folder(config))?;
+        let _lock = folder.lock()?;
+        if needs_ca {
+            self.generate_with_ca(config, &folder, pass)?;
         }
-        if is_unset(&self.front_proxy_ca) || is_unset(&self.proxy_client.certificate) {
-            self.generate_front_proxy(&Folder::open(&folder(config))?)?;
+        if needs_front_proxy {
+            self.generate_front_proxy(&folder, pass)?;
         }
         Ok(())
     }
 
-    fn generate_with_ca(&mut self, config: &Config, folder: &Folder) -> Result<(), PkiError> {
-        let ca = Authority::ensure(folder, "ca", "kubernetes")?;
+    fn generate_with_ca(&mut self, config: &Config, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "ca", "kubernetes", pass)?;
+        self.own_ca = Some(ca.certificate_path());
         if is_unset(&self.server_ca) {
-            self.tls.default = serving_certificate(config, folder, &ca)?;
+            let elsewhere = config.serving.certificate_dir.as_ref().map(|dir| pass.folder(dir)).transpose()?;
+            self.tls.default =
+                serving_leaf(config).ensure(elsewhere.as_ref().unwrap_or(folder), "apiserver", &ca, pass)?;
             self.server_ca = ca.certificate_path();
+        } else if is_unset(&self.client_ca) {
+            self.generate_loopback(folder, &ca, pass)?;
         }
         if is_unset(&self.client_ca) {
-            self.admin = Some(ca.issue(folder, "admin", &Leaf::client("admin", Some("system:masters")))?);
-            self.signer = Some(CertificateFiles { certificate: ca.certificate_path(), key: folder.path("ca.key") });
+            self.admin = Some(Leaf::client("admin", Some("system:masters")).ensure(folder, "admin", &ca, pass)?);
+            self.signer = ca.signer();
             self.client_ca = ca.certificate_path();
         }
         if is_unset(&self.kubelet_client.certificate) {
             let leaf = Leaf::client(KUBELET_CLIENT, Some("system:masters"));
-            self.kubelet_client = ca.issue(folder, KUBELET_CLIENT, &leaf)?;
+            self.kubelet_client = leaf.ensure(folder, KUBELET_CLIENT, &ca, pass)?;
         }
         Ok(())
     }
 
-    fn generate_front_proxy(&mut self, folder: &Folder) -> Result<(), PkiError> {
-        let ca = Authority::ensure(folder, "front-proxy-ca", "front-proxy-ca")?;
+    fn generate_loopback(&mut self, folder: &Folder, ca: &Authority, pass: Pass) -> Result<(), PkiError> {
+        let leaf = Leaf::server(LOOPBACK_NAME, [San::parse(LOOPBACK_NAME)].into());
+        self.loopback = match leaf.ensure(folder, "loopback", ca, pass) {
+            // Kubeconfigs can do without it.
+            Err(error) if error.is_read_only || ca.issuer().is_none() => None,
+            files => Some(files?).filter(|files| !is_unset(&files.certificate)),
+        };
+        let names = vec![LOOPBACK_NAME.to_owned()];
+        self.tls.sni.extend(self.loopback.clone().map(|files| SniCertificate { files, names }));
+        Ok(())
+    }
+
+    fn generate_front_proxy(&mut self, folder: &Folder, pass: Pass) -> Result<(), PkiError> {
+        let ca = Authority::ensure(folder, "front-proxy-ca", "front-proxy-ca", pass)?;
         let allowed_names = &mut self.request_header.allowed_names;
         if is_unset(&self.front_proxy_ca) {
             self.front_proxy_ca = ca.certificate_path();
@@ -157,7 +218,7 @@ impl Pki {
         if is_unset(&self.proxy_client.certificate) {
             // Use a name that aggregated servers are configured to trust.
             let name = allowed_names.first().map_or(FRONT_PROXY_CLIENT, String::as_str);
-            self.proxy_client = ca.issue(folder, FRONT_PROXY_CLIENT, &Leaf::client(name, None))?;
+            self.proxy_client = Leaf::client(name, None).ensure(folder, FRONT_PROXY_CLIENT, &ca, pass)?;
         }
         Ok(())
     }
@@ -168,7 +229,7 @@ impl Pki {
     /// # Errors
     /// A file cannot be read or written.
     pub fn make_service_account_key(config: &Config) -> Result<(), PkiError> {
-        authority::service_account_key(&Folder::open(&folder(config))?).map(|_| ())
+        authority::ensure_service_account_key(&Folder::open(&folder(config))?)
     }
 
     /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
@@ -177,16 +238,61 @@ impl Pki {
     /// # Errors
     /// A file cannot be read or written.
     pub fn write_kubeconfig(&self, address: IpAddr, port: u16) -> Result<Option<PathBuf>, PkiError> {
+        let text = self.admin_kubeconfig(SocketAddr::new(address, port))?;
+        text.map(|text| self.store_kubeconfig(&text)).transpose()
+    }
+
+    fn admin_kubeconfig(&self, address: SocketAddr) -> Result<Option<String>, PkiError> {
         let Some(admin) = &self.admin else { return Ok(None) };
-        let host = if address.is_unspecified() { IpAddr::from([127, 0, 0, 1]) } else { address };
-        let text = kubeconfig::admin(&std::net::SocketAddr::new(host, port).to_string(), &self.server_ca, admin)?;
-        store::write_if_changed(&self.kubeconfig, text.as_bytes())?;
-        Ok(Some(std::path::absolute(&self.kubeconfig).unwrap_or_else(|_| self.kubeconfig.clone())))
+        let (certificate, key) = (store::read(&admin.certificate)?, store::read(&admin.key)?);
+        Ok(Some(self.cluster(address)?.kubeconfig("local", "admin", &Credentials { certificate, key })))
+    }
+
+    fn store_kubeconfig(&self, text: &str) -> Result<PathBuf, PkiError> {
+        let _lock = Folder::existing(&self.kubeconfig.with_file_name("pki")).lock()?;
+        match store::write_if_changed(&self.kubeconfig, text.as_bytes()) {
+            Err(error) if error.is_read_only && self.kubeconfig.exists() => {
+                tracing::warn!(%error, "cannot update admin.kubeconfig; make the data directory writable");
+            }
+            written => written?,
+        }
+        Ok(std::path::absolute(&self.kubeconfig).unwrap_or_else(|_| self.kubeconfig.clone()))
+    }
+
+    /// Returns how a client on this machine reaches and verifies a server that listens on this address.
+    pub(crate) fn cluster(&self, mut address: SocketAddr) -> Result<Cluster, PkiError> {
+        if address.ip().is_unspecified() {
+            address.set_ip(Ipv4Addr::LOCALHOST.into());
+        }
+        let mut authorities = self.server_trust().read()?.into_bytes();
+        if let Some(ca) = self.own_ca.as_ref().filter(|_| self.loopback.is_some()) {
+            authorities.extend(store::read(ca)?);
+        }
+        let server_name = self.loopback.as_ref().map(|_| LOOPBACK_NAME.to_owned());
+        Ok(Cluster { server: format!("https://{address}"), server_name, authorities })
+    }
+
+    /// Returns the source of the CA bundle that is published to pods.
+    pub(crate) fn root_ca(&self) -> Trust {
+        self.root_ca_file.clone().map_or_else(|| self.server_trust(), Trust::Bundle)
+    }
+
+    fn server_trust(&self) -> Trust {
+        let serving = &self.tls.default;
+        if is_unset(&self.server_ca) || self.server_ca != serving.certificate {
+            return Trust::Bundle(self.server_ca.clone());
+        }
+        // kubeadm and cert-manager keep the CA beside the certificate.
+        let candidates = vec![serving.certificate.with_file_name("ca.crt"), self.client_ca.clone()];
+        Trust::Issuers { serving: serving.clone(), declared: self.root_ca_file.clone(), candidates }
     }
 }
 
 /// The common name of generated serving certificates. The server never replaces any others.
 const SERVER: &str = "kube-apiserver (own)";
+/// The server name that kubeconfigs ask for if the operator provides the serving certificate. A generated certificate
+/// answers to it, so they work whatever the operator's certificate names, and whoever issues its successor.
+const LOOPBACK_NAME: &str = "loopback.kube-apiserver.invalid";
 const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
@@ -210,23 +316,24 @@ fn given_serving_certificate(config: &Config) -> Option<CertificateFiles> {
     is_theirs.then_some(files)
 }
 
-fn serving_certificate(config: &Config, folder: &Folder, ca: &Authority) -> Result<CertificateFiles, PkiError> {
+/// Describes the serving certificate: it has every name and address that the server publishes or listens on.
+fn serving_leaf(config: &Config) -> Leaf {
+    let serving = &config.serving;
     let mut names: Vec<String> = ["localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc"]
         .into_iter()
         .chain(["kubernetes.default.svc.cluster.local"])
         .map(str::to_owned)
         .collect();
     names.extend(crate::host::dns_name());
-    names.extend(Some(config.serving.external_hostname.clone()).filter(|name| !name.is_empty()));
-    let mut addresses = vec![IpAddr::from([127, 0, 0, 1]), IpAddr::V6(std::net::Ipv6Addr::LOCALHOST)];
-    addresses.extend(config.services.api_server_ip());
-    addresses.extend(config.serving.advertise_address);
-    addresses.extend(Some(config.serving.bind.address).filter(|address| !address.is_unspecified()));
-    let leaf = Leaf { common_name: SERVER.to_owned(), organization: None, names, addresses, used_for: Use::Server };
-    match &config.serving.certificate_dir {
-        Some(dir) => ca.issue(&Folder::open(dir)?, "apiserver", &leaf),
-        None => ca.issue(folder, "apiserver", &leaf),
-    }
+    names.extend(Some(serving.external_hostname.clone()).filter(|name| !name.is_empty()));
+    names.extend(config.tls_sans());
+    let mut addresses: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    addresses.extend(config.services.cluster_ip_ranges.iter().filter_map(|range| range.nth(1)));
+    addresses.extend(serving.public_address());
+    addresses.extend(Some(serving.bind.address).filter(|address| !address.is_unspecified()));
+    let sans = names.iter().map(|name| San::parse(name)).chain(addresses.into_iter().map(San::address));
+    // Replicas on etcd may share the file, each with names of its own.
+    Leaf { is_shared: config.storage.etcd.is_some(), ..Leaf::server(SERVER, sans.collect()) }
 }
 
 fn service_account_keys(config: &Config) -> (Option<PathBuf>, Vec<PathBuf>) {

@@ -30,7 +30,10 @@ impl PkiError {
 
 /// A directory accessible only to its owner.
 #[derive(Debug)]
-pub(super) struct Folder(PathBuf);
+pub(super) struct Folder {
+    path: PathBuf,
+    is_dry_run: bool,
+}
 
 impl Folder {
     /// Opens the directory, creating it with mode 0700 if needed.
@@ -41,11 +44,33 @@ impl Folder {
             sync_dir(path)
         };
         open().map_err(|error| PkiError::io(path, &error))?;
-        Ok(Self(path.to_path_buf()))
+        Ok(Self::existing(path))
+    }
+
+    /// Refers to a directory without creating it.
+    pub(super) fn existing(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), is_dry_run: false }
+    }
+
+    /// Refers to a directory that need not exist, and discards writes to it.
+    pub(super) fn dry_run(path: &Path) -> Self {
+        Self { path: path.to_path_buf(), is_dry_run: true }
+    }
+
+    /// Waits until no other replica or thread writes here, and excludes them until the result is dropped.
+    pub(super) fn lock(&self) -> Result<Option<fs::File>, PkiError> {
+        if self.is_dry_run {
+            return Ok(None);
+        }
+        let directory = fs::File::open(&self.path).map_err(|error| PkiError::io(&self.path, &error))?;
+        if let Err(error) = directory.lock() {
+            tracing::warn!(path = %self.path.display(), %error, "cannot lock the directory; do not share it between servers");
+        }
+        Ok(Some(directory))
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.0.join(name)
+        self.path.join(name)
     }
 
     /// Reads a file; `None` if it does not exist.
@@ -59,7 +84,7 @@ impl Folder {
     }
 
     pub(super) fn write(&self, name: &str, text: &str) -> Result<(), PkiError> {
-        write(&self.path(name), text.as_bytes())
+        if self.is_dry_run { Ok(()) } else { write(&self.path(name), text.as_bytes()) }
     }
 }
 
