@@ -141,7 +141,8 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let own = assembly.storage_tasks(&storage, &caches, &core.registries, &aggregator)?;
     let tasks = [core.tasks, extensions.tasks, aggregator.tasks, own, controllers];
     let ready = CancellationToken::new();
-    let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone()).context("tasks")?;
+    let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone())
+        .context("cannot start background tasks")?;
 
     let pages = assembly.pages(&storage, &access, &tasks, caches);
     let announce = health::announce_readiness(pages.checks.readyz.clone(), tasks.clone(), ready.clone());
@@ -254,7 +255,8 @@ impl<'a> Assembly<'a> {
             trust: Some(self.authorities.trust.clone()),
             kubelet_ca: config.kubelet.ca.as_deref(),
         };
-        kube_core::build_reloading(options, reloads).map_err(|why| anyhow::anyhow!("kubelet certificates: {why}"))
+        kube_core::build_reloading(options, reloads)
+            .map_err(|why| anyhow::anyhow!("cannot load the kubelet client certificate or CA: {why}"))
     }
 
     fn aggregator(&self, storage: &Storage, access: &Access, delegate: Arc<GenericServer>) -> Result<Aggregator> {
@@ -380,12 +382,12 @@ fn observe_storage(
     aggregator: &Aggregator,
 ) -> Result<StorageMetrics> {
     let available = aggregator::Availability::new(aggregator.registry.cache().clone());
-    registry.register(Box::new(available)).context("metrics of APIServices")?;
+    registry.register(Box::new(available)).context("cannot register APIService metrics")?;
     register_storage_operations(registry);
     register_discovery(registry);
     outbound::register_requests(registry);
-    registry.register(Box::new(CacheMetrics::new(tables.all()))).context("metrics of the caches")?;
-    registry.register(Box::new(StoreMetrics::default())).context("metrics of the store")?;
+    registry.register(Box::new(CacheMetrics::new(tables.all()))).context("cannot register watch cache metrics")?;
+    registry.register(Box::new(StoreMetrics::default())).context("cannot register storage metrics")?;
     Ok(StorageMetrics::new(registry, store.clone(), tables.all()))
 }
 
@@ -463,7 +465,7 @@ fn storage_readiness(caches: Vec<Arc<Cache>>, patience: Duration) -> Task {
                 }
             };
             if tokio::time::timeout(patience, all).await.is_err() {
-                tracing::warn!("some watch caches are not filled yet, going on without them");
+                tracing::warn!("watch caches did not sync within --storage-initialization-timeout; check the store");
             }
             Ok(())
         }

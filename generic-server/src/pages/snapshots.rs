@@ -88,7 +88,7 @@ impl Snapshots {
         let permit = self.readers.clone().try_acquire_owned().map_err(busy)?;
         let snapshot = self.store.read_snapshot().await.map_err(status_of)?;
         let (revision, length) = (snapshot.revision(), snapshot.size());
-        tracing::info!(revision, length, "a snapshot is sent");
+        tracing::info!(revision, bytes = length, "sending snapshot");
         let (pieces, taken) = mpsc::channel(1);
         tokio::spawn(send(snapshot, pieces, permit));
         let body = Body::large(stream::unfold(taken, next), Some(length), length);
@@ -101,7 +101,7 @@ impl Snapshots {
         let path = folder.path().join("store");
         receive(&mut request, &path).await?;
         let restored = restore_into(&self.store, path).await.map_err(status_of)?;
-        tracing::warn!(?restored, "the store was brought to the content of a snapshot");
+        tracing::warn!(?restored, "restored the running store from an uploaded snapshot");
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         let answer = object! { "written" => count(restored.written), "deleted" => count(restored.deleted) };
         let text = [json::encode(&answer), b"\n".to_vec()].concat();
@@ -155,10 +155,10 @@ async fn send(mut snapshot: Snapshot, pieces: mpsc::Sender<Result<Bytes, BodyErr
         // The client may be gone. A truncated body ends with an error.
         let sent = timeout(STALLED, pieces.send(piece)).await.is_ok_and(|sent| sent.is_ok());
         if let Some(error) = failed {
-            return tracing::warn!(error, "a snapshot was cut short");
+            return tracing::warn!(error, "snapshot download failed; check the data directory's disk and retry");
         }
         if !sent {
-            return tracing::info!("a snapshot was cut short: the client did not take it");
+            return tracing::info!("snapshot download aborted: the client disconnected or stalled");
         }
     }
 }
