@@ -28,6 +28,7 @@ mod recover;
 mod replay;
 mod request;
 mod restore;
+mod scan;
 mod snapshot;
 mod times;
 mod trouble;
@@ -65,6 +66,7 @@ pub use self::{
     files::{FileSystem, LocalFiles, UnsyncedFiles},
     multi_key::LogPart,
     restore::{Restored, restore_into},
+    scan::scan_snapshot,
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
 };

@@ -364,8 +364,12 @@ impl io::Write for Summing<'_> {
 
 /// Opens a snapshot without modifying it.
 pub(crate) fn open_snapshot(path: &Path) -> Result<Database, Error> {
+    open_snapshot_in(files::open_to_read(path).map_err(|error| io_failed(&error, &path.display().to_string()))?, path)
+}
+
+/// Opens the snapshot that `file` holds, without modifying it. `path` names it in errors.
+pub(crate) fn open_snapshot_in(file: Box<dyn StorageBackend>, path: &Path) -> Result<Database, Error> {
     let name = path.display().to_string();
-    let file = files::open_to_read(path).map_err(|error| io_failed(&error, &name))?;
     let (pages, _) = inspect(&*file, path)?;
     let overlay = Overlay::new(file, pages);
     sound(&name, || redb::Builder::new().set_cache_size(1 << 20).create_with_backend(overlay).map_err(failed))
