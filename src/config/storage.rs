@@ -105,7 +105,10 @@ impl Storage {
         }
         // The default here is JSON, because objects stored in their wire format are read without conversion.
         let protobuf = flags.is_given("storage-media-type") && media_type == known[2];
-        let from_snapshot = findings.file(flags, "from-snapshot");
+        // The snapshot only initializes the store, so a restart does not need the file.
+        let is_initialized =
+            servers.is_empty() && storage::embedded::holds_store(&super::data_dir(flags).join("store"));
+        let from_snapshot = if is_initialized { None } else { findings.file(flags, "from-snapshot") };
         if from_snapshot.is_some() && !servers.is_empty() {
             findings.error("--from-snapshot is for the embedded store, and --etcd-servers chooses etcd");
         }
