@@ -38,7 +38,7 @@ use storage::{Store, cache::Cache};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admission_chain, auditing, authorization, config::Config, controllers::controllers, encryption, health,
+    admission_chain, auditing, authorization, backup, config::Config, controllers::controllers, encryption, health,
     health::Healths, identity, pages, pki::Pki, remotes, stores, tracer, tracer::Exporting, version,
 };
 
@@ -108,6 +108,7 @@ struct Access {
 
 /// Opens the store, builds and links the servers, binds the port, and starts the background tasks.
 pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<Chain> {
+    backup::refuse_interrupted_restore(&config.data_dir)?;
     let bind = &config.serving.bind;
     // The servers publish their port, so one that the kernel picks has to be bound first.
     let ephemeral = (bind.port == 0).then(|| listen(bind)).transpose()?;
@@ -143,6 +144,10 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let ready = CancellationToken::new();
     let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone())
         .context("cannot start background tasks")?;
+
+    if let Some(store) = storage.stores.embedded.clone() {
+        backup::start(config, pki, store, metrics.registry(), (&ready, lifecycle.requested()))?;
+    }
 
     let pages = assembly.pages(&storage, &access, &tasks, caches);
     let announce = health::announce_readiness(pages.checks.readyz.clone(), tasks.clone(), ready.clone());
@@ -439,7 +444,7 @@ fn service_network(config: &Config, port: u16) -> allocators::NetworkSettings {
 }
 
 /// Builds the settings shared by all stored resources from the flags.
-fn settings(config: &Config, placement: Placement) -> RegistrySettings {
+pub(crate) fn settings(config: &Config, placement: Placement) -> RegistrySettings {
     RegistrySettings {
         event_ttl: config.storage.event_ttl,
         min_watch_timeout: config.requests.min_watch_timeout,
@@ -472,7 +477,7 @@ fn storage_readiness(caches: Vec<Arc<Cache>>, patience: Duration) -> Task {
     })
 }
 
-fn cors(config: &Config) -> Result<Option<Cors>> {
+pub(crate) fn cors(config: &Config) -> Result<Option<Cors>> {
     let origins = &config.requests.cors_allowed_origins;
     if origins.is_empty() {
         return Ok(None);

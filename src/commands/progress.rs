@@ -30,3 +30,21 @@ impl Progress {
         }
     }
 }
+
+/// Returns a function that takes the current phase and a number of bytes. It prints each phase as it begins, and counts
+/// it in MiB.
+pub(crate) fn phases() -> impl FnMut(&'static str, u64) -> std::io::Result<()> {
+    let (mut progress, mut bytes) = (Progress::start("", ""), 0);
+    move |phase, more| {
+        if phase != progress.phase {
+            (progress, bytes) = (Progress::start(phase, "MiB"), 0);
+            let _ = writeln!(std::io::stderr(), "{phase}...");
+        }
+        bytes += more;
+        if bytes >= 1 << 20 {
+            progress.advance(bytes >> 20);
+            bytes %= 1 << 20;
+        }
+        Ok(())
+    }
+}

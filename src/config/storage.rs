@@ -116,6 +116,7 @@ impl Storage {
         if !history.is_zero() && !servers.is_empty() {
             findings.error("--history is for the embedded store, and --etcd-servers chooses etcd");
         }
+        super::backup::validate(flags, findings);
         let ca = findings.file(flags, "etcd-cafile");
         let certificate = findings.pair(flags, "etcd-certfile", "etcd-keyfile");
         Self {
