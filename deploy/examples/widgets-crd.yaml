@@ -1,4 +1,4 @@
-# A custom resource with defaults, limits, a status and a printer column.
+# A custom resource with a default, validation, a status and a printer column.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
@@ -21,5 +21,13 @@ spec:
             spec:
               type: object
               properties:
-                size: {type: integer, minimum: 1}
+                size:
+                  type: integer
+                  minimum: 1
+                  x-kubernetes-validations:
+                    - {rule: self >= oldSelf, message: cannot shrink}
                 colour: {type: string, default: blue}
+            status:
+              type: object
+              properties:
+                ready: {type: boolean}
