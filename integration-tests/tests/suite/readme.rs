@@ -1,79 +1,142 @@
-//! Runs the README's tour verbatim, command by command.
+//! The README and the manual: their commands work as written (`integration-tests/manual/run`), and their links resolve.
 
 use std::{
-    path::Path,
-    process::{Command, Stdio},
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::Mutex,
+    thread,
 };
 
-use integration_tests::{Server, free_port, kubectl_path};
+use integration_tests::binary;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// Returns the tour's commands, which are the indented lines of its section.
-fn commands() -> Vec<String> {
-    let readme = std::fs::read_to_string(format!("{ROOT}/README.md")).expect("is there");
-    let tour = readme.split("\n## ").find(|section| section.starts_with("A tour")).expect("the README has a tour");
-    let lines = tour.lines().filter_map(|line| line.strip_prefix("    ")).map(str::to_owned);
-    lines.filter(|line| line.starts_with("kubectl ") || line.starts_with("cargo ")).collect()
+/// Returns the Markdown files in and below a directory, except hidden ones and build output.
+fn pages(dir: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir).expect("a directory").flatten() {
+        let (path, name) = (entry.path(), entry.file_name());
+        if name == "target" || name.as_encoded_bytes().starts_with(b".") || path.join("CACHEDIR.TAG").exists() {
+            continue;
+        }
+        if entry.file_type().expect("a file type").is_dir() {
+            found.extend(pages(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            found.push(path);
+        }
+    }
+    found
 }
 
-/// Runs a line in a shell, with the tests' kubectl.
-fn shell(server: &Server, line: &str) -> String {
-    let kubectl = kubectl_path();
-    let path = format!(
-        "{}:{}",
-        kubectl.parent().expect("has a folder").display(),
-        std::env::var("PATH").expect("there is a PATH")
-    );
-    let output = Command::new("sh")
-        .args(["-ec", line])
-        .current_dir(ROOT)
-        .env("PATH", path)
-        .env("HOME", server.dir())
-        .env("KUBECONFIG", server.data().join("admin.kubeconfig"))
-        .output()
-        .expect("sh runs");
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    assert!(output.status.success(), "{line}\n{}{}", text(&output.stdout), text(&output.stderr));
-    text(&output.stdout)
+fn read(page: &Path) -> String {
+    fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()))
+}
+
+fn has_commands(page: &Path) -> bool {
+    let text = read(page);
+    text.lines().any(|line| ["```sh", "```bash", "```console"].iter().any(|fence| line.trim().starts_with(fence)))
+}
+
+/// Runs a page. The error has its transcript.
+fn run(page: &Path, options: &[&str]) -> Result<(), String> {
+    let mut runner = Command::new(Path::new(ROOT).join("integration-tests/manual/run"));
+    let output = runner.arg(binary()).arg(page).args(options).output().expect("the runner starts");
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 #[test]
-fn the_tour_works_as_it_is_written() {
-    let mut server = Server::prepare();
-    server.use_default_controllers();
-    server.run();
-    let port = free_port().to_string();
-    let examples = server.dir().join("examples");
-    std::fs::create_dir(&examples).expect("made");
-    for file in std::fs::read_dir(Path::new(ROOT).join("deploy/examples")).expect("is there").flatten() {
-        let text = std::fs::read_to_string(file.path()).expect("is text").replace("7443", &port);
-        std::fs::write(examples.join(file.file_name()), text).expect("written");
+fn commands_work_as_written() {
+    let pages: Vec<_> = pages(Path::new(ROOT)).into_iter().filter(|page| has_commands(page)).collect();
+    let has_tour = pages.contains(&Path::new(ROOT).join("README.md"));
+    let queue = Mutex::new(pages);
+    let next = || queue.lock().expect("not poisoned").pop();
+    let work = || std::iter::from_fn(next).filter_map(|page| run(&page, &[]).err()).collect::<Vec<_>>();
+    let failures = thread::scope(|scope| {
+        [(); 2].map(|()| scope.spawn(work)).map(|worker| worker.join().expect("no panic")).concat()
+    });
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert!(has_tour, "the README has no sh fence");
+}
+
+#[test]
+fn wrong_pages_fail() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let page = dir.path().join("page.md");
+    for (fence, commands, output, error) in [
+        ("sh", "false\necho a", "a", ":1: the commands ended with status 1"),
+        ("sh fails", "echo a", "a", "the commands succeeded, but must fail"),
+        ("sh", "echo ab", "a", "the output lacks the line 'a'"),
+        ("sh", "echo b; echo a", "a\nb", "the output lacks the line 'b'"),
+        ("sh", "sleep 1000", "a", "seconds are over"),
+        ("sh", "true", "", "the page checks nothing"),
+        ("bash", "echo a", "a", "would not be tested"),
+    ] {
+        fs::write(&page, format!("```{fence}\n{commands}\n```\n```output\n{output}\n```\n")).expect("written");
+        let options: &[&str] = if commands.starts_with("sleep") { &["--timeout=0.2"] } else { &[] };
+        let said = run(&page, options).expect_err(commands);
+        assert!(said.contains(error), "{commands}: {said}");
     }
-    let mut samples = Vec::new();
-    let mut said = String::new();
-    for command in commands() {
-        if command.starts_with("cargo run -p") {
-            let certificate = |file: &str| server.data().join("pki").join(file);
-            let sample = Command::new(env!("CARGO_BIN_EXE_sample-apiserver"))
-                .args([certificate("apiserver.crt"), certificate("apiserver.key"), port.clone().into()])
-                .stdout(Stdio::null())
-                .spawn();
-            samples.push(sample.expect("the sample starts"));
-        } else if command.starts_with("kubectl ") {
-            said += &shell(&server, &command.replace("deploy/examples", &examples.display().to_string()));
+}
+
+/// Returns a page without its fenced blocks.
+fn prose(page: &Path) -> String {
+    let mut fenced = false;
+    let text = read(page);
+    let lines = text.lines().filter(|line| {
+        let fence = line.trim_start().starts_with("```");
+        fenced ^= fence;
+        !fenced && !fence
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the targets of a page's relative links.
+fn links(page: &Path) -> Vec<String> {
+    let prose = prose(page);
+    let outside_code: String = prose.split("\n\n").flat_map(|paragraph| paragraph.split('`').step_by(2)).collect();
+    let targets = outside_code.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next());
+    targets.filter(|target| !target.contains(':')).map(str::to_owned).collect()
+}
+
+/// Returns the anchors of a page's headings, as GitHub makes them.
+fn anchors(page: &Path) -> BTreeSet<String> {
+    let mut anchors = BTreeSet::new();
+    for heading in prose(page).lines().filter(|line| line.starts_with('#')) {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        let slug = words.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "");
+        let (mut anchor, mut repeats) = (slug.clone(), 0);
+        while !anchors.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{slug}-{repeats}");
         }
     }
-    for mut sample in samples {
-        let _ = sample.kill(); // it may have exited already
-        let _ = sample.wait();
+    anchors
+}
+
+#[test]
+fn links_resolve() {
+    let mut broken = Vec::new();
+    for page in pages(Path::new(ROOT)) {
+        for link in links(&page) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link.as_str(), ""));
+            let target = if file.is_empty() { page.clone() } else { page.parent().expect("a directory").join(file) };
+            if !target.exists() || !(anchor.is_empty() || anchors(&target).contains(anchor)) {
+                broken.push(format!("{}: {link}", page.strip_prefix(ROOT).expect("inside").display()));
+            }
+        }
     }
-    for part in
-        ["colour: blue", "web    0/3", "FIELD: strategy", "readyz check passed", "apiserver_request_total", "one    3"]
-    {
-        assert!(said.contains(part), "no {part:?} in\n{said}");
-    }
-    for part in ["v1.sample.test", "WidgetList"] {
-        assert!(said.contains(part), "no {part:?} in\n{said}");
-    }
+    assert!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn readme_links_every_page() {
+    let root = Path::new(ROOT);
+    let linked: Vec<_> = links(&root.join("README.md")).iter().map(|link| root.join(link)).collect();
+    let missing: Vec<_> = pages(&root.join("docs")).into_iter().filter(|page| !linked.contains(page)).collect();
+    assert!(missing.is_empty(), "the README does not link {missing:?}");
 }
