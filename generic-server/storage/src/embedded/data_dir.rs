@@ -92,6 +92,12 @@ impl Folder {
         Ok(Folder { dir: dir.into(), files, unsynced, unsynced_database: Mutex::default(), lock })
     }
 
+    /// Uses a directory without its lock, through a file system that changes nothing.
+    pub(crate) fn unlocked(dir: &Path, files: Arc<dyn FileSystem>) -> Folder {
+        let (unsynced, lock) = (AtomicBool::new(false), Mutex::new(None));
+        Folder { dir: dir.into(), files, unsynced, unsynced_database: Mutex::default(), lock }
+    }
+
     /// Unlocks the directory.
     pub(crate) fn release(&self) {
         drop(self.lock.lock().unwrap_or_else(PoisonError::into_inner).take());

@@ -24,6 +24,7 @@ mod multi_key;
 mod overlay;
 mod queue;
 mod read;
+mod read_only;
 mod recover;
 mod replay;
 mod request;
@@ -168,7 +169,10 @@ impl Embedded {
     /// Fails with [`Error::Locked`], [`Error::NewerFormat`], [`Error::NewerSnapshot`], [`Error::Corrupt`] (naming the table), [`Error::NoSpace`] or
     /// [`Error::Unavailable`].
     pub fn open(dir: &Path, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
-        let folder = Folder::take(dir, options.files.clone())?;
+        Self::open_in(Folder::take(dir, options.files.clone())?, options)
+    }
+
+    fn open_in(folder: Folder, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
         let begins = options.from_snapshot.as_deref().filter(|_| folder.is_used().is_ok_and(|used| !used));
         let now = options.wall_clock.unwrap_or_else(SystemTime::now);
         let Opened { database, mut loaded, journal } = match begins {
