@@ -153,11 +153,12 @@ fn keys_rotate_over_restarts_and_a_write_without_a_change_takes_the_new_one() {
     assert_eq!(encrypted.read(&format!("{SECRETS}/one")), (200, third));
     // The other secret was never rewritten: only it is unreadable, and a list identifies it.
     let (status, error) = encrypted.read(&format!("{SECRETS}/two"));
-    assert_eq!((status, &error["message"]), (500, &json!("Internal error occurred: no matching prefix found")));
+    let starts = |error: &Value, text: &str| error["message"].as_str().is_some_and(|found| found.starts_with(text));
+    assert!(status == 500 && starts(&error, "Internal error occurred: no matching prefix found: "), "{error}");
     let (status, error) = encrypted.read(SECRETS);
     let text =
         "Internal error occurred: unable to transform key \"/registry/secrets/default/two\": no matching prefix found";
-    assert_eq!((status, &error["message"]), (500, &json!(text)));
+    assert!(status == 500 && starts(&error, text), "{error}");
     assert_eq!(encrypted.read("/api/v1/namespaces/kube-system/secrets").0, 200, "others are not harmed");
 }
 

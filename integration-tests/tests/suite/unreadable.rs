@@ -10,6 +10,8 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 const GATE: &str = "--feature-gates=AllowUnsafeMalformedObjectDeletion=true";
 const ALONE: &str = "is exclusively used to delete corrupt object(s), try again by removing this option";
+const NO_KEY: &str = "no matching prefix found: the value is encrypted with aesgcm key \"a\", which \
+                      --encryption-provider-config does not list for this resource; add it";
 
 /// Configures Secret encryption with a key that repeats this letter.
 fn configure(file: &Path, letter: char) {
@@ -65,14 +67,15 @@ fn message(reply: &Reply) -> (u16, String) {
 fn without_the_feature_gate_the_option_counts_for_nothing() {
     let server = with_lost(2, false);
     let unsafely = json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true, "gracePeriodSeconds": 0});
-    let why = "Internal error occurred: no matching prefix found".to_owned();
+    let why = format!("Internal error occurred: {NO_KEY}");
     for options in [unsafely, json!({})] {
         let reply = server.request("DELETE", &format!("{SECRETS}/lost0"), Some(&options));
         assert_eq!(message(&reply), (500, why.clone()));
     }
     assert_eq!(message(&server.request("GET", &format!("{SECRETS}/lost0"), None)), (500, why));
-    let text = "Internal error occurred: unable to transform key \"/registry/secrets/default/lost0\": no matching prefix found";
-    assert_eq!(message(&server.request("GET", SECRETS, None)), (500, text.to_owned()));
+    let text =
+        format!("Internal error occurred: unable to transform key \"/registry/secrets/default/lost0\": {NO_KEY}");
+    assert_eq!(message(&server.request("GET", SECRETS, None)), (500, text));
     assert_eq!(server.request("GET", &format!("{SECRETS}/well"), None).status, 200);
     assert_eq!(server.request("DELETE", &format!("{SECRETS}/well"), None).status, 200);
     assert_eq!(server.request("GET", "/readyz", None).status, 200);
@@ -85,7 +88,7 @@ fn with_it_lists_name_what_they_cannot_read_and_who_may_deletes_it() {
     let corrupt = |key: &str| {
         format!(
             "StorageError: corrupt object, Code: 7, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: data from the \
-             storage is not transformable revision=0: no matching prefix found"
+             storage is not transformable revision=0: {NO_KEY}"
         )
     };
     let got = server.request("GET", &path, None);

@@ -48,6 +48,8 @@ pub struct StoredForm {
     seal: Option<Seal>,
     /// Whether any value has been read that was not sealed.
     has_read_unsealed: AtomicBool,
+    /// Whether the log says already that values are encrypted and the server has no keys.
+    has_read_encrypted: AtomicBool,
     custom: Option<Custom>,
 }
 
@@ -81,6 +83,7 @@ impl StoredForm {
             fields: row.selectable_fields.clone(),
             seal: row.built_in.then(|| Seal::new(&row.strategy.default_gates())),
             has_read_unsealed: AtomicBool::new(false),
+            has_read_encrypted: AtomicBool::new(false),
             custom: None,
         }
     }
@@ -235,6 +238,12 @@ impl StoredForm {
     fn rewrite(&self, stored: &[u8]) -> Result<Bytes, DecodeError> {
         if let Some(why) = encrypt::broken(stored) {
             return Err(DecodeError(why.to_owned()));
+        }
+        if let Some(why) = encrypt::unconfigured(stored) {
+            if !self.has_read_encrypted.swap(true, Relaxed) {
+                tracing::error!(kind = %self.kind, error = %why, "cannot decrypt stored objects");
+            }
+            return Err(DecodeError(why));
         }
         let Some(custom) = &self.custom else {
             self.has_read_unsealed.store(true, Relaxed);

@@ -158,7 +158,7 @@ impl Shared {
             }
             Err(error) => {
                 self.counters.broken.add(1);
-                let encrypted = crate::encrypt::broken(value).is_some();
+                let encrypted = value.starts_with(crate::encrypt::ENCRYPTED);
                 CacheEntry::Broken(Arc::new(Broken { key, revision, create_revision, error, encrypted }))
             }
         }

@@ -1,6 +1,7 @@
 //! Encryption at rest, configured per resource by `--encryption-provider-config`. Values use upstream's storage formats
 //! (`k8s:enc:…`), so each server can read the other's data.
 
+mod advice;
 mod config;
 mod data_key;
 mod error;
@@ -20,13 +21,14 @@ use std::{
 use arc_swap::ArcSwap;
 use futures_util::future::join_all;
 
+pub use self::advice::unconfigured;
 pub use self::error::{CipherError, EncryptionError, EncryptionFault, KmsError, ObjectError, UnwellPlugin};
 pub use self::metrics::EncryptionMetrics;
 use self::{keys::Cipher, kms::Kms, rule::Rule, store::Encrypted};
 use crate::Store;
 
 /// The prefix of every encrypted value.
-const ENCRYPTED: &[u8] = b"k8s:enc:";
+pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// The placeholder prefix for an undecryptable value, followed by the reason.
 const BROKEN: &[u8] = b"k8s:enc:broken:";
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::{
-    BROKEN, ENCRYPTED, Encryption, Provider,
+    BROKEN, ENCRYPTED, Encryption, Provider, advice,
     error::DecryptError,
     metrics::{FROM_STORAGE, NOT_GRPC, OK, TO_STORAGE},
 };
@@ -141,9 +141,10 @@ impl Rule {
             Ok(None) => stored,
             Ok(Some(value)) => value.into(),
             Err(error) => {
+                let error = advice::explain(&error, &stored);
                 tracing::error!(key, %error, "a stored value cannot be decrypted");
                 self.note_failure(key, &stored);
-                [BROKEN, error.to_string().as_bytes()].concat().into()
+                [BROKEN, error.as_bytes()].concat().into()
             }
         }
     }

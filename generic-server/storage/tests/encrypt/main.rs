@@ -151,14 +151,16 @@ async fn keys_are_rotated_without_losing_what_the_old_ones_wrote() {
     assert!(setup.raw(other).await.starts_with(b"k8s:enc:aesgcm:v1:b:"));
     // The old key is removed too early: only that object is unreadable, and it can be deleted.
     let early = setup.secrets(&local("aesgcm", &["b"]));
-    assert_eq!(read(&*early, KEY).await, Err("no matching prefix found".into()));
+    let error = read(&*early, KEY).await.unwrap_err();
+    assert!(error.starts_with("no matching prefix found: the value is encrypted with aescbc key \"a\""), "{error}");
     let listed = early.range(Range { prefix: "/registry/".into(), ..Range::default() }).await.unwrap().items;
     let broken: Vec<bool> = listed.iter().map(|item| broken(&item.value).is_some()).collect();
     assert_eq!(broken, [true, false]);
     early.delete(KEY, two).await.unwrap();
     // A server without the configuration does not return encrypted data either.
     let none = setup.secrets("{identity: {}}");
-    assert_eq!(read(&*none, other).await, Err("identity transformer tried to read encrypted data".into()));
+    let error = read(&*none, other).await.unwrap_err();
+    assert!(error.starts_with("identity transformer tried to read encrypted data: "), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +174,8 @@ async fn a_value_that_was_moved_or_changed_is_broken_in_reads_and_watches() {
     setup.memory.put(moved, setup.raw(KEY).await, Expect::Absent, None).await.unwrap();
     assert!(read(&*store, moved).await.is_err());
     setup.memory.put("/registry/secrets/plain", VALUE.into(), Expect::Absent, None).await.unwrap();
-    assert_eq!(read(&*store, "/registry/secrets/plain").await, Err("no matching prefix found".into()));
+    let error = read(&*store, "/registry/secrets/plain").await.unwrap_err();
+    assert!(error.starts_with("no matching prefix found: the value is not encrypted"), "{error}");
     create(&*store, "/registry/secrets/default/three", VALUE).await;
     let seen = recorder.wait(|seen| seen.events.len() == 3).await;
     let values: Vec<bool> = seen.events.iter().map(|event| broken(event.value.as_ref().unwrap()).is_none()).collect();
