@@ -14,6 +14,7 @@ mod scalar;
 mod special;
 #[cfg(test)]
 mod tests;
+mod unknown;
 pub mod wire;
 
 pub use decode::{decode, decode_as, decode_raw};
@@ -22,6 +23,7 @@ pub use envelope::{Envelope, MAGIC, envelope, wrap};
 pub use frame::{read_frame, watch_event, watch_frame};
 pub use list::{item_len, list_frame, put_item};
 pub use plan::has_message;
+pub use unknown::unknown_fields;
 
 /// A protobuf decoding or encoding error, with upstream's message where one exists.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
