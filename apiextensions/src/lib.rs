@@ -17,4 +17,4 @@ mod serving;
 
 pub use definition::row;
 pub use server::{ApiExtensions, ExtensionsOptions, build};
-pub use serving::ConversionMetrics;
+pub use serving::{ConversionMetrics, Inspection, inspect};

@@ -2,6 +2,7 @@
 //! objects.
 
 mod definition;
+mod faults;
 mod metrics;
 mod run;
 

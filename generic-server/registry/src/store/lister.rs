@@ -20,8 +20,8 @@ use apimachinery::{
     },
 };
 use storage::{
-    Error as StoreError, Store,
-    cache::{Cache, CacheEntry, CacheError, CacheOptions, Object, ReadAt, Snapshot},
+    Error as StoreError, KeyValue, Range, RangeResult, Store,
+    cache::{Cache, CacheEntry, CacheError, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot},
 };
 
 use super::{Backing, RegistrySettings, StoredForm, versions::ConversionLocks};
@@ -59,11 +59,16 @@ impl Lister {
         others: Vec<Resource>,
         backing: &Backing,
     ) -> Arc<Self> {
-        let known: Vec<Resource> = versions.iter().chain(&others).cloned().collect();
-        let form = StoredForm::new(&row, &known);
-        let lister = Self::with_form(row, form, versions, backing);
+        let lister = Self::idle(row, versions, &others, backing);
         lister.cache();
         lister
+    }
+
+    /// Like [`Lister::start_versions`], but the cache starts on first use.
+    pub(super) fn idle(row: Resource, versions: Vec<Resource>, others: &[Resource], backing: &Backing) -> Arc<Self> {
+        let known: Vec<Resource> = versions.iter().chain(others).cloned().collect();
+        let form = StoredForm::new(&row, &known);
+        Self::with_form(row, form, versions, backing)
     }
 
     /// Creates a custom resource lister whose cache starts on first use. `row` is the storage version's row, and
@@ -94,6 +99,16 @@ impl Lister {
             let options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
             Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options)
         })
+    }
+
+    /// Reads up to `limit` stored values from the key `start` on, decrypted and bypassing the cache.
+    pub async fn stored_page(&self, start: Option<String>, limit: usize) -> Result<RangeResult, StoreError> {
+        self.store.range(Range { prefix: self.prefix.to_string(), start, limit, at: None }).await
+    }
+
+    /// Converts a value from [`Lister::stored_page`] to the JSON that is served for it, as the cache does.
+    pub fn served_json(&self, stored: &KeyValue) -> Result<bytes::Bytes, DecodeError> {
+        Ok(self.form.decode(&stored.key, &stored.value, stored.mod_revision)?.bytes)
     }
 
     /// Returns the watch cache if it has been started.

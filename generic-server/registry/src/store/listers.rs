@@ -51,6 +51,19 @@ impl Listers {
     /// Starts a lister for each stored resource among the rows. A resource with only unserved alpha and beta versions
     /// gets none, and so costs nothing.
     pub fn start(rows: &[Resource], backing: &Backing) -> Self {
+        Self::build(rows, backing, |row, served, others| Lister::start_versions(row, served, others, backing))
+    }
+
+    /// Like [`Listers::start`], but each cache starts on first use.
+    pub fn idle(rows: &[Resource], backing: &Backing) -> Self {
+        Self::build(rows, backing, |row, served, others| Lister::idle(row, served, &others, backing))
+    }
+
+    fn build(
+        rows: &[Resource],
+        backing: &Backing,
+        lister: impl Fn(Resource, Vec<Resource>, Vec<Resource>) -> Arc<Lister>,
+    ) -> Self {
         let settings = &backing.settings;
         let mut listers = HashMap::new();
         for row in stored_rows(rows) {
@@ -60,7 +73,7 @@ impl Listers {
                 continue;
             }
             let place = GroupResource::new(row.group.clone(), row.plural.clone());
-            listers.insert(place, Lister::start_versions(row, served, others, backing));
+            listers.insert(place, lister(row, served, others));
         }
         ByResource(listers)
     }

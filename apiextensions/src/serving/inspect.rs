@@ -1,0 +1,43 @@
+//! Examines a stored CRD without serving it.
+
+use std::sync::Arc;
+
+use apimachinery::{Value, codec::json, meta::GroupResource};
+use registry::{Backing, Lister};
+
+use super::{BUILT_IN_PATHS, CreateGate, rows, schemas::Schemas, strategy::CustomStrategy};
+use crate::{
+    cel_validation::RuleTree,
+    definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, is_true},
+};
+
+/// What a server would make of a stored CRD.
+#[non_exhaustive]
+pub struct Inspection {
+    /// The lister of its objects, whose cache is not started; `None` if the CRD would not be served.
+    pub lister: Option<Arc<Lister>>,
+    /// The CEL rules that do not compile, each with its version and the error.
+    pub rule_errors: Vec<String>,
+}
+
+/// Builds the rows of a decoded CRD and compiles its rules, as serving it would.
+pub fn inspect(definition: &Value, backing: &Backing) -> Inspection {
+    let view = Definition(definition);
+    let schemas = Schemas::new(view, json::encode(definition).into());
+    let mut rule_errors = Vec::new();
+    for version in view.versions() {
+        let (name, mut faults) = (version.name(), Vec::new());
+        if let Some(tree) = version.schema().and_then(|props| RuleTree::of_object(&schemas.parse(&name), props)) {
+            tree.faults(&mut faults);
+        }
+        rule_errors.extend(faults.into_iter().map(|fault| format!("version {name}: {fault}")));
+    }
+    let creates = CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
+    let strategy = Arc::new(CustomStrategy::new(view, &schemas, creates));
+    let rows = rows::rows(view, &view.accepted_names(), false, &strategy, None);
+    let is_accepted = is_true(definition, NAMES_ACCEPTED) || is_true(definition, ESTABLISHED);
+    let stored = rows.iter().find(|row| row.is_storage_version());
+    let stored = stored.filter(|row| is_accepted && !BUILT_IN_PATHS.contains(&row.storage_path.as_str()));
+    // Every object counts as written under an older schema, so that each is parsed in full.
+    Inspection { lister: stored.map(|row| Lister::custom(row.clone(), &rows, u64::MAX, backing)), rule_errors }
+}
