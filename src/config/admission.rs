@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use admission::PluginConfig;
+use apimachinery::config::suggestion;
 use kube_core::admission::{PluginSettings, is_idle};
 use registry::features::GateState;
 
@@ -91,7 +92,8 @@ impl Admission {
             [("enable-admission-plugins", &on), ("disable-admission-plugins", &off), ("admission-control", &exactly)];
         for (flag, list) in lists {
             for name in list.iter().filter(|name| !is_known(name)) {
-                findings.error(format!("{flag} plugin {name:?} is unknown"));
+                let meant = suggestion(name, PLUGINS.iter().map(|plugin| plugin.name));
+                findings.error(format!("{flag} plugin {name:?} is unknown{meant}"));
             }
         }
         let both: Vec<_> = on.iter().filter(|name| off.contains(name)).map(String::as_str).collect();
@@ -158,4 +160,18 @@ fn configure(
 
 fn is_known(name: &str) -> bool {
     PLUGINS.iter().any(|plugin| plugin.name == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_lists_every_plugin() {
+        for Plugin { name, default } in &PLUGINS {
+            let flag = if *default { "disable-admission-plugins" } else { "enable-admission-plugins" };
+            let help = crate::flags::FLAGS.iter().find(|known| known.name == flag).expect("a flag").help;
+            assert!(help.split([' ', ',', '.']).any(|word| word == *name), "--{flag} lacks {name}");
+        }
+    }
 }
