@@ -30,7 +30,10 @@ pub(crate) async fn open(
     let encryption = Encryption::load_with_metrics(&options.file, allowed, EncryptionMetrics::new(registry, server))
         .context("--encryption-provider-config")?;
     if let Err(error) = encryption.wait_until_well(Duration::from_secs(3)).await {
-        tracing::warn!(%error, "starting without a KMS provider");
+        tracing::warn!(
+            %error,
+            "KMS provider is unavailable, the server is not ready until it responds; check the plugin and its socket"
+        );
     }
     let content = encryption.content();
     warn_of_plaintext(&options.file, &content);

@@ -46,7 +46,7 @@ pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]
         let warn = |cause: String| files::warn(path, [file.warning(&format!("plugins[{index}]"), cause)]);
         let Some(plugin) = running.iter().copied().find(|running| *running == name) else {
             warn(match known.contains(&name) {
-                true => format!("{name} is configured and does not run"),
+                true => format!("{name} is configured but not enabled; see --enable-admission-plugins"),
                 false => format!("unknown plugin {name:?} is ignored{}", suggestion(name, known.iter().copied())),
             });
             continue;
@@ -98,7 +98,10 @@ fn unversioned(path: &Path, file: &Untyped, running: &[&'static str]) -> Option<
         if running.contains(&plugin) {
             sections.push(Section { plugin, path: path.to_owned(), file: Ok(file.clone()) });
         } else {
-            files::warn(path, [file.warning(key, format!("{plugin} is configured and does not run"))]);
+            files::warn(
+                path,
+                [file.warning(key, format!("{plugin} is configured but not enabled; see --enable-admission-plugins"))],
+            );
         }
     }
     Some(sections)

@@ -102,7 +102,9 @@ impl Authentication {
             // As upstream, allowing everything must not extend to unauthenticated clients.
             anonymous = false;
             if flags.is_given("anonymous-auth") {
-                findings.warn("anonymous requests are refused, because AlwaysAllow would let them do anything");
+                findings.warn(
+                    "--anonymous-auth is ignored with the AlwaysAllow authorizer; set --authorization-mode=Node,RBAC",
+                );
             }
         }
         let identity_providers = IdentityProviders::from_flags(flags, features, findings);

@@ -37,7 +37,7 @@ impl Peers {
             findings.error(format!("--peer-advertise-ip: {ip:?} is not an IP address"));
         }
         if !port.is_empty() && !port.parse::<u16>().is_ok_and(|port| port > 0) {
-            findings.error(format!("--peer-advertise-port: {port:?} is not a port"));
+            findings.error(format!("--peer-advertise-port: {port:?} is not a port from 1 to 65535"));
         }
         let advertised = ip.parse().ok().zip(port.parse().ok()).map(|(ip, port)| SocketAddr::new(ip, port));
         Peers { meets, authorities: findings.file(flags, "peer-ca-file"), advertised }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use generic_server::pipeline::Cors;
+
 use super::Findings;
 use crate::flags::Parsed;
 
@@ -32,10 +34,13 @@ impl Requests {
     pub(super) fn from_flags(flags: &Parsed, findings: &mut Findings) -> Self {
         let cors_allowed_origins = flags.list("cors-allowed-origins");
         for pattern in &cors_allowed_origins {
+            if Cors::new(std::slice::from_ref(pattern)).is_err() {
+                findings.error(format!("--cors-allowed-origins: {pattern:?} is not a valid regular expression"));
+            }
             // An unanchored pattern can match part of an untrusted origin. Upstream warns too.
             if !(pattern.starts_with('^') || pattern.contains("//")) || !pattern.ends_with('$') {
                 findings.warn(format!(
-                    "--cors-allowed-origins: {pattern:?} is not anchored at both ends and may match more origins than meant"
+                    "--cors-allowed-origins: {pattern:?} may match unintended origins; anchor it with ^ and $"
                 ));
             }
         }
