@@ -54,16 +54,20 @@ pub(crate) fn auditor(config: &Config, egress: &Egress, metrics: &Metrics) -> Re
     }
     let Some(policy) = policy else { return Ok(None) };
     if let Some(webhook) = &audit.webhook {
-        let remote = KubeconfigWebhook::load_through(&webhook.file, egress.to(Network::ControlPlane));
-        let remote =
-            remote.map_err(|why| anyhow::anyhow!("--audit-webhook-config-file: initializing audit webhook: {why}"))?;
-        let output = Webhook::new(Arc::new(Events(remote)), webhook.backoff, metrics);
+        let output = Webhook::new(Arc::new(Events(read_webhook(&webhook.file, egress)?)), webhook.backoff, metrics);
         backends.push(Backend::new(Output::Webhook(output), webhook.mode.clone(), webhook.limits, metrics));
     }
     Ok((!backends.is_empty()).then(|| Auditor::new(policy, backends, metrics.clone())))
 }
 
-fn read_policy(path: &Path) -> Result<Policy> {
+/// Reads `--audit-webhook-config-file`.
+pub(crate) fn read_webhook(path: &Path, egress: &Egress) -> Result<KubeconfigWebhook> {
+    KubeconfigWebhook::load_through(path, egress.to(Network::ControlPlane))
+        .map_err(|why| anyhow::anyhow!("--audit-webhook-config-file: initializing audit webhook: {why}"))
+}
+
+/// Reads `--audit-policy-file`.
+pub(crate) fn read_policy(path: &Path) -> Result<Policy> {
     let shown = path.display();
     let text = files::read(path).map_err(|why| {
         anyhow::anyhow!("--audit-policy-file: loading audit policy file: failed to read file path {path:?}: {why}")

@@ -1,12 +1,69 @@
-//! The `check` subcommand.
+//! The `check` subcommand: runs the steps of a start that only read, and reports everything that they find.
 
-use super::Command;
+mod objects;
+mod report;
+mod setup;
+mod store;
+
+use anyhow::{Result, ensure};
+
+use self::report::Report;
+use super::{Command, print};
+use crate::{
+    config::{Config, collect_warnings},
+    flags::Parsed,
+    pem_files::PemFiles,
+};
 
 pub(super) const COMMAND: Command = Command {
     name: "check",
-    summary: "",
-    description: "",
+    summary: "Validate flags, files, certificates and stored objects",
+    description: "Give it the flags that you would start the server with, and run it as the server's user. It reports \
+        all errors and warnings at once, and exits with status 1 if there is an error. It writes nothing and opens no \
+        port, so it can run next to a live server.\n\n\
+        It reads, decrypts and decodes every stored object, and compiles the CEL expressions of \
+        CustomResourceDefinitions, admission policies and webhooks. With the flags of a Go kube-apiserver, it tells \
+        whether this server can take over that etcd.\n\n  \
+        kube-apiserver check --data-dir /var/lib/kube-apiserver",
     operands: &[],
     flags: &[],
-    run: |_| anyhow::bail!("not implemented"),
+    run,
 };
+
+fn run(flags: &Parsed) -> Result<()> {
+    let mut report = Report::default();
+    flags.errors.iter().for_each(|error| report.error(error));
+    let (config, errors) = Config::with_errors(flags);
+    errors.into_iter().for_each(|error| report.error(error));
+    config.warnings.iter().for_each(|warning| report.warning(warning));
+    crate::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
+    for flag in &config.without_effect {
+        report.warning(format!("--{flag} has no effect in this server"));
+    }
+    let mut pem_files = PemFiles::read(flags);
+    pem_files.errors.iter().chain(&std::mem::take(&mut pem_files.invalid)).for_each(|error| report.error(error));
+
+    let runtime = crate::run::runtime()?;
+    let (opened, logged) = collect_warnings(|| {
+        pem_files.warn();
+        runtime.block_on(setup::check(&config, &mut report))
+    });
+    logged.iter().for_each(|warning| report.warning(warning));
+    let is_etcd = config.storage.etcd.is_some();
+    // Only the runtime's threads have the stack for the most deeply nested objects.
+    let read = runtime.spawn(async move {
+        store::check(&config, opened, &mut report).await;
+        report
+    });
+    let report = runtime.block_on(read)?;
+    runtime.shutdown_background();
+
+    let verdict = match (is_etcd, report.errors(), report.objects) {
+        (false, ..) | (true, 0, 0) => "",
+        (true, 0, _) => "It is safe to switch to this server.\n",
+        (true, ..) => "It is not safe to switch to this server.\n",
+    };
+    print(&format!("{report}{verdict}"))?;
+    ensure!(report.errors() == 0, "the check failed");
+    Ok(())
+}

@@ -2,19 +2,26 @@
 
 mod backup;
 mod check;
+mod completion;
+mod help;
 mod kubeconfig;
 mod migrate;
 mod progress;
+mod reference;
 mod restore;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::{self, Write as _},
+    process::ExitCode,
+};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use registry::features::Versions;
 
 use crate::{
     VERSION,
-    flags::{self, Flag, Parsed},
+    flags::{self, Flag, FlagError, Parsed},
     version,
 };
 
@@ -32,8 +39,15 @@ pub(crate) struct Command {
 }
 
 /// All subcommands, in help order.
-pub(crate) static COMMANDS: &[Command] =
-    &[check::COMMAND, kubeconfig::COMMAND, backup::COMMAND, restore::COMMAND, migrate::COMMAND];
+pub(crate) static COMMANDS: &[Command] = &[
+    check::COMMAND,
+    kubeconfig::COMMAND,
+    backup::COMMAND,
+    restore::COMMAND,
+    migrate::COMMAND,
+    completion::COMMAND,
+    reference::COMMAND,
+];
 
 /// Runs a subcommand, or the server until a signal ends it.
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
@@ -47,34 +61,58 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // One line: what was attempted, then why it failed.
-            eprintln!("Error: {}", crate::logging::escaped(&format!("{error:#}")));
+            let _ = writeln!(io::stderr(), "Error: {}", crate::logging::escaped(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }
 }
 
-fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
-    let flags = flags::parse_command(arguments, command.flags, command.operands.len())?;
-    if flags.bool("help") {
-        println!("{}\n\n{}", command.summary, command.description);
-        return Ok(());
+/// Writes to standard output. It is no error if the reader has gone, as `head` does.
+pub(crate) fn print(text: &str) -> Result<()> {
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        written => written.context("cannot write to standard output"),
     }
+}
+
+fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> Result<()> {
+    let flags = flags::parse_all(arguments, command.flags, command.operands.len());
+    if flags.bool("help") {
+        return print(&help::of_command(command));
+    }
+    // `check` lists mistaken arguments with its other findings.
+    let flags = if command.name == check::COMMAND.name { Ok(flags) } else { flags.valid() };
+    let flags = flags.map_err(|error| match error {
+        FlagError::Leftover(argument) => anyhow!("unexpected argument {argument:?}; usage: {}", command.usage()),
+        error => error.into(),
+    })?;
     let missing = &command.operands[flags.operands.len()..];
     ensure!(missing.is_empty(), "missing {}; see kube-apiserver {} --help", missing.join(" "), command.name);
     (command.run)(&flags)
 }
 
 fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
-    let flags = flags::parse(arguments)?;
+    let flags = flags::parse(arguments).map_err(|error| anyhow!("{error}{}", suggestion(&error)))?;
     if flags.bool("help") {
-        print!("{}", flags::help());
-        return Ok(());
+        return print(&help::of_server());
     }
     match flags.text("version").as_str() {
-        "raw" => println!("{}", version::build(VERSION, Versions::default()).raw()),
+        "raw" => print(&format!("{}\n", version::build(VERSION, Versions::default()).raw())),
         // Either unset or the version to report.
-        text if text.is_empty() || text.starts_with('v') => return crate::run::server(&flags),
-        _ => println!("Kubernetes {VERSION}"),
+        text if text.is_empty() || text.starts_with('v') => crate::run::server(&flags),
+        _ => print(&format!("Kubernetes {VERSION}\n")),
     }
-    Ok(())
+}
+
+/// Returns the end of the message for an argument that looks like a mistyped or misplaced subcommand.
+fn suggestion(error: &FlagError) -> String {
+    let FlagError::Leftover(argument) = error else { return String::new() };
+    let names = COMMANDS.iter().map(|command| command.name).chain(["help", "version"]);
+    match flags::similar(argument, names) {
+        Some(flag @ ("help" | "version")) => format!("; did you mean --{flag}?"),
+        Some(name) if name == argument => format!("; the command {name:?} must be the first argument"),
+        Some(name) => format!("; did you mean {name:?}?"),
+        None => String::new(),
+    }
 }

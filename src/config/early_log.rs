@@ -12,7 +12,7 @@ use tracing_subscriber::{
 };
 
 /// Runs `work`, and returns its result with the warnings that it logged on this thread.
-pub(super) fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
+pub(crate) fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<String>) {
     let (sender, warnings) = mpsc::channel();
     let result = tracing::subscriber::with_default(tracing_subscriber::registry().with(Collector(sender)), work);
     (result, warnings.try_iter().collect())

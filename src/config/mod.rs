@@ -35,6 +35,7 @@ pub use authorization::Authorization;
 pub(crate) use backup::Backups;
 pub use cidr::Cidr;
 pub use controllers::Controllers;
+pub(crate) use early_log::collect as collect_warnings;
 pub use egress::Selections as EgressSelections;
 pub(crate) use egress::ca_file as egress_ca_file;
 use generic_server::metrics::MetricsFilter;
@@ -201,14 +202,19 @@ impl Config {
     /// # Errors
     /// Returns all errors found.
     pub(crate) fn from_flags(flags: &Parsed) -> Result<Self, ConfigError> {
-        let (config, logged) = early_log::collect(|| Self::read(flags));
-        config.map(|mut config| {
-            config.warnings.extend(logged);
-            config
-        })
+        let (config, errors) = Self::with_errors(flags);
+        if errors.is_empty() { Ok(config) } else { Err(ConfigError(errors)) }
     }
 
-    fn read(flags: &Parsed) -> Result<Self, ConfigError> {
+    /// Like [`Config::from_flags`], but also returns the configuration if there are errors. Its invalid parts then
+    /// have defaults, so it is good only for finding further errors.
+    pub(crate) fn with_errors(flags: &Parsed) -> (Self, Vec<String>) {
+        let ((mut config, errors), logged) = collect_warnings(|| Self::read(flags));
+        config.warnings.extend(logged);
+        (config, errors)
+    }
+
+    fn read(flags: &Parsed) -> (Self, Vec<String>) {
         let mut findings = Findings::default();
         let data_dir = data_dir(flags);
         if data_dir.as_os_str().is_empty() {
@@ -259,7 +265,7 @@ impl Config {
             without_effect: flags.without_effect().collect(),
             warnings: findings.warnings,
         };
-        if findings.errors.is_empty() { Ok(config) } else { Err(ConfigError(findings.errors)) }
+        (config, findings.errors)
     }
 }
 

@@ -1,19 +1,18 @@
 //! Generates the help text from the flag table, section by section.
 
-use std::fmt::Write as _;
-
 use registry::features::help_lines;
 
 use super::{
     FLAGS, ValueKind,
     table::{Effect, Flag, Section},
+    width, wrap,
 };
 
 impl Section {
     /// Returns the section heading.
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Self::Ours => "Own",
+            Self::Ours => "Standalone",
             Self::Generic => "Generic",
             Self::Etcd => "Etcd",
             Self::SecureServing => "Secure serving",
@@ -34,50 +33,60 @@ impl Section {
     }
 }
 
-/// Returns the `--help` output.
-pub(crate) fn help() -> String {
-    let mut text = String::from(
-        "The Kubernetes API server. Without flags it keeps everything in ./data, makes its own certificates\n\
-         and a kubeconfig for its admin, and serves on port 6443.\n\n\
-         Usage:\n  kube-apiserver [flags]\n",
-    );
-    let mut section = None;
-    for flag in FLAGS {
-        if section != Some(flag.section) {
-            section = Some(flag.section);
-            let _ = write!(text, "\n{} flags:\n\n", flag.section.title());
+impl Flag {
+    /// Returns how the flag is written, such as `--secure-port int` or `-h, --help`.
+    pub(crate) fn usage(&self) -> String {
+        let name = match self.name {
+            "help" => "-h, --help".to_owned(),
+            "v" => "-v, --v".to_owned(),
+            name => format!("--{name}"),
+        };
+        match self.kind.label() {
+            "" => name,
+            // The version flag's label carries its own `=`-syntax.
+            "version[=true]" => format!("{name}[=true]"),
+            label => format!("{name} {label}"),
         }
-        line(&mut text, flag);
     }
-    text
+
+    /// Returns the help text, with the default and a note if the flag has no effect.
+    pub(crate) fn description(&self) -> String {
+        let default = match self.default {
+            "" | "[]" => String::new(),
+            default => format!(" (default {default})"),
+        };
+        let effect = match self.effect {
+            Effect::Used => "",
+            Effect::NotHere => " [no effect in this server]",
+        };
+        format!("{}{default}{effect}", self.help)
+    }
+
+    /// Returns the lines that list the flag's values after its description.
+    pub(crate) fn value_lines(&self) -> Vec<String> {
+        if self.kind == ValueKind::FeatureGates { help_lines() } else { Vec::new() }
+    }
 }
 
-fn line(text: &mut String, flag: &Flag) {
-    let start = match flag.name {
-        "help" => "  -h, --help".to_owned(),
-        "v" => "  -v, --v".to_owned(),
-        name => format!("      --{name}"),
+/// Returns the server's flags under their headings, in help order.
+pub(crate) fn sections() -> impl Iterator<Item = (&'static str, &'static [Flag])> {
+    FLAGS.chunk_by(|a, b| a.section == b.section).map(|flags| (flags[0].section.title(), flags))
+}
+
+/// Returns the part of `--help` that describes the server's flags.
+pub(crate) fn help() -> String {
+    let section = |(title, flags): (&str, &[Flag])| {
+        format!("\n{title} flags:\n\n{}", flags.iter().map(entry).collect::<String>())
     };
-    // The version flag's label carries its own `=`-syntax.
-    let start = match flag.kind.label() {
-        "" => start,
-        "version[=true]" => format!("{start}[=true]"),
-        label => format!("{start} {label}"),
-    };
-    let _ = write!(text, "{start}\n              {}", flag.help);
-    if !flag.default.is_empty() && flag.default != "[]" {
-        let _ = write!(text, " (default {})", flag.default);
-    }
-    text.push_str(match flag.effect {
-        Effect::Used => "",
-        Effect::NotHere => " [no effect in this server]",
-    });
-    text.push('\n');
-    if flag.kind == ValueKind::FeatureGates {
-        for gate in help_lines() {
-            let _ = writeln!(text, "                {gate}");
-        }
-    }
+    sections().map(section).collect()
+}
+
+/// Returns one flag's lines in `--help`.
+pub(crate) fn entry(flag: &Flag) -> String {
+    let (usage, width) = (flag.usage(), width());
+    let indent = if usage.starts_with("--") { "      " } else { "  " };
+    let values: String = flag.value_lines().iter().map(|line| wrap("            ", line, width)).collect();
+    format!("{indent}{usage}\n{}{values}", wrap("          ", &flag.description(), width))
 }
 
 #[cfg(test)]
@@ -88,10 +97,7 @@ mod tests {
     fn the_help_names_every_flag_once_under_its_section() {
         let text = help();
         for flag in FLAGS {
-            let lines = text.lines().filter(|line| {
-                let words: Vec<_> = line.split([' ', '=', '[']).filter(|word| !word.is_empty()).collect();
-                line.starts_with(' ') && words.iter().take(2).any(|word| *word == format!("--{}", flag.name))
-            });
+            let lines = text.lines().filter(|line| !line.starts_with("       ") && line.trim() == flag.usage());
             assert_eq!(lines.count(), 1, "--{}", flag.name);
         }
         assert!(text.contains("\nSecure serving flags:\n\n      --bind-address ip\n"));

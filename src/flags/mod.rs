@@ -3,14 +3,17 @@
 mod go;
 mod help;
 mod parse;
+mod suggest;
 mod table;
 mod value;
+mod wrap;
 
-pub(crate) use help::help;
-pub(crate) use parse::{Parsed, parse, parse_command};
-use table::FLAGS;
-pub(crate) use table::Flag;
+pub(crate) use help::{entry, help, sections};
+pub(crate) use parse::{FlagError, Parsed, parse, parse_all};
+pub(crate) use suggest::similar;
+pub(crate) use table::{FLAGS, Flag};
 pub(crate) use value::ValueKind;
+pub(crate) use wrap::{width, wrap};
 
 #[cfg(test)]
 mod tests {

@@ -7,17 +7,18 @@ use apimachinery::{config::redact_urls, meta::GoDuration};
 use lexopt::Arg;
 
 use super::{
+    similar,
     table::{self, Effect, FLAGS, Flag},
     value::{PortRange, SniPair, Value},
 };
 
-/// An invalid command line. The messages match upstream.
+/// An invalid command line. The messages match upstream's, and may end with a suggestion.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum FlagError {
-    #[error("unknown flag: --{0}")]
-    Unknown(String),
-    #[error("unknown shorthand flag: '{0}' in -{0}")]
-    UnknownShort(char),
+    #[error("unknown flag: --{0}{1}")]
+    Unknown(String, String),
+    #[error("unknown shorthand flag: '{0}' in -{0}{1}")]
+    UnknownShort(char, String),
     #[error("flag needs an argument: --{0}")]
     NeedsArgument(&'static str),
     #[error("invalid argument {value:?} for \"--{flag}\" flag: {reason}")]
@@ -36,50 +37,96 @@ pub(crate) struct Parsed {
     own: &'static [Flag],
     /// The subcommand's positional arguments.
     pub(crate) operands: Vec<OsString>,
+    /// The mistakes in the arguments, in order.
+    pub(crate) errors: Vec<FlagError>,
 }
 
 /// Parses the server's arguments, excluding the program name.
+///
+/// # Errors
+/// Returns the first mistake.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, FlagError> {
-    parse_command(arguments, &[], 0)
+    parse_all(arguments, &[], 0).valid()
 }
 
-/// Parses a subcommand's arguments: the server's flags, its `own`, and up to `most` positional arguments.
-pub(crate) fn parse_command(
-    arguments: impl IntoIterator<Item = OsString>,
-    own: &'static [Flag],
-    most: usize,
-) -> Result<Parsed, FlagError> {
+/// Parses a subcommand's arguments: the server's flags, its `own`, and up to `most` positional arguments. Mistaken
+/// arguments are skipped, and listed in [`Parsed::errors`].
+pub(crate) fn parse_all(arguments: impl IntoIterator<Item = OsString>, own: &'static [Flag], most: usize) -> Parsed {
     let mut parser = lexopt::Parser::from_args(arguments);
-    let mut operands = Vec::new();
-    let mut given: BTreeMap<&'static str, Value> = BTreeMap::new();
-    while let Some(argument) = parser.next().map_err(|error| FlagError::Syntax(error.to_string()))? {
+    let mut parsed = Parsed { given: BTreeMap::new(), own, operands: Vec::new(), errors: Vec::new() };
+    loop {
+        match parsed.take(&mut parser, most) {
+            Ok(true) => {}
+            Ok(false) => return parsed,
+            Err(error) => parsed.errors.push(error),
+        }
+    }
+}
+
+impl Parsed {
+    /// Fails with the first mistake, if there is one.
+    pub(crate) fn valid(mut self) -> Result<Self, FlagError> {
+        if self.errors.is_empty() { Ok(self) } else { Err(self.errors.swap_remove(0)) }
+    }
+
+    /// Reads one flag with its value, or one operand. Returns `false` at the end.
+    fn take(&mut self, parser: &mut lexopt::Parser, most: usize) -> Result<bool, FlagError> {
+        let Some(argument) = parser.next().map_err(|error| FlagError::Syntax(error.to_string()))? else {
+            return Ok(false);
+        };
         let flag = match argument {
-            Arg::Long(name) => table::find(own, name).ok_or_else(|| FlagError::Unknown(redact_urls(name)))?,
-            Arg::Short('h') => find(own, "help"),
-            Arg::Short('v') => find(own, "v"),
-            Arg::Short(other) => return Err(FlagError::UnknownShort(other)),
+            Arg::Long(name) => {
+                let name = name.to_owned();
+                table::find(self.own, &name).ok_or_else(|| {
+                    let has_value = parser.optional_value().is_some();
+                    skip_value(parser, has_value);
+                    FlagError::Unknown(redact_urls(&name), self.suggestion(&name))
+                })?
+            }
+            Arg::Short('h') => find(self.own, "help"),
+            Arg::Short('v') => find(self.own, "v"),
+            Arg::Short(letter) => {
+                // It may be a long flag that lacks a dash.
+                let word = format!("{letter}{}", parser.optional_value().unwrap_or_default().to_string_lossy());
+                skip_value(parser, word.contains('='));
+                let name = word.split('=').next().unwrap_or_default();
+                return Err(FlagError::UnknownShort(letter, self.suggestion(name)));
+            }
             // Upstream ignores empty arguments.
-            Arg::Value(value) if value.is_empty() => continue,
-            Arg::Value(value) if operands.len() < most => {
-                operands.push(value);
-                continue;
+            Arg::Value(value) if value.is_empty() => return Ok(true),
+            Arg::Value(value) if self.operands.len() < most => {
+                self.operands.push(value);
+                return Ok(true);
             }
             Arg::Value(value) => return Err(FlagError::Leftover(redact_urls(&value.to_string_lossy()))),
         };
         let text = match (parser.optional_value(), flag.kind.bare()) {
             (Some(text), _) => text,
             (None, Some(bare)) => bare.into(),
-            (None, None) => next_argument(&mut parser).ok_or(FlagError::NeedsArgument(flag.name))?,
+            (None, None) => next_argument(parser).ok_or(FlagError::NeedsArgument(flag.name))?,
         };
         let value = read(flag, text)?;
-        match given.get_mut(flag.name) {
+        match self.given.get_mut(flag.name) {
             Some(before) => before.add(value),
             None => {
-                given.insert(flag.name, value);
+                self.given.insert(flag.name, value);
             }
         }
+        Ok(true)
     }
-    Ok(Parsed { given, own, operands })
+
+    /// Returns the end of the message for an unknown flag, which names a similar one.
+    fn suggestion(&self, name: &str) -> String {
+        let meant = similar(name, self.own.iter().chain(FLAGS).map(|flag| flag.name));
+        meant.map(|meant| format!("; did you mean --{meant}?")).unwrap_or_default()
+    }
+}
+
+/// Skips the argument after an unknown flag if it looks like its value, so that one mistake is one error.
+fn skip_value(parser: &mut lexopt::Parser, has_value: bool) {
+    if let Some(mut rest) = parser.try_raw_args().filter(|_| !has_value) {
+        rest.next_if(|next| !next.as_encoded_bytes().starts_with(b"-"));
+    }
 }
 
 /// Returns the next argument even if it looks like a flag: as in pflag, `--a -1` sets the value to -1.
@@ -247,6 +294,23 @@ mod tests {
             "invalid argument \"5\" for \"--request-timeout\" flag: time: missing unit in duration \"5\"",
         );
         check(&["--bind-address=x"], "invalid argument \"x\" for \"--bind-address\" flag: failed to parse IP: \"x\"");
+    }
+
+    #[test]
+    fn every_mistake_is_listed() {
+        let arguments = ["--secure-prot", "1", "--foo=x", "-data-dir=d", "--history=5", "--profiling=false", "x"];
+        let parsed = parse_all(arguments.map(OsString::from), &[], 0);
+        assert_eq!(
+            parsed.errors.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            [
+                "unknown flag: --secure-prot; did you mean --secure-port?",
+                "unknown flag: --foo",
+                "unknown shorthand flag: 'd' in -d; did you mean --data-dir?",
+                "invalid argument \"5\" for \"--history\" flag: time: missing unit in duration \"5\"",
+                "\"kube-apiserver\" does not take any arguments, got [\"x\"]",
+            ]
+        );
+        assert!(!parsed.bool("profiling"));
     }
 
     #[test]
