@@ -388,6 +388,6 @@ fn client_paths(name: &str) -> Vec<PathBuf> {
         .into_iter()
         .flat_map(|path| std::env::split_paths(&path).map(|dir| dir.join(name)).collect::<Vec<_>>());
     let cached =
-        std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache/kube-apiserver-tests/kubectl").join(name));
+        std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cache/kube-apiserver-tests/bin").join(name));
     on_path.chain(cached).filter(|p| p.is_file()).collect()
 }
