@@ -7,22 +7,19 @@ use serde_json::{Value, json};
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// A small dedicated file system. Mounting it requires root.
+/// A small dedicated file system. Mounting it requires root, if only in a user namespace.
 struct Small(tempfile::TempDir);
 
 impl Small {
-    fn mount(size: &str) -> Option<Small> {
+    fn mount(size: &str) -> Small {
         let folder = tempfile::tempdir().expect("a folder");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
             .arg(folder.path())
             .status()
             .is_ok_and(|status| status.success());
-        if !mounted {
-            eprintln!("skipped: only root can mount a small file system");
-            return None;
-        }
-        Some(Small(folder))
+        assert!(mounted, "cannot mount a tmpfs: run the test under `unshare --map-root-user --mount`");
+        Small(folder)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -42,8 +39,9 @@ fn configmap(name: &str) -> Value {
 }
 
 #[test]
+#[ignore = "mounts a file system; `make test` runs it in a user namespace"]
 fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room() {
-    let Some(disk) = Small::mount("32m") else { return };
+    let disk = Small::mount("32m");
     let mut server = Server::prepare();
     server.set_data(disk.path("data"));
     server.run();

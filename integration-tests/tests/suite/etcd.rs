@@ -128,11 +128,9 @@ fn everything(server: &Server) -> BTreeMap<String, Vec<Value>> {
 }
 
 #[test]
+#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
 fn what_upstreams_server_has_stored_is_served() {
-    let Some(folder) = std::env::var_os("KUBE_REFERENCE_DIR") else {
-        eprintln!("skipped: no recorded values (KUBE_REFERENCE_DIR)");
-        return;
-    };
+    let folder = std::env::var_os("KUBE_REFERENCE_DIR").expect("KUBE_REFERENCE_DIR is set");
     let text = std::fs::read(std::path::Path::new(&folder).join("etcd.json")).expect("recorded values");
     let recorded: Vec<Value> = serde_json::from_slice(&text).expect("JSON");
     let etcd = Etcd::start();
