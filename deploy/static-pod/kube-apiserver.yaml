@@ -5,6 +5,9 @@ kind: Pod
 metadata:
   name: kube-apiserver
   namespace: kube-system
+  annotations:
+    # kubeadm reads the node's endpoint from here when it upgrades or renews certificates.
+    kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint: 192.0.2.10:6443
   labels:
     component: kube-apiserver
     tier: control-plane
@@ -18,12 +21,10 @@ spec:
       type: RuntimeDefault
   containers:
   - name: kube-apiserver
-    image: kube-apiserver:latest
+    image: localhost/kube-apiserver:v1.36.2
     imagePullPolicy: IfNotPresent
-    # The node's certificates belong to root.
-    securityContext:
-      runAsUser: 0
-    args:
+    command:
+    - kube-apiserver
     - --advertise-address=192.0.2.10
     - --allow-privileged=true
     - --authorization-mode=Node,RBAC
@@ -54,7 +55,7 @@ spec:
     resources:
       requests:
         cpu: 100m
-        memory: 64Mi
+        memory: 256Mi
     startupProbe:
       httpGet: {host: 192.0.2.10, path: /livez, port: 6443, scheme: HTTPS}
       periodSeconds: 1
@@ -71,12 +72,9 @@ spec:
       timeoutSeconds: 15
       failureThreshold: 3
     volumeMounts:
-    - {name: data, mountPath: /data}
     - {name: ca-certs, mountPath: /etc/ssl/certs, readOnly: true}
     - {name: k8s-certs, mountPath: /etc/kubernetes/pki, readOnly: true}
   volumes:
-  - name: data
-    hostPath: {path: /var/lib/kube-apiserver, type: DirectoryOrCreate}
   - name: ca-certs
     hostPath: {path: /etc/ssl/certs, type: DirectoryOrCreate}
   - name: k8s-certs

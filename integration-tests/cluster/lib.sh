@@ -53,19 +53,26 @@ image() (
 # address REPLICA: prints the address of replica 0, 1 or 2.
 address() { echo "192.0.2.$(($1 + 1))0"; }
 
-# write_manifest REPLICA go|ours: installs kubeadm's static pod, with the replica's address and this image.
+# install_manifest NAME: atomically makes the standard input a static pod of the control plane.
+install_manifest() { on cp sh -c "cd /etc/kubernetes/manifests && cat >.new && mv .new $1.yaml"; }
+
+# write_manifest REPLICA go|ours: installs kubeadm's static pod with this image. With etcd, nothing else changes for
+# replica 0. The others get their own names and addresses.
 write_manifest() {
-    local ip edits=()
-    ip=$(address "$1")
+    local name=kube-apiserver image=$OUR_IMAGE edits=()
+    [ "$2" = ours ] || image=local.test/kube-apiserver:go
     [ "$STORE" = etcd ] || edits=(
         -e 's,--etcd-servers=.*,--data-dir=/data,; /--etcd-/d'
         -e '/volumeMounts:/a\    - {name: data, mountPath: /data}'
         -e '/ volumes:/a\  - {name: data, hostPath: {path: /var/lib/kube-apiserver}}'
     )
-    sed -e "s,image: .*,image: local.test/kube-apiserver:$2,; s,192\.0\.2\.10,$ip," \
-        -e "s,^  name: kube-apiserver$,&-$1,; /containerPort:/a\      hostIP: $ip" \
-        "${edits[@]}" "$WORK/kube-apiserver.yaml" >"$WORK/manifest.yaml"
-    on cp sh -c "cd /etc/kubernetes/manifests && cp /mnt/manifest.yaml .new && mv .new kube-apiserver-$1.yaml"
+    if [ "$1" != 0 ]; then
+        name+=-$1
+        edits+=(-e "s,192\.0\.2\.10,$(address "$1"),; s,^  name: kube-apiserver$,  name: $name,")
+        # The kubelet rejects two pods that declare one port, although they bind different addresses.
+        edits+=(-e "s,containerPort: 6443,containerPort: 700$1,; s,port: probe-port,port: 6443,")
+    fi
+    sed -e "s,image: .*,image: $image," "${edits[@]}" "$WORK/kube-apiserver.yaml" | install_manifest "$name"
 }
 
 # ask REPLICA PATH: gets a public path from one replica.
