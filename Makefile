@@ -1,33 +1,65 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
-.PHONY: chaos chaos-short cluster interop
+.PHONY: chaos chaos-short cluster interop dist dist-check
 
+COMMA = ,
 OPERATOR = integration-tests/operator/Cargo.toml
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
 CHAOS = PYTHONPATH=integration-tests python3 -B
 PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
+# With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
+BUILD_DEBUG = cargo build --workspace --bins --test suite
+PACKAGES = $(TARGET)/dist/packages
+export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
-# Builds and runs the server locally, with its data and a kubeconfig in ./data.
+# Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags. A new directory gets Node,RBAC,
+# and a file that records it. One without that file keeps the flag's default, which its clients may rely on.
+DATA = $(lastword data $(patsubst --data-dir=%,%,$(filter --data-dir=%,$(subst --data-dir ,--data-dir=,$(ARGS)))))
+USES_RBAC = $(or $(wildcard $(DATA)/use-rbac),$(if $(wildcard $(DATA)/pki),,new))
+OWN_MODE = $(filter --authorization-mode% --authorization-config%,$(ARGS))
 run:
-	cargo run --release
+ifeq ($(USES_RBAC),new)
+	@umask 077 && mkdir -p $(DATA) && touch $(DATA)/use-rbac
+else ifeq ($(USES_RBAC)$(OWN_MODE),)
+	@echo "$(DATA) was created without RBAC. To turn it on, run: touch $(DATA)/use-rbac" >&2
+endif
+	cargo run --profile quick -- $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
+
+# Builds the tarball, the Debian package, the container image and the envtest archive (docs/install.md). Needs Debian.
+dist:
+	tools/debian-packages build-essential ca-certificates debhelper jq umoci valgrind
+	tools/build-dist
+	tools/packaging/build "$(TARGET)/dist"
+
+# Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
+dist-check: deps
+	$(BUILD_DEBUG)
+	PATH="$$PATH:$(TARGET)/debug" integration-tests/packages/run "$(PACKAGES)"
 
 # Builds a KUBEBUILDER_ASSETS directory: kube-apiserver, etcd and, if available, kubectl (docs/envtest.md).
 envtest-assets:
 	tools/envtest-assets
 
-# Installs the test dependencies other than Rust and a C compiler: etcd, kubectl, helm, the Python client, and
-# stock Kubernetes programs.
+# Installs etcd, kubectl, Helm, Prometheus, ShellCheck, the Python client and stock Kubernetes programs. Needs no root,
+# and writes only below ~/.cache.
 deps:
 	tools/install-test-deps
 
+# The full-disk tests mount a file system, so they run in namespaces of their own. conda-forge has no promtool.
+NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
 test: deps operator
-	cargo test --workspace
+	cargo test --workspace $(if $(NO_PROMTOOL),-- --skip promtool)
+	unshare --map-root-user --mount cargo test --workspace --test suite --test disk_faults -- --ignored a_full_disk
+ifdef KUBE_REFERENCE_DIR
+	cargo test --workspace --lib --test suite -- --ignored tests::recorded_ etcd::what_upstreams metrics::the_table_has
+endif
 	$(PYTHON_SUITE)
+	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
 
 # Runs an operator test suite with the official Python client against the debug build.
 python: deps
-	cargo build
+	$(BUILD_DEBUG)
 	$(PYTHON_SUITE)
 
 # Runs a kube-rs controller against the server. It is a separate workspace that shares the target directory.
@@ -53,18 +85,19 @@ chaos: deps
 # Tests the checks of `make chaos`, and runs one seed of each topology against the debug build.
 chaos-short: deps
 	$(CHAOS) -m unittest discover integration-tests/chaos/tests
-	cargo build --workspace
+	$(BUILD_DEBUG)
 	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
 
-# Runs workloads on a kubeadm cluster through server swaps, restarts and etcd faults. Needs root and Debian.
-cluster: deps
-	cargo build --release
-	integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
-	STORE=embedded integration-tests/cluster/run "$(TARGET)/release/kube-apiserver"
+# Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
+# Debian.
+cluster: deps dist
+	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/swap-image
+	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
+	STORE=embedded integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 
 # Compares this server with the Go server on everything that Go stores, including an old release.
 interop: deps
-	cargo build --workspace
+	$(BUILD_DEBUG)
 	cargo test --workspace --test suite stored_objects -- --ignored
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
@@ -73,8 +106,8 @@ fuzz:
 
 # Runs only the scenarios that specify the server's guarantees.
 scenarios:
-	cargo build
-	cargo test -p integration-tests --test suite scenarios::
+	$(BUILD_DEBUG)
+	cargo test --workspace --test suite scenarios::
 
 # Checks that the cost of a write is linear in its list sizes (counts steps, not time).
 linear:
