@@ -10,7 +10,7 @@ PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 	PYTHONPATH="$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
-PACKAGES = $(TARGET)/dist/packages
+PACKAGES = $(TARGET)/dist
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
 # Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags. A new directory gets Node,RBAC,
@@ -30,7 +30,7 @@ endif
 dist:
 	tools/debian-packages build-essential ca-certificates debhelper jq umoci valgrind
 	tools/build-dist
-	tools/packaging/build "$(TARGET)/dist"
+	tools/packaging/build "$(TARGET)/release"
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
