@@ -79,6 +79,17 @@ END
     has_rbac
 }
 
+# The tarball's unit, installed as docs/install.md says, serves the same data.
+from_tarball() {
+    inside dpkg --purge kube-apiserver
+    inside userdel _kube-apiserver
+    tar -xf "$packages"/kube-apiserver-*.tar.gz -C root/usr/local --strip-components=1
+    inside cp -n /usr/local/share/doc/kube-apiserver/deploy/systemd/kube-apiserver.default /etc/default/kube-apiserver
+    inside sh -c 'systemd-sysusers && systemctl daemon-reload && systemctl enable --now kube-apiserver'
+    kubectl get configmap older
+    has_rbac
+}
+
 check_deb() {
     export KUBECONFIG=$PWD/admin.kubeconfig
     lintian --fail-on=error,warning "$packages"/*.deb
@@ -89,6 +100,7 @@ check_deb() {
     upgrade
     purge
     over_dynamic_user
-    inside systemctl poweroff
+    from_tarball
+    inside systemctl start --no-block poweroff.target
     wait
 }
