@@ -51,6 +51,7 @@ async fn run(config: Config, authorization_warning: Option<&str>) -> Result<()> 
     let lock = config.storage.etcd.is_none().then(|| DataDirLock::acquire(&config.data_dir)).transpose();
     let _lock =
         lock.with_context(|| format!("cannot open the store in {}", config.data_dir.join("store").display()))?;
+    crate::backup::refuse_interrupted_restore(&config.data_dir)?;
     let pki = Pki::ensure(&config)?;
     let tls = Tls::load(pki.tls.clone()).context("cannot load the TLS configuration")?;
     let socket = config.debug_socket.as_deref().map(|path| {
