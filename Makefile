@@ -14,9 +14,10 @@ PACKAGES = $(TARGET)/dist
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
 # Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags. A new directory gets Node,RBAC,
-# and a file that records it. One without that file keeps the flag's default, which its clients may rely on.
+# and a file that records it. So does one that last ran with RBAC, such as a restored one. Any other keeps the flag's
+# default, which its clients may rely on.
 DATA = $(lastword data $(patsubst --data-dir=%,%,$(filter --data-dir=%,$(subst --data-dir ,--data-dir=,$(ARGS)))))
-USES_RBAC = $(or $(wildcard $(DATA)/use-rbac),$(if $(wildcard $(DATA)/pki),,new))
+USES_RBAC = $(or $(wildcard $(DATA)/use-rbac),$(shell grep -sl RBAC $(DATA)/flags.json),$(if $(wildcard $(DATA)/pki),,new))
 OWN_MODE = $(filter --authorization-mode% --authorization-config%,$(ARGS))
 run:
 ifeq ($(USES_RBAC),new)
