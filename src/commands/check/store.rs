@@ -1,6 +1,7 @@
 //! Opens the embedded store or etcd for reading only.
 
 use std::{
+    io::ErrorKind::NotFound,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, SystemTime},
@@ -87,7 +88,7 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
 async fn embedded(config: &Config, opened: &Opened) -> Result<Report> {
     let dir = config.data_dir.join("store");
     let mut report = Report::default();
-    if modified(&dir).is_empty() {
+    if std::fs::read_dir(&dir).map_or_else(|error| error.kind() == NotFound, |mut files| files.next().is_none()) {
         report.coverage = format!("There is no store in {} yet; the server would create it.", dir.display());
         return Ok(report);
     }
