@@ -27,6 +27,18 @@ pub struct KeyValue {
     pub mod_revision: Revision,
 }
 
+/// A store's condition, for metrics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreStatus {
+    /// Whether the embedded store has a fault, or no etcd member answers.
+    pub is_failing: bool,
+    /// The free space on the store's disk in bytes, if it is local.
+    pub free_bytes: Option<u64>,
+    /// The address of each etcd member, and whether it passed its last probe.
+    pub members: Vec<(String, bool)>,
+}
+
 /// The precondition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
@@ -203,6 +215,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Checks that the store is responsive. The error is meant for the operator.
     async fn health(&self) -> Result<(), Error>;
+
+    /// Returns what the store already knows about its condition, without waiting.
+    fn status(&self) -> StoreStatus {
+        StoreStatus::default()
+    }
 
     /// Waits until the store fails permanently, and returns the reason. Recovery requires a process restart.
     async fn failed(&self) -> Error {

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, Watch};
+use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch};
 
 /// A wrapper around another store. Implementors override the methods they need; the rest delegate to the inner store.
 /// The methods mirror [`Store`], which every layer implements.
@@ -139,6 +139,10 @@ impl<L: Layer> Store for L {
 
     async fn health(&self) -> Result<(), Error> {
         self.inner().health().await
+    }
+
+    fn status(&self) -> StoreStatus {
+        self.inner().status()
     }
 
     async fn failed(&self) -> Error {

@@ -71,7 +71,7 @@ pub use self::{
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
 };
-use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, Watch, limits};
+use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch, limits};
 
 /// Settings of an embedded store.
 #[derive(Clone)]
@@ -237,6 +237,16 @@ async fn blocking<T: Send + 'static>(act: impl FnOnce() -> Result<T, Error> + Se
 }
 
 impl Shared {
+    /// Returns the most severe current fault.
+    fn health(&self) -> Result<(), Error> {
+        match self.troubles.worst() {
+            None => Ok(()),
+            // Space may have been freed even though nothing was written since.
+            Some((Part::Room, _)) => disk_space::check(self, limits::MAX_VALUE as u64),
+            Some((_, error)) => Err(error),
+        }
+    }
+
     fn index(&self) -> RwLockReadGuard<'_, Index> {
         self.index.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -466,12 +476,12 @@ impl Store for Embedded {
     }
 
     async fn health(&self) -> Result<(), Error> {
-        match self.shared.troubles.worst() {
-            None => Ok(()),
-            // Space may have been freed even though nothing was written since.
-            Some((Part::Room, _)) => disk_space::check(&self.shared, limits::MAX_VALUE as u64),
-            Some((_, error)) => Err(error),
-        }
+        self.shared.health()
+    }
+
+    fn status(&self) -> StoreStatus {
+        let Folder { dir, files, .. } = &self.shared.folder;
+        StoreStatus { is_failing: self.shared.health().is_err(), free_bytes: files.free(dir).ok(), members: Vec::new() }
     }
 
     async fn failed(&self) -> Error {

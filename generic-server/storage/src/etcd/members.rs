@@ -146,6 +146,12 @@ impl Members {
         any_ranked(&self.conditions.borrow())
     }
 
+    /// Returns each member's address, and whether it is in the rotation.
+    pub(super) fn health(&self) -> Vec<(String, bool)> {
+        let all = self.conditions.borrow();
+        self.addresses.iter().zip(&*all).map(|(address, is)| (address.to_string(), is.ranked().is_some())).collect()
+    }
+
     /// Returns the newest Raft term among the members in the rotation.
     pub(super) fn term(&self) -> u64 {
         self.conditions.borrow().iter().map(Condition::term).max().unwrap_or(0)

@@ -40,7 +40,7 @@ use self::{
     tls::Tls,
     write::Write,
 };
-use crate::{Epoch, Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits};
+use crate::{Epoch, Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, StoreStatus, Watch, limits};
 
 /// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
 const PAGE: (usize, usize) = (500, 2500);
@@ -363,6 +363,11 @@ impl Store for Etcd {
             Ok(answer) => Ok(answer.map(drop)?),
             Err(_) => Err(self.shared.members.unanswered(limit)),
         }
+    }
+
+    fn status(&self) -> StoreStatus {
+        let members = self.shared.members.health();
+        StoreStatus { is_failing: !members.iter().any(|(_, is_up)| *is_up), free_bytes: None, members }
     }
 
     async fn size(&self) -> Result<u64, Error> {
