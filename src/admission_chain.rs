@@ -42,7 +42,9 @@ pub(crate) fn chain(
                 }
             };
             // Fail startup if a plugin that the table marks as built is missing.
-            found.with_context(|| format!("nobody makes the admission plugin {name:?}"))
+            found.with_context(|| {
+                format!("admission plugin {name:?} is not implemented; remove it from --enable-admission-plugins")
+            })
         };
         let mut plugins = Vec::new();
         for name in &config.admission.plugins {

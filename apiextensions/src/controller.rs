@@ -114,7 +114,11 @@ impl Controller {
     async fn try_sync(self: &Arc<Self>, name: &str) -> bool {
         let failure = self.reconcile(name).await.err();
         if let Some(status) = &failure {
-            tracing::warn!(definition = name, error = status.message, "cannot bring a definition up to date");
+            tracing::warn!(
+                crd = name,
+                error = status.message,
+                "cannot bring a CustomResourceDefinition up to date, retrying"
+            );
         }
         failure.is_none()
     }

@@ -45,7 +45,7 @@ pub enum Unhealthy {
     #[error("process is shutting down")]
     ShuttingDown,
     /// The store did not respond within this time.
-    #[error("the store did not answer in {0:?}")]
+    #[error("storage health check timed out after {0:?}")]
     StoreTimeout(Duration),
     /// The store reported an error.
     #[error(transparent)]
@@ -54,7 +54,7 @@ pub enum Unhealthy {
     #[error("{}", kms_failures(.0))]
     Kms(Vec<(String, KmsError)>),
     /// The watch cache for this key prefix has not synced.
-    #[error("the cache of {0} is not filled")]
+    #[error("the watch cache of {0} has not synced")]
     CacheNotFilled(String),
 }
 
@@ -229,7 +229,7 @@ impl Health {
             report.push_str(&format!("warn: some health checks cannot be excluded: no matches for {names}\n"));
         }
         if !failed.is_empty() {
-            tracing::info!(path = self.path, failed = failed.join("; "), "not healthy");
+            tracing::info!(path = self.path, failed = failed.join("; "), "health check failed");
             return text(StatusCode::INTERNAL_SERVER_ERROR, format!("{report}{} check failed\n", self.path));
         }
         if request.query.has("verbose") {

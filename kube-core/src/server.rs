@@ -163,7 +163,9 @@ pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result
     if backing.settings.features.is_on("CoordinatedLeaderElection") {
         match registries.get("coordination.k8s.io", "leasecandidates") {
             Some(found) => tasks.push(coordination::elections(leases, found, &options.host, options.leadership)),
-            None => tracing::warn!("CoordinatedLeaderElection is on, but --runtime-config serves no leasecandidates"),
+            None => {
+                tracing::warn!("CoordinatedLeaderElection has no effect; enable leasecandidates with --runtime-config")
+            }
         }
     }
     Ok(KubeCore { server: server.build(), registries, tokens, tasks })

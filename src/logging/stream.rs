@@ -39,7 +39,9 @@ impl Streams {
                     flushed.flush();
                 };
                 if let Err(error) = std::thread::Builder::new().name("log-flush".to_owned()).spawn(flush) {
-                    eprintln!("logs are only flushed when the buffer is full: {error}");
+                    eprintln!(
+                        "cannot start the log flush thread, so logs are flushed only when the buffer is full: {error}"
+                    );
                 }
                 Streams::Buffered(buffer)
             }

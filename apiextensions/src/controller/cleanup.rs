@@ -119,7 +119,11 @@ impl Cleanup {
                     }
                 }
                 Err(Status { message, .. }) => {
-                    tracing::warn!(definition = self.name.as_str(), error = message, "cannot remove custom resources");
+                    tracing::warn!(
+                        crd = self.name.as_str(),
+                        error = message,
+                        "failed to delete the custom resources of a terminating CustomResourceDefinition, retrying"
+                    );
                     let why = format!("could not delete all custom resources: {message}");
                     let _ = self.note(Condition::new(TERMINATING, true, "InstanceDeletionFailed", why)).await;
                     self.first_pass.cancel();

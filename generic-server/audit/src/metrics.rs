@@ -69,7 +69,12 @@ impl Metrics {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.unsaid += events;
         if told.last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
-            tracing::error!(plugin, events = told.unsaid, error = why, "audit events are lost");
+            tracing::error!(
+                plugin,
+                events = told.unsaid,
+                error = why,
+                "audit backend failed, audit events are lost; check the audit log's disk or the audit webhook"
+            );
             *told = Told { last: Some(Instant::now()), unsaid: 0 };
         }
     }

@@ -95,7 +95,7 @@ pub(crate) async fn run(database: Arc<Database>, retention: Retention, stop: Can
         match database.compact(to).await {
             // A client may already have compacted further.
             Ok(_) | Err(Refusal::Compacted) => plan.compacted(Instant::now(), to),
-            Err(error) => tracing::warn!(?error, to, "history could not be compacted; it is tried again"),
+            Err(error) => tracing::warn!(%error, revision = to, "auto-compaction failed, retrying"),
         }
     }
 }

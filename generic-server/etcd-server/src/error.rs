@@ -83,7 +83,7 @@ impl From<storage::Error> for Refusal {
             storage::Error::NoSpace(_) => Refusal::NoSpace,
             storage::Error::Closed => Refusal::Stopped,
             storage::Error::Corrupt(why) => {
-                tracing::error!(why, "the store is damaged");
+                tracing::error!(error = why, "database is corrupt; restore it from a snapshot");
                 Refusal::Corrupt
             }
             error => Refusal::Unavailable(error.to_string()),

@@ -38,7 +38,7 @@ pub fn main(arguments: impl Iterator<Item = String>) -> ExitCode {
     match serve(flags) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "etcd ends");
+            tracing::error!(error = format!("{error:#}"), "etcd exiting after a fatal error");
             ExitCode::FAILURE
         }
     }
@@ -55,11 +55,13 @@ async fn serve(flags: Flags) -> anyhow::Result<()> {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
-        tracing::info!("a signal: the server stops");
+        tracing::info!("received signal, shutting down");
         told.cancel();
     });
     let data_dir = flags.config.data_dir.clone();
-    let server = Server::start(flags.config).await.with_context(|| format!("data in {}", data_dir.display()))?;
+    let server = Server::start(flags.config)
+        .await
+        .with_context(|| format!("cannot start with --data-dir {}", data_dir.display()))?;
     for address in server.addresses() {
         tracing::info!(%address, "ready to serve client requests");
     }

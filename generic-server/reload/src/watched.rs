@@ -81,7 +81,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 Ok(())
             });
             if let Err(error) = reloaded {
-                tracing::warn!(?paths, %error, "cannot reload the {what}, the old one stays in use");
+                tracing::warn!(?paths, %error, "failed to reload the {what}, keeping the previous one; fix the file");
             }
         };
         Watched { value, subscription: Some(Arc::new(on_change(move || Stamp::of(&stamped), reload))) }

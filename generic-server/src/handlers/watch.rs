@@ -181,7 +181,11 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
                 Ok(None) => {}
                 // A failed remote conversion ends the watch, as upstream's cache for that version would.
                 Err(status) if frames.view.is_remote() => {
-                    tracing::warn!(resource = %frames.lister.group_resource(), error = status.message, "a watch has ended");
+                    tracing::warn!(
+                        resource = %frames.lister.group_resource(),
+                        error = status.message,
+                        "watch closed because conversion failed; check the CRD's conversion webhook"
+                    );
                     return None;
                 }
                 Err(status) => {

@@ -22,7 +22,7 @@ impl Slis {
     /// Creates empty metrics.
     pub fn new() -> Self {
         let registry = Registry::new();
-        let last = Opts::new("kubernetes_healthcheck", "The result of the last run of a check: 1 is well.");
+        let last = Opts::new("kubernetes_healthcheck", "The result of a health check's last run: 1 if it passed.");
         let all = Opts::new("kubernetes_healthchecks_total", "The results of all runs of a check.");
         let last = IntGaugeVec::new(last, &["name", "type"]).expect("constant names and labels are valid");
         let all = IntCounterVec::new(all, &["name", "status", "type"]).expect("constant names and labels are valid");

@@ -71,7 +71,7 @@ impl DebugSocket {
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the debug socket takes no connection");
+                    tracing::warn!(%error, "failed to accept on the debug socket; check the open file limit");
                     tokio::time::sleep(Duration::from_secs(1)).await; // possibly out of file descriptors
                 }
             }
@@ -88,7 +88,7 @@ async fn connection(stream: UnixStream, verbosity: Arc<Verbosity>) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "a connection to the debug socket ended");
+        tracing::debug!(%error, "debug socket connection closed with an error");
     }
 }
 

@@ -76,7 +76,7 @@ pub(super) async fn received(request: &Request, received: Instant, patience: Ins
         return None;
     }
     request.audit.refused();
-    tracing::error!("the audit backends have not taken the event of a request");
+    tracing::error!("failed to store audit event, rejecting the request; check the audit backend");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = format!("Internal Server Error: {}: failed to store audit event\n", quote(target));
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
@@ -186,7 +186,7 @@ fn capture(audit: &Recorder, response: Response, accepted: Accepted) -> Response
 fn noted(audit: &Recorder, pieces: Vec<Bytes>, accepted: Accepted) {
     match json_of(pieces, accepted) {
         Ok(pieces) => note(audit, pieces, false),
-        Err(why) => tracing::error!(why, "an answer cannot be recorded"),
+        Err(why) => tracing::error!(error = why, "failed to encode a response body for the audit log"),
     }
 }
 

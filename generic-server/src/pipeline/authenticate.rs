@@ -68,7 +68,7 @@ impl Anonymous {
 enum Objection {
     #[error(transparent)]
     Certificate(#[from] CertificateError),
-    #[error("the certificate names nobody")]
+    #[error("the client certificate has no common name")]
     NamesNobody,
     #[error(transparent)]
     Token(#[from] UnknownToken),
@@ -98,11 +98,11 @@ impl Authentication {
             Ok(None) => (Attempt::Failure, Err(Status::unauthorized("Unauthorized"))),
             Err(Objection::Token(why)) if let Some(retry) = why.retry_status() => {
                 // The reason names stored objects, which an unauthenticated client must not learn about.
-                tracing::info!(%why, "token cannot be verified");
+                tracing::info!(error = %why, "token cannot be verified yet, asking the client to retry");
                 (Attempt::Error, Err(Status { message: "the token cannot be verified yet".to_owned(), ..retry }))
             }
             Err(why) => {
-                tracing::info!(%why, "unauthenticated");
+                tracing::info!(error = %why, "unable to authenticate the request");
                 (Attempt::Error, Err(Status::unauthorized("Unauthorized")))
             }
         };

@@ -45,7 +45,7 @@ pub(super) fn refuse(decision: &Decision, request: &Request) -> Result<Response,
     if let Some(status) = decision.retry_status() {
         return Err(status);
     }
-    tracing::error!(%error, "the authorizers cannot tell");
+    tracing::error!(%error, "authorization error, request rejected; check the failing authorizer");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = escape(&format!("Internal Server Error: {}: {error}\n", quote(target)));
     Ok(response::text(StatusCode::INTERNAL_SERVER_ERROR, text))

@@ -214,7 +214,7 @@ impl Pipeline {
             cors.mark(&origin, headers);
         }
         label.finish(&response, received.elapsed(), &Turn { waited: audit.waited(), ..seen.turn() });
-        tracing::debug!(status = response.status().as_u16(), elapsed = ?received.elapsed(), "answered");
+        tracing::debug!(status = response.status().as_u16(), elapsed = ?received.elapsed(), "request completed");
         let response = seen.trace.answered(response);
         match seen.admitted.into_inner().and_then(concurrency::Admitted::lasting) {
             Some(place) => response.map(|body| body.holding(place)),

@@ -11,7 +11,7 @@ pub(super) async fn catch<T>(run: impl Future<Output = T>) -> Result<T, String> 
     AssertUnwindSafe(run).catch_unwind().await.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
         let text = text.unwrap_or("of unknown kind");
-        tracing::error!(panic = text, "a request panicked");
+        tracing::error!(panic = text, "request handler panicked; please report this bug");
         text.to_owned()
     })
 }

@@ -91,7 +91,7 @@ impl StorageMetrics {
         join_all(self.stores.iter().enumerate().map(|(index, store)| async move {
             match store.size().await {
                 Ok(bytes) => self.bytes.with_label_values(&[format!("etcd-{index}").as_str()]).set(bytes as f64),
-                Err(error) => tracing::debug!(%error, "the database's size is unknown"),
+                Err(error) => tracing::debug!(%error, "failed to get the database size"),
             }
         }))
         .await;

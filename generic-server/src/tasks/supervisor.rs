@@ -140,7 +140,7 @@ impl Tasks {
     pub async fn stop(&self) {
         self.0.cancel.cancel();
         if tokio::time::timeout(END_WITHIN, self.0.running.wait()).await.is_err() {
-            tracing::warn!(tasks = self.0.running.len(), "tasks did not end in time");
+            tracing::warn!(tasks = self.0.running.len(), "timed out waiting for background tasks to stop");
         }
     }
 }
@@ -210,13 +210,13 @@ async fn supervise(task: Task, after: Vec<watch::Receiver<State>>, ready: Cancel
             !is_ready
         });
         if task.restart == Restart::Never {
-            tracing::error!(task = task.name, reason, "task failed");
+            tracing::error!(task = task.name, error = reason, "background task failed; restart the server to retry");
             return;
         }
         if started.elapsed() >= LONG_RUN {
             pause = INITIAL_BACKOFF;
         }
-        tracing::warn!(task = task.name, reason, again_in = ?pause, "task failed");
+        tracing::warn!(task = task.name, error = reason, retry_in = ?pause, "background task failed, retrying");
         if cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
             return;
         }

@@ -198,10 +198,13 @@ pub async fn serve<S, F>(
             tokio::select! {
                 ended = close.run_until_cancelled(connection) => {
                     if let Some(Err(error)) = ended {
-                        tracing::debug!(%remote, %error, "the connection broke");
+                        tracing::debug!(%remote, %error, "connection closed with an error");
                     }
                 }
-                () = guest.told_to_leave() => tracing::debug!(%remote, "a stranger made room for others"),
+                () = guest.told_to_leave() => tracing::debug!(
+                    %remote,
+                    "closed an unauthenticated connection to stay within the memory limit"
+                ),
             }
         });
     }
@@ -239,7 +242,7 @@ where
         HANDSHAKE_ERRORS.inc();
         why
     };
-    let handshake = handshake.map_err(|_| failed("the TLS handshake took too long".into()))?;
+    let handshake = handshake.map_err(|_| failed("TLS handshake timeout".into()))?;
     let Some(stream) = handshake.map_err(|error| failed(error.into()))? else { return Ok(()) };
     let session = stream.get_ref().1;
     let peer = Peer::new(PeerInfo {

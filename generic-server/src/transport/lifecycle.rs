@@ -163,7 +163,7 @@ impl Lifecycle {
             tracing::info!(signal = name, "shutting down; a second signal exits at once");
             lifecycle.request_shutdown();
             tokio::select! { _ = term.recv() => {}, _ = interrupt.recv() => {} }
-            tracing::warn!("second signal: exiting without finishing");
+            tracing::warn!("received a second signal, exiting without graceful shutdown");
             std::process::exit(1);
         });
         Ok(())
@@ -174,7 +174,7 @@ impl Lifecycle {
         let Inner { options, requests, connections, .. } = &*self.0;
         self.0.requested.cancel();
         self.0.not_ready.cancel();
-        tracing::info!(delay = ?options.delay, "readyz fails from now on");
+        tracing::info!(delay = ?options.delay, "shutdown started, /readyz now fails");
         tokio::time::sleep(options.delay).await;
         if options.retry_after {
             self.0.refuse_requests.cancel();
@@ -186,7 +186,10 @@ impl Lifecycle {
         self.0.end_streams.cancel();
         connections.close();
         if timeout(options.stream_grace + LAST_WORDS, connections.wait()).await.is_err() {
-            tracing::warn!(connections = connections.len(), "closing connections that are still busy");
+            tracing::warn!(
+                connections = connections.len(),
+                "shutdown grace period expired, closing active connections"
+            );
         }
         self.0.close_connections.cancel();
         connections.wait().await;
@@ -196,7 +199,7 @@ impl Lifecycle {
     async fn drain_requests(&self) {
         self.0.requests.close();
         if timeout(self.0.options.drain, self.0.requests.wait()).await.is_err() {
-            tracing::warn!(requests = self.0.requests.len(), "requests are still running after the drain time");
+            tracing::warn!(requests = self.0.requests.len(), "timed out draining in-flight requests at shutdown");
         }
     }
 }

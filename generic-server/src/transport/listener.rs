@@ -79,7 +79,7 @@ impl Listener {
                 }
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept connections");
+                    tracing::warn!(%error, "failed to accept a connection, retrying; check the open file limit");
                     tokio::time::sleep(BACKOFF).await;
                 }
             }

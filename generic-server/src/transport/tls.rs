@@ -175,7 +175,10 @@ impl Tls {
         let paths: Vec<_> = paths.chain(&self.options.client_ca_files).cloned().collect();
         let reload = move || {
             if let Err(error) = self.reload() {
-                tracing::warn!(%error, "cannot reload a TLS file, the old one stays in use");
+                tracing::warn!(
+                    %error,
+                    "failed to reload a TLS certificate, key or CA, keeping the previous one; fix the file"
+                );
             }
         };
         let _subscription = reload::on_change(move || Stamp::of(&paths), reload);
@@ -298,7 +301,7 @@ fn provider(options: &TlsOptions) -> Result<CryptoProvider, TlsError> {
         let has_tls12 = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
         if !has_tls12 && !options.only_tls13 {
             let message = "none of the given cipher suites can be used with TLS 1.2";
-            tracing::warn!("{message}: only TLS 1.3 clients can connect");
+            tracing::warn!("{message}: only TLS 1.3 clients can connect; check --tls-cipher-suites");
         }
     }
     if !options.curves.is_empty() {

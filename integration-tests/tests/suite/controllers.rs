@@ -291,7 +291,7 @@ fn they_stand_down_while_a_controller_manager_holds_its_lease() {
     let lease = json!({"metadata": {"name": "kube-controller-manager"}, "spec": {"holderIdentity": "other",
         "leaseDurationSeconds": 3600, "renewTime": "2100-01-01T00:00:00.000000Z"}});
     server.made(leases, lease);
-    server.in_the_end("they stand down", || server.log().contains("stand down"));
+    server.in_the_end("they stand down", || server.log().contains("on standby"));
     server.made("/api/v1/namespaces", json!({"metadata": {"name": "kept"}}));
     assert_eq!(server.request("DELETE", "/api/v1/namespaces/kept", None).status, 200);
     assert_eq!(
@@ -321,7 +321,7 @@ fn of_several_servers_one_works_and_another_takes_over() {
     let held = holder(&first);
     assert!(held.is_string(), "{held}");
     let second = start();
-    assert!(second.log().contains("stand down"), "{}", second.log());
+    assert!(second.log().contains("on standby"), "{}", second.log());
     second.made("/api/v1/namespaces", json!({"metadata": {"name": "one"}}));
     let account = |name: &str| format!("/api/v1/namespaces/{name}/serviceaccounts/default");
     second.in_the_end("the first one works", || code(&second, &account("one")) == 200);

@@ -94,7 +94,7 @@ fn the_serving_certificate_and_the_token_file_are_followed() {
 
     // A certificate is not used until its key is present.
     replace(&file("tls.pem"), &second.certificate);
-    server.in_the_end("a certificate without its key", || server.log().contains("cannot reload a TLS file"));
+    server.in_the_end("a certificate without its key", || server.log().contains("failed to reload a TLS certificate"));
     assert_eq!(shown(), first.der());
     replace(&file("tls.key"), &second.key);
     server.in_the_end("the certificate", || shown() == second.der());

@@ -103,7 +103,7 @@ impl Events {
                 seen.made.insert(key, (name, 1));
             }
             // A terminating namespace accepts no events.
-            Err(status) => tracing::debug!(error = status.message, reason, message, "an event cannot be written"),
+            Err(status) => tracing::debug!(error = status.message, reason, message, "failed to write an Event"),
         }
     }
 

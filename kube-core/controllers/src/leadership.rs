@@ -117,7 +117,10 @@ impl Election {
                     Step::Acquire => self.acquire(&client, own, &mut view).await,
                 },
                 Err(status) => {
-                    tracing::warn!(error = status.message, "cannot read the leases of the controllers");
+                    tracing::warn!(
+                        error = status.message,
+                        "leader election failed to read Leases, pausing the built-in controllers"
+                    );
                     (Role::StandsDown, Some(Instant::now() + DURATION))
                 }
             };
@@ -133,7 +136,7 @@ impl Election {
                 }
             };
             tokio::select! {
-                next = follower.next() => if next.is_none() { return Err("the cache of leases has stopped".into()) },
+                next = follower.next() => if next.is_none() { return Err("the Lease watch cache has stopped".into()) },
                 () = due => {}
                 () = context.cancelled() => return Ok(()),
             }
@@ -153,7 +156,9 @@ impl Election {
                 return (Role::Leads, Some(began + RENEW_INTERVAL));
             }
             Ok(()) => {}
-            Err(status) => tracing::debug!(error = status.message, "cannot get the lease of the controllers"),
+            Err(status) => {
+                tracing::debug!(error = status.message, "leader election failed to acquire or renew the Lease")
+            }
         }
         match view.deadline().filter(|deadline| now < *deadline) {
             Some(deadline) => (Role::Leads, Some(deadline.min(now + RETRY_INTERVAL))),
@@ -186,8 +191,8 @@ fn set(standing: &watch::Sender<Standing>, role: Role, until: Option<Instant>) {
         let changes = standing.role != role;
         if changes {
             match role {
-                Role::Leads => tracing::info!("the controllers of this server work"),
-                Role::StandsDown => tracing::info!("the controllers of this server stand down: others' hold the lease"),
+                Role::Leads => tracing::info!("became leader, running the built-in controllers"),
+                Role::StandsDown => tracing::info!("not the leader, the built-in controllers are on standby"),
                 Role::Undecided => {}
             }
             (standing.role, standing.transitions) = (role, standing.transitions + 1);

@@ -41,7 +41,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         let pause = match pass(&shared, Timestamp::now().seconds()).await {
             Ok(()) => INTERVAL,
             Err(status) => {
-                tracing::warn!(error = status.message, "cannot clean up unused tokens");
+                tracing::warn!(error = status.message, "failed to clean up legacy service account tokens, retrying");
                 RETRY
             }
         };
@@ -127,7 +127,7 @@ async fn pass(shared: &ControllerContext, now: i64) -> Result<(), Status> {
             tracing::info!(
                 namespace = key.namespace.as_str(),
                 secret = key.name.as_str(),
-                "a token that nobody uses goes"
+                "deleting an unused legacy service account token"
             );
             client.delete(&path, Deletion::unchanged(&secret)).await
         };

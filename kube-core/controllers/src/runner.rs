@@ -22,7 +22,7 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
                     () = context.cancelled() => return Ok(()),
                 };
                 let shared = Arc::new(ControllerContext { term: Arc::downgrade(&term), ..shared.clone() });
-                tracing::debug!(controller = controller.name, "a controller takes over");
+                tracing::debug!(controller = controller.name, "starting controller");
                 tokio::select! {
                     () = (controller.work)(shared, Ready::new(context.clone())) => {
                         return Err("a watch cache that it follows has stopped".into());
@@ -30,7 +30,7 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
                     () = term.ended() => {}
                     () = context.cancelled() => return Ok(()),
                 }
-                tracing::debug!(controller = controller.name, "a controller stands down");
+                tracing::debug!(controller = controller.name, "stopping controller: lost leadership");
             }
         }
     };

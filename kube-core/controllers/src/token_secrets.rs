@@ -122,7 +122,11 @@ async fn sync(shared: &ControllerContext, token: &Token) -> Result<Outcome, Stat
     match client.update(&path, &filled).await {
         // An immutable Secret stays as it is, however often it is tried.
         Err(status) if status.code == 422 => {
-            tracing::warn!(secret = ?token.secret, error = status.message, "cannot fill in a token secret");
+            tracing::warn!(
+                secret = ?token.secret,
+                error = status.message,
+                "failed to populate a service account token Secret; recreate it without immutable: true"
+            );
             Ok(Outcome::Done)
         }
         result => objects::written(result),

@@ -165,7 +165,7 @@ impl Admission for ImagePolicy {
                 }
                 Err(error) if self.settings.default_allow => {
                     a.annotate(Level::Metadata, format!("{AUDIT_PREFIX}failed-open"), "true");
-                    tracing::info!(%error, "images are allowed though the image policy webhook cannot be asked");
+                    tracing::info!(%error, "image policy webhook failed, failing open (defaultAllow)");
                     return Ok(());
                 }
                 Err(error) => return Err(a.forbidden(pod, error)),

@@ -321,7 +321,11 @@ impl Addresses {
             Ok(_) => return,
             Err(status) if status.is_not_found() => return,
             Err(status) => {
-                tracing::warn!(ip = name, error = status.message, "an address could not be given back");
+                tracing::warn!(
+                    ip = name,
+                    error = status.message,
+                    "failed to release a cluster IP, leaving it to the repair controller"
+                );
                 return;
             }
         };
@@ -331,7 +335,11 @@ impl Addresses {
             Ok(_) => {}
             Err(status) if status.is_not_found() => {}
             // The repair controller will clean it up.
-            Err(status) => tracing::warn!(ip = name, error = status.message, "an address could not be given back"),
+            Err(status) => tracing::warn!(
+                ip = name,
+                error = status.message,
+                "failed to release a cluster IP, leaving it to the repair controller"
+            ),
         }
     }
 }

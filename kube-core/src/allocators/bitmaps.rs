@@ -103,7 +103,7 @@ impl AddressMap {
             Ok::<_, AddressError>(())
         };
         if let Err(error) = self.map.change(change).await {
-            tracing::warn!(%ip, %error, "an address could not be given back");
+            tracing::warn!(%ip, %error, "failed to release a cluster IP from the allocation bitmap");
         }
     }
 

@@ -63,7 +63,12 @@ async fn keep(ranges: &Arc<Registry>, wanted: &[String]) -> TaskResult {
         return note_ready(ranges, &range).await;
     }
     if !have.iter().all(|cidr| wanted.iter().any(|w| w == cidr)) || have.len() != wanted.len() {
-        tracing::warn!(?have, ?wanted, "the ServiceCIDR {NAME} is not what this server is configured with");
+        tracing::warn!(
+            stored = ?have,
+            configured = ?wanted,
+            "the ServiceCIDR {NAME} differs from --service-cluster-ip-range; correct the flag or replace the \
+             ServiceCIDR"
+        );
         return Ok(());
     }
     note_ready(ranges, &range).await

@@ -35,7 +35,10 @@ pub(super) struct Published {
 pub(super) fn tasks(published: Published, backing: &Backing, mut settings: NetworkSettings) -> (Task, Task) {
     if settings.reconciler != Reconciler::None && !is_endpoint(settings.address) {
         let address = settings.address;
-        tracing::warn!(%address, "the advertise address cannot be an endpoint of the kubernetes service");
+        tracing::warn!(
+            %address,
+            "not publishing an endpoint of the kubernetes Service; set --advertise-address to a routable IP"
+        );
         settings.reconciler = Reconciler::None;
     }
     let shared = Arc::new((published, EndpointLeases::new(backing), settings));
@@ -48,7 +51,7 @@ pub(super) fn tasks(published: Published, backing: &Backing, mut settings: Netwo
                 registry.cache().ready().await?;
             }
             if is_first_run && let Err(error) = published.withdraw_stale(servers, settings).await {
-                tracing::warn!(%error, "cannot remove this server's stale endpoint");
+                tracing::warn!(%error, "failed to remove this server's stale endpoint from the kubernetes Service");
             }
             loop {
                 published.keep_service(settings).await?;
@@ -72,7 +75,7 @@ pub(super) fn tasks(published: Published, backing: &Backing, mut settings: Netwo
                         PERIOD
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "cannot update the endpoints of the kubernetes service");
+                        tracing::warn!(%error, "failed to update the endpoints of the kubernetes Service, retrying");
                         let pause = retry;
                         retry = PERIOD.min(retry * 2);
                         pause

@@ -152,7 +152,11 @@ impl NodePorts {
             Ok::<_, Status>(())
         };
         if let Err(status) = self.map.change(change).await {
-            tracing::warn!(?ports, error = status.message, "ports could not be given back");
+            tracing::warn!(
+                ?ports,
+                error = status.message,
+                "failed to release node ports, leaving them to the repair controller"
+            );
         }
     }
 

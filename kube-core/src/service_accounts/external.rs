@@ -195,7 +195,10 @@ impl ExternalSigner {
             return current;
         }
         if let Err(error) = self.sync().await {
-            tracing::error!(error, "cannot ask the external signer for its keys");
+            tracing::error!(
+                error,
+                "failed to fetch keys from the external JWT signer; check --service-account-signing-endpoint"
+            );
         }
         self.current()
     }
@@ -281,7 +284,10 @@ async fn refresh(signer: std::sync::Weak<ExternalSigner>) {
         next = match signer.sync().await {
             Ok(()) => signer.current().refresh_at,
             Err(error) => {
-                tracing::error!(error, "cannot ask the external signer for its keys, the old ones stay");
+                tracing::error!(
+                    error,
+                    "failed to refresh keys from the external JWT signer, keeping the previous ones"
+                );
                 Instant::now() + RETRY_SYNC
             }
         };

@@ -165,7 +165,12 @@ impl Legacy {
         };
         if let Err(status) = secrets.edit(&self.namespace, &self.secret, "", edit).await {
             let (namespace, secret) = (self.namespace.as_str(), self.secret.as_str());
-            tracing::error!(namespace, secret, why = %status.message, "cannot note the use of a token of a secret");
+            tracing::error!(
+                namespace,
+                secret,
+                error = %status.message,
+                "failed to update the last-used label of a legacy service account token"
+            );
         }
     }
 }

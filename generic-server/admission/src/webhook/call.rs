@@ -131,7 +131,11 @@ impl Webhooks {
             self.metrics.rejected(&hook.name, self.kind, operation, error, code);
         }
         if let (Err(Failure::Call(why, _)), true) = (result, ignored) {
-            tracing::warn!(webhook = %hook.name, %why, "a webhook failed, which is ignored");
+            tracing::warn!(
+                webhook = %hook.name,
+                error = %why,
+                "failed calling webhook, failing open (failurePolicy: Ignore); check its pods and Service"
+            );
             self.metrics.failed_open(&hook.name, self.kind);
         }
         ignored

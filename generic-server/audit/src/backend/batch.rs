@@ -103,7 +103,7 @@ impl Batches {
         if let Some(worker) = self.worker.lock().await.take()
             && let Err(error) = worker.await
         {
-            tracing::error!(%error, "the queue of an audit backend has ended");
+            tracing::error!(%error, "audit batch worker failed, buffered audit events are lost");
         }
     }
 }

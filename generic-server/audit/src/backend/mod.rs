@@ -169,7 +169,10 @@ impl Backend {
         };
         self.output.close();
         if tokio::time::timeout(GRACE, end).await.is_err() {
-            tracing::warn!(plugin = self.output.plugin(), "an audit backend did not take all events before the end");
+            tracing::warn!(
+                plugin = self.output.plugin(),
+                "timed out flushing an audit backend at shutdown, audit events are lost"
+            );
         }
     }
 }

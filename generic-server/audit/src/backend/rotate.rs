@@ -260,7 +260,10 @@ impl Rotating {
 fn tidy_when_asked(options: &LogFile, requests: &Receiver<()>) {
     while requests.recv().is_ok() {
         if let Err(error) = options.tidy() {
-            tracing::warn!(%error, "cannot compress or remove old audit logs");
+            tracing::warn!(
+                %error,
+                "failed to compress or remove rotated audit logs; check the directory of --audit-log-path"
+            );
         }
     }
 }

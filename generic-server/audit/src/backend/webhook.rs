@@ -81,7 +81,7 @@ impl Webhook {
                 self.metrics.lost(PLUGIN, lines.len(), &why.to_string());
                 break;
             }
-            tracing::debug!(attempt, error = why.0, "the audit webhook has failed");
+            tracing::debug!(attempt, error = why.0, "audit webhook request failed, retrying");
             let jitter = f64::from(uuid::Uuid::new_v4().as_u64_pair().0 as u32) / f64::from(u32::MAX) * JITTER;
             tokio::select! {
                 () = tokio::time::sleep(pause.mul_f64(1.0 + jitter)) => {}

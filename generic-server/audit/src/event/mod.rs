@@ -144,7 +144,11 @@ impl Event {
         match self.annotations.get(&key) {
             None => drop(self.annotations.insert(key, value)),
             Some(own) if *own == value => {}
-            Some(_) => tracing::warn!(%key, audit_id = %self.id, "an audit annotation has another value already"),
+            Some(_) => tracing::warn!(
+                %key,
+                audit_id = %self.id,
+                "duplicate audit annotation key, keeping the first value"
+            ),
         }
     }
 

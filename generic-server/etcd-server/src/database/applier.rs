@@ -97,7 +97,7 @@ impl Applier {
                 Waited::LeaseDue => self.expire(),
             }
         }
-        tracing::error!("the store has other revisions than were expected; the server must be started again");
+        tracing::error!("unexpected store revision, no longer applying writes; restart the server");
     }
 
     fn wait(&mut self) -> Waited {
@@ -247,7 +247,7 @@ impl Applier {
         let now = Instant::now();
         let Some(id) = self.shared.leases().expired(now) else { return };
         if let Err(refusal) = self.revoke(id) {
-            tracing::warn!(lease = id, %refusal, "a lease that has expired cannot be revoked yet");
+            tracing::warn!(lease = id, error = %refusal, "failed to revoke an expired lease, retrying");
             self.shared.leases().postpone(id, now + BACKOFF);
         }
     }
@@ -297,9 +297,13 @@ impl Applier {
         if quota == 0 || size < quota {
             return false;
         }
-        tracing::warn!(size, quota, "the quota is reached: nothing is put any more");
+        tracing::warn!(
+            size,
+            quota,
+            "database space exceeded (NOSPACE), refusing writes; compact, defragment and disarm the alarm"
+        );
         if let Err(refusal) = self.set_alarm(alarm, true) {
-            tracing::warn!(%refusal, "the alarm could not be stored");
+            tracing::warn!(error = %refusal, "failed to persist the NOSPACE alarm; check free disk space");
         }
         true
     }

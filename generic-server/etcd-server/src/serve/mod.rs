@@ -194,7 +194,7 @@ impl Server {
         context.database.close().await;
         match failed {
             None => Ok(()),
-            Some(reason) => Err(anyhow::anyhow!("the database has ended: {reason}")),
+            Some(reason) => Err(anyhow::anyhow!("fatal database error: {reason}")),
         }
     }
 }
@@ -214,7 +214,7 @@ async fn accept(
                 tokio::spawn(connection(app.clone(), stream, acceptor.clone(), metrics_only, graceful.watcher()));
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection, retrying; check the open file limit");
                 tokio::time::sleep(BACKOFF).await;
             }
         }
@@ -233,8 +233,8 @@ async fn connection(
     let Some(acceptor) = acceptor else { return serve(app, stream, metrics_only, watcher).await };
     match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => serve(app, stream, metrics_only, watcher).await,
-        Ok(Err(error)) => tracing::info!(%error, "a handshake has failed"),
-        Err(_) => tracing::info!("a handshake took too long"),
+        Ok(Err(error)) => tracing::info!(%error, "TLS handshake error"),
+        Err(_) => tracing::info!("TLS handshake timeout"),
     }
 }
 
@@ -256,7 +256,7 @@ where
         .initial_connection_window_size(4 * WINDOW);
     let served = watcher.watch(builder.serve_connection(TokioIo::new(stream), service).into_owned()).await;
     if let Err(error) = served {
-        tracing::debug!(error, "a connection has ended");
+        tracing::debug!(error, "connection closed with an error");
     }
 }
 

@@ -121,7 +121,7 @@ impl Attributes<'_> {
         }
         let key = key.into();
         if key.matches('/').count() != 1 || !names::qualified_name(&key).is_empty() {
-            tracing::warn!(%key, "no key of an audit annotation");
+            tracing::warn!(%key, "ignoring an audit annotation with an invalid key; use the form prefix/name");
             return;
         }
         self.audit.annotate(key.to_string(), value);

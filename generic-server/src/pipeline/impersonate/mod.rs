@@ -63,7 +63,7 @@ impl Impersonation {
         request.audit.took(Layer::Impersonation, took);
         let (mode, user) = outcome?;
         request.audit.impersonated(|| super::audit::shown(&user), mode.constraint());
-        tracing::debug!(requestor = %request.user.name, user = %user.name, "impersonates");
+        tracing::debug!(requestor = %request.user.name, user = %user.name, "impersonating user");
         request.user = Arc::new(user);
         Ok(())
     }

@@ -71,7 +71,9 @@ pub use self::{
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
 };
-use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch, limits};
+use crate::{
+    Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch, limits,
+};
 
 /// Settings of an embedded store.
 #[derive(Clone)]

@@ -54,7 +54,10 @@ async fn sync(shared: &ControllerContext, key: &Key) -> Result<Outcome, Status> 
         return objects::written(client.update(&path, &request).await);
     }
     // The permission may be granted later.
-    tracing::debug!(request = Meta::of(&request).name(), "a kubelet asks for what its author may not have");
+    tracing::debug!(
+        request = Meta::of(&request).name(),
+        "not approving a kubelet CSR: its requestor is not authorized"
+    );
     Ok(Outcome::Retry)
 }
 

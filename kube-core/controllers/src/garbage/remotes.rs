@@ -119,7 +119,9 @@ impl Remotes {
     async fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
         let found = match self.discover().await {
             Ok(found) => found,
-            Err(status) => return tracing::debug!(error = status.message, "other servers are not known"),
+            Err(status) => {
+                return tracing::debug!(error = status.message, "garbage collector failed to discover aggregated APIs");
+            }
         };
         let mut running = self.running();
         let is_down = |resource: &Resource| found.stale.iter().any(|(version, _)| *version == resource.api_version());
@@ -158,7 +160,11 @@ impl Remotes {
                 Err(status) => {
                     if pause == BACKOFF {
                         let resource = format!("{}.{}", resource.plural, resource.group);
-                        tracing::warn!(resource, error = status.message, "cannot see the objects of another server");
+                        tracing::warn!(
+                            resource,
+                            error = status.message,
+                            "garbage collector failed to list an aggregated resource, retrying; check its APIService"
+                        );
                     }
                     pause = (pause * 2).min(MAX_BACKOFF);
                 }

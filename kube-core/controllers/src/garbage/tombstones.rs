@@ -14,7 +14,11 @@ pub(super) async fn run(definitions: &Lister) {
     while let Some(followed) = follower.next().await {
         let Followed::Event(WatchEvent::Object { kind: EventType::Deleted, object, .. }) = followed else { continue };
         while let Err(status) = record(definitions, &object).await {
-            tracing::warn!(definition = object.name(), error = status.message, "cannot record a deleted CRD");
+            tracing::warn!(
+                crd = object.name(),
+                error = status.message,
+                "garbage collector failed to record a deleted CRD, retrying"
+            );
             tokio::time::sleep(BACKOFF).await;
         }
     }

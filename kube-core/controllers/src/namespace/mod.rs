@@ -252,7 +252,7 @@ impl Controller {
                 tracing::info!(
                     namespace = name.as_str(),
                     kind = kind.kind.as_str(),
-                    "late writes go with their namespace"
+                    "deleting objects left in a deleted namespace"
                 );
                 content.delete_seen(&kind, &seen).await?;
             }

@@ -148,7 +148,7 @@ impl<K: Key> Queue<K> {
                 state.add_failed(key, now);
             }
             Err(status) => {
-                tracing::warn!(queue = self.0.name, ?key, error = status.message, "work has failed, it is tried again");
+                tracing::warn!(queue = self.0.name, ?key, error = status.message, "controller sync failed, retrying");
                 self.0.metrics.retries.inc();
                 state.add_failed(key, now);
             }

@@ -72,7 +72,7 @@ impl Repair {
         loop {
             while let Some(key) = self.due.pop(Instant::now()) {
                 if let Err(error) = self.look_at(key.clone()).await {
-                    tracing::warn!(?key, %error, "cannot repair an address allocation");
+                    tracing::warn!(?key, %error, "failed to repair a cluster IP allocation, retrying");
                     self.due.add(key, Instant::now() + RETRY);
                     // The store may be gone, and the remaining checks must not delay a shutdown.
                     if cx.cancel_token().is_cancelled() {

@@ -52,7 +52,7 @@ impl RepairEvents {
             "source" => object! {},
         };
         if let Err(status) = self.events.create_as_server(event).await {
-            tracing::debug!(error = status.message, "an event could not be written"); // already logged
+            tracing::debug!(error = status.message, "failed to write an Event"); // already logged
         }
     }
 }

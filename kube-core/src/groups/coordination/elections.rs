@@ -107,7 +107,7 @@ impl Elections {
     async fn look(&self) {
         for ((namespace, lease), candidates) in self.all() {
             if let Err(why) = self.advance(&namespace, &lease, candidates).await {
-                tracing::warn!(%namespace, %lease, why, "cannot elect a leader");
+                tracing::warn!(%namespace, %lease, error = why, "coordinated leader election failed, retrying");
             }
         }
     }
@@ -169,7 +169,12 @@ impl Elections {
         for ((namespace, _), candidates) in self.all() {
             for candidate in candidates.into_iter().filter(|candidate| candidate.has_expired(now)) {
                 if let Err(status) = self.remove_expired(&namespace, &candidate.name, now).await {
-                    tracing::warn!(%namespace, candidate = %candidate.name, error = %status.message, "cannot remove");
+                    tracing::warn!(
+                        %namespace,
+                        candidate = %candidate.name,
+                        error = %status.message,
+                        "failed to delete an expired LeaseCandidate, retrying"
+                    );
                 }
             }
         }

@@ -137,7 +137,7 @@ async fn collect(leases: &Registry) -> Result<(), Status> {
         }
         // Delete only the observed revision, since the server may have come back.
         match leases.delete_admitted(NAMESPACE, object.name(), &DeleteOptions::if_unchanged(&lease)).await {
-            Ok(_) => tracing::info!(lease = object.name(), "a server that has not renewed its lease is forgotten"),
+            Ok(_) => tracing::info!(lease = object.name(), "deleted an expired API server identity Lease"),
             Err(status) if status.is_not_found() || status.code == 409 => {}
             Err(status) => return Err(status),
         }

@@ -129,7 +129,11 @@ impl Pieces {
                 Ok(piece) => Ok(piece.map(|piece| (piece, pieces))),
                 Err(status) => {
                     let resource = pieces.writer.lister.group_resource();
-                    tracing::warn!(%resource, error = status.message, "a list was cut short");
+                    tracing::warn!(
+                        %resource,
+                        error = status.message,
+                        "failed to convert or encode a list, response truncated"
+                    );
                     Err(BodyError::from(status.message))
                 }
             }

@@ -83,7 +83,11 @@ impl Reserve for Pools {
         let ports: Vec<i64> = Service(service).held_ports().into_iter().collect();
         release(&self.0, &owner, &addresses, &ports).await;
         if let Err(status) = remove_endpoints(&self.0, &owner).await {
-            tracing::warn!(?owner, error = status.message, "endpoints outlive their service");
+            tracing::warn!(
+                service = ?owner,
+                error = status.message,
+                "failed to delete the Endpoints of a deleted Service; delete them with kubectl"
+            );
         }
     }
 }
@@ -111,7 +115,13 @@ async fn release(network: &Network, owner: &Owner, addresses: &[IpAddr], ports: 
     }
     let stored = match network.services.value_in_store(&owner.namespace, &owner.name).await {
         Ok(stored) => stored.unwrap_or_default(),
-        Err(status) => return tracing::warn!(?owner, error = status.message, "cannot release addresses and ports"),
+        Err(status) => {
+            return tracing::warn!(
+                service = ?owner,
+                error = status.message,
+                "failed to release cluster IPs and node ports, leaving them to the repair controller"
+            );
+        }
     };
     for ip in addresses {
         if !Service(&stored).addresses().any(|held| held == *ip) {
