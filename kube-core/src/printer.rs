@@ -82,19 +82,12 @@ pub(crate) const PRIORITY_CLASSES: Table = Table::new(
     },
 );
 
-/// An older description of the field, which the table still shows.
-const SIGNER: &str = "Requested signer for the request. It is a qualified name in the form: `scope-hostname.io/name`. If empty, it \
-    will be defaulted:\n 1. If it's a kubelet client certificate, it is assigned\n    \
-    \"kubernetes.io/kube-apiserver-client-kubelet\".\n 2. If it's a kubelet serving certificate, it is assigned\n    \
-    \"kubernetes.io/kubelet-serving\".\n 3. Otherwise, it is assigned \"kubernetes.io/legacy-unknown\".\nDistribution of trust \
-    for signers happens out of band. You can select on this field using `spec.signerName`.";
-
 /// Table for certificate signing requests.
 pub(crate) const SIGNING_REQUESTS: Table = Table::new(
     &[
         NAME,
         AGE,
-        text("SignerName", Doc::Text(SIGNER)),
+        text("SignerName", Doc::Of("certificates.v1.CertificateSigningRequestSpec", "signerName")),
         text("Requestor", Doc::Text("Base64-encoded PKCS#10 CSR data")),
         text("RequestedDuration", Doc::Of("certificates.v1.CertificateSigningRequestSpec", "expirationSeconds")),
         text("Condition", Doc::Text("Conditions applied to the request, such as approval or denial.")),

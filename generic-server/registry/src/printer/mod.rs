@@ -29,30 +29,31 @@ pub struct Heading {
     format: &'static str,
     priority: i64,
     doc: Doc,
+    /// How many sentences of the description are shown, or `None` for all.
+    sentences: Option<usize>,
 }
 
 const META: &str = "apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
 /// The Name column.
-pub const NAME: Heading =
-    Heading { name: "Name", kind: "string", format: "name", priority: 0, doc: Doc::Of(META, "name") };
+pub const NAME: Heading = text("Name", Doc::Of(META, "name")).named();
 
 /// The Age column.
 pub const AGE: Heading = text("Age", Doc::Of(META, "creationTimestamp"));
 
 /// Declares a string column.
 pub const fn text(name: &'static str, doc: Doc) -> Heading {
-    Heading { name, kind: "string", format: "", priority: 0, doc }
+    Heading { name, kind: "string", format: "", priority: 0, doc, sentences: None }
 }
 
 /// Declares an integer column.
 pub const fn integer(name: &'static str, doc: Doc) -> Heading {
-    Heading { name, kind: "integer", format: "", priority: 0, doc }
+    Heading { name, kind: "integer", format: "", priority: 0, doc, sentences: None }
 }
 
 /// Declares a boolean column.
 pub const fn boolean(name: &'static str, doc: Doc) -> Heading {
-    Heading { name, kind: "boolean", format: "", priority: 0, doc }
+    Heading { name, kind: "boolean", format: "", priority: 0, doc, sentences: None }
 }
 
 impl Heading {
@@ -68,20 +69,28 @@ impl Heading {
         self
     }
 
+    /// Shows only the first sentences of the description.
+    pub const fn sentences(mut self, count: usize) -> Self {
+        self.sentences = Some(count);
+        self
+    }
+
     /// Returns the column definition that rows hold.
     pub fn column(&self) -> Column {
         let description = match self.doc {
-            Doc::Text(text) => Str::new_static(text),
+            Doc::Text(text) => text,
             Doc::Of(kind, member) => {
                 let root = if kind.starts_with("apimachinery.") { "io.k8s." } else { "io.k8s.api." };
-                docs::of_member(&format!("{root}{kind}"), member).map(Str::new_static).unwrap_or_default()
+                docs::of_member(&format!("{root}{kind}"), member).unwrap_or_default()
             }
         };
+        let shown = |count| description.split_inclusive(". ").take(count).map(str::len).sum();
+        let description = self.sentences.map_or(description, |count| description[..shown(count)].trim_end());
         Column {
             name: Str::new_static(self.name),
             kind: Str::new_static(self.kind),
             format: Str::new_static(self.format),
-            description,
+            description: Str::new_static(description),
             priority: self.priority,
         }
     }
@@ -152,8 +161,7 @@ impl Printer for Printed {
 
 /// Returns the default table for kinds without their own columns: name and creation time.
 pub const fn metadata() -> Table {
-    const CREATED: Heading =
-        Heading { name: "Created At", kind: "date", format: "", priority: 0, doc: Doc::Of(META, "creationTimestamp") };
+    const CREATED: Heading = Heading { name: "Created At", kind: "date", ..AGE };
     let cells = |object: &Value, _| vec![name(object), text_at(object, &["metadata", "creationTimestamp"])];
     Table { nothing: true, ..Table::new(&[NAME, CREATED], cells) }
 }
@@ -178,7 +186,7 @@ pub fn custom_scale() -> Table {
         NAME,
         integer("Desired", Doc::Text("Number of desired replicas")),
         integer("Available", Doc::Text("Number of actual replicas")),
-        Heading { name: "Age", kind: "date", format: "", priority: 0, doc: Doc::Of(META, "creationTimestamp") },
+        Heading { kind: "date", ..AGE },
     ];
     Table::new(HEADINGS, |scale, now| {
         let number = |path: &[&str]| scale.at(path).cloned().unwrap_or_default();

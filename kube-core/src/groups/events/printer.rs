@@ -10,7 +10,7 @@ pub(crate) const EVENTS: Table = Table::new(
         text("Type", Doc::Of("core.v1.Event", "type")),
         text("Reason", Doc::Of("core.v1.Event", "reason")),
         text("Object", Doc::Of("core.v1.Event", "involvedObject")),
-        text("Subobject", Doc::Text(SUBOBJECT)).wide(),
+        text("Subobject", Doc::Of("core.v1.ObjectReference", "fieldPath")).wide(),
         text("Source", Doc::Of("core.v1.Event", "source")).wide(),
         text("Message", Doc::Of("core.v1.Event", "message")),
         text("First Seen", Doc::Of("core.v1.Event", "firstTimestamp")).wide(),
@@ -19,12 +19,6 @@ pub(crate) const EVENTS: Table = Table::new(
     ],
     event,
 );
-
-const SUBOBJECT: &str = "If referring to a piece of an object instead of an entire object, this string should contain a valid \
-    JSON/Go field access statement, such as desiredState.manifest.containers[2]. For example, if the object reference is to a \
-    container within a pod, this would take on a value like: \"spec.containers{name}\" (where \"name\" refers to the name of \
-    the container that triggered the event) or if no container name is specified \"spec.containers[2]\" (container with index \
-    2 in this pod). This syntax is chosen only to have some well-defined way of referencing a part of an object.";
 
 /// Returns the cells for an event of either group.
 fn event(event: &Value, now: i64) -> Vec<Value> {

@@ -7,13 +7,7 @@ use registry::printer::{AGE, Doc, NAME, Table, age, items, name, text};
 pub(super) const ROLE_BINDINGS: Table = Table::new(
     &[
         NAME,
-        text(
-            "Role",
-            Doc::Text(
-                "RoleRef can reference a Role in the current namespace or a ClusterRole in the global namespace. If the RoleRef \
-                 cannot be resolved, the Authorizer must return an error.",
-            ),
-        ),
+        text("Role", Doc::Of("rbac.v1.RoleBinding", "roleRef")).sentences(2),
         AGE,
         text("Users", Doc::Text("Users in the roleBinding")).wide(),
         text("Groups", Doc::Text("Groups in the roleBinding")).wide(),
@@ -26,13 +20,7 @@ pub(super) const ROLE_BINDINGS: Table = Table::new(
 pub(super) const CLUSTER_ROLE_BINDINGS: Table = Table::new(
     &[
         NAME,
-        text(
-            "Role",
-            Doc::Text(
-                "RoleRef can only reference a ClusterRole in the global namespace. If the RoleRef cannot be resolved, the \
-                 Authorizer must return an error.",
-            ),
-        ),
+        text("Role", Doc::Of("rbac.v1.ClusterRoleBinding", "roleRef")).sentences(2),
         AGE,
         text("Users", Doc::Text("Users in the clusterRoleBinding")).wide(),
         text("Groups", Doc::Text("Groups in the clusterRoleBinding")).wide(),
