@@ -9,7 +9,7 @@ use histograms::register;
 use prometheus::{GaugeVec, Opts, Registry as Prometheus};
 use storage::Store;
 
-use super::ResourceTable;
+use super::{ResourceTable, status_metrics::StatusMetrics};
 use crate::tasks::Task;
 
 /// The value reported when a resource's objects cannot be counted, matching upstream.
@@ -20,8 +20,7 @@ const FAILED: f64 = -1.0;
 pub struct StorageMetrics {
     objects: GaugeVec,
     bytes: GaugeVec,
-    /// The main store first.
-    stores: Vec<Arc<dyn Store>>,
+    status: StatusMetrics,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
 }
 
@@ -34,15 +33,15 @@ impl StorageMetrics {
         StorageMetrics {
             objects: register(registry, GaugeVec::new(objects, &["resource"])),
             bytes: register(registry, GaugeVec::new(bytes, &["storage_cluster_id"])),
-            stores: vec![store],
+            status: register(registry, Ok(StatusMetrics::new(store))),
             tables,
         }
     }
 
     /// Also measures the stores of `--etcd-servers-overrides`.
     #[must_use]
-    pub fn with_overrides(mut self, stores: Vec<Arc<dyn Store>>) -> Self {
-        self.stores.extend(stores);
+    pub fn with_overrides(self, stores: Vec<Arc<dyn Store>>) -> Self {
+        self.status.extend(stores);
         self
     }
 
@@ -88,9 +87,9 @@ impl StorageMetrics {
 
     /// Measures the stores concurrently, since one that is down blocks until it times out.
     async fn measure(&self) {
-        join_all(self.stores.iter().enumerate().map(|(index, store)| async move {
+        join_all(self.status.stores().into_iter().map(|(id, store)| async move {
             match store.size().await {
-                Ok(bytes) => self.bytes.with_label_values(&[format!("etcd-{index}").as_str()]).set(bytes as f64),
+                Ok(bytes) => self.bytes.with_label_values(&[id.as_str()]).set(bytes as f64),
                 Err(error) => tracing::debug!(%error, "failed to get the database size"),
             }
         }))

@@ -5,6 +5,7 @@ mod cache_metrics;
 mod install;
 mod metrics;
 mod source;
+mod status_metrics;
 mod store_metrics;
 
 use std::{

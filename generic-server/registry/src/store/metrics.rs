@@ -20,15 +20,18 @@ const LABELS: [&str; 3] = ["operation", "group", "resource"];
 /// The process-wide metric families. They use etcd's names for every store, because dashboards query those.
 struct Families {
     requests: IntCounterVec,
+    errors: IntCounterVec,
     durations: HistogramVec,
 }
 
 static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
     let requests = Opts::new("etcd_requests_total", "Operations of the storage by operation and resource.");
+    let errors = Opts::new("etcd_request_errors_total", "Storage operations that failed or were abandoned.");
     let durations =
         HistogramOpts::new("etcd_request_duration_seconds", "Time that operations of the storage took, in seconds.");
     Families {
         requests: IntCounterVec::new(requests, &LABELS).expect("constant names are valid"),
+        errors: IntCounterVec::new(errors, &LABELS).expect("constant names are valid"),
         durations: HistogramVec::new(durations.buckets(LATENCY_BUCKETS.to_vec()), &LABELS)
             .expect("constant names are valid"),
     }
@@ -37,6 +40,7 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
 /// Registers the storage operation metrics.
 pub fn register_storage_operations(registry: &Prometheus) {
     register(registry, Ok(FAMILIES.requests.clone()));
+    register(registry, Ok(FAMILIES.errors.clone()));
     register(registry, Ok(FAMILIES.durations.clone()));
 }
 
@@ -60,7 +64,31 @@ pub(super) struct Measured {
     group: Str,
     resource: Str,
     /// The series by [`Operation`], created on first use because most resources never need most of them.
-    operations: [OnceLock<(IntCounter, Histogram)>; 6],
+    operations: [OnceLock<Series>; 6],
+}
+
+/// The series of one operation on one resource.
+struct Series {
+    requests: IntCounter,
+    errors: IntCounter,
+    durations: Histogram,
+}
+
+/// A running operation. It is recorded on drop, because a request's deadline drops one that the store does not answer.
+struct Running<'a> {
+    series: &'a Series,
+    since: Instant,
+    is_answered: bool,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.series.requests.inc();
+        self.series.durations.observe(self.since.elapsed().as_secs_f64());
+        if !self.is_answered {
+            self.series.errors.inc();
+        }
+    }
 }
 
 impl Measured {
@@ -73,18 +101,27 @@ impl Measured {
         [NAMES[operation], &self.group, &self.resource]
     }
 
-    async fn timed<T>(&self, operation: Operation, run: impl Future<Output = T>) -> T {
-        let since = Instant::now();
-        let result = run.await;
+    async fn timed<T>(&self, operation: Operation, run: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let place = operation as usize;
-        let (requests, durations) = self.operations[place].get_or_init(|| {
+        let series = self.operations[place].get_or_init(|| {
             let labels = self.labels(place);
-            (FAMILIES.requests.with_label_values(&labels), FAMILIES.durations.with_label_values(&labels))
+            Series {
+                requests: FAMILIES.requests.with_label_values(&labels),
+                errors: FAMILIES.errors.with_label_values(&labels),
+                durations: FAMILIES.durations.with_label_values(&labels),
+            }
         });
-        requests.inc();
-        durations.observe(since.elapsed().as_secs_f64());
+        let mut running = Running { series, since: Instant::now(), is_answered: false };
+        let result = run.await;
+        running.is_answered = !result.as_ref().is_err_and(is_fault);
+        drop(running);
         result
     }
+}
+
+/// Returns whether an error is the store's fault, unlike a conflict or a compacted revision.
+fn is_fault(error: &Error) -> bool {
+    matches!(error, Error::NoSpace(_) | Error::Unavailable(_) | Error::Timeout(_) | Error::Corrupt(_))
 }
 
 /// Removes the series of a resource that is gone.
@@ -93,6 +130,7 @@ impl Drop for Measured {
         for place in (0..NAMES.len()).filter(|place| self.operations[*place].get().is_some()) {
             // Another version of the same resource may have removed them.
             let _ = FAMILIES.requests.remove_label_values(&self.labels(place));
+            let _ = FAMILIES.errors.remove_label_values(&self.labels(place));
             let _ = FAMILIES.durations.remove_label_values(&self.labels(place));
         }
     }

@@ -1,0 +1,70 @@
+//! Exports the condition of each store at scrape time: its health, its free disk space and its etcd members.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use histograms::families::{describe, family, labels, number};
+use prometheus::{
+    core::{Collector, Desc},
+    proto::{Metric, MetricFamily, MetricType},
+};
+use storage::Store;
+
+/// The label that tells stores apart, as in upstream's `apiserver_storage_size_bytes`.
+const STORE: &str = "storage_cluster_id";
+
+/// A collector for a server's stores. Clones share the list of stores.
+#[derive(Clone)]
+pub(super) struct StatusMetrics {
+    /// The main store first.
+    stores: Arc<Mutex<Vec<Arc<dyn Store>>>>,
+    descs: [Desc; 3],
+}
+
+impl StatusMetrics {
+    pub(super) fn new(main: Arc<dyn Store>) -> Self {
+        let descs = [
+            describe("apiserver_storage_healthy", "0 if the store has a fault or no etcd member answers.", &[STORE]),
+            describe("apiserver_storage_disk_free_bytes", "Free space on the embedded store's disk.", &[STORE]),
+            describe("apiserver_etcd_member_up", "1 if an etcd member passed its last probe.", &[STORE, "member"]),
+        ];
+        StatusMetrics { stores: Arc::new(Mutex::new(vec![main])), descs }
+    }
+
+    pub(super) fn extend(&self, stores: Vec<Arc<dyn Store>>) {
+        self.stores.lock().unwrap_or_else(PoisonError::into_inner).extend(stores);
+    }
+
+    /// Returns each store with the value of its label.
+    pub(super) fn stores(&self) -> Vec<(String, Arc<dyn Store>)> {
+        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        stores.iter().enumerate().map(|(index, store)| (format!("etcd-{index}"), store.clone())).collect()
+    }
+}
+
+impl Collector for StatusMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        self.descs.iter().collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let (mut healthy, mut free, mut members) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, store) in self.stores() {
+            let (status, store) = (store.status(), (STORE, id.as_str()));
+            healthy.push(gauge([store], f64::from(!status.is_failing)));
+            free.extend(status.free_bytes.map(|bytes| gauge([store], bytes as f64)));
+            // An address may be listed twice, but a series may not.
+            for (address, is_up) in BTreeMap::from_iter(status.members) {
+                members.push(gauge([store, ("member", address.as_str())], f64::from(is_up)));
+            }
+        }
+        let families = self.descs.iter().zip([healthy, free, members]);
+        families.filter_map(|(desc, series)| family(desc, MetricType::GAUGE, series)).collect()
+    }
+}
+
+fn gauge<const N: usize>(pairs: [(&str, &str); N], value: f64) -> Metric {
+    number(labels(pairs), MetricType::GAUGE, value)
+}
