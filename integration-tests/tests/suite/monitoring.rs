@@ -1,1 +1,161 @@
-//! monitoring
+//! The files in `deploy/monitoring`, with a real Prometheus that scrapes real servers.
+
+mod faults;
+mod prometheus;
+
+use std::process::Command;
+
+use apimachinery::{codec::yaml, json};
+use integration_tests::{Etcd, Server, Watch, client_path};
+use serde_json::Value;
+
+use self::{faults::Faults, prometheus::Prometheus};
+
+const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/monitoring");
+const ALERTS: &str = include_str!("../../../deploy/monitoring/alerts.yaml");
+const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
+
+/// The alerts that [`Faults::begin`] causes.
+const CAUSED: [&str; 6] = [
+    "APIServerErrors",
+    "APIServerThrottling",
+    "WebhookFailing",
+    "WebhookFailingOpen",
+    "ConversionWebhookFailing",
+    "APIServiceUnavailable",
+];
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Returns one field of every alerting rule.
+fn of_alerts(field: &str) -> Vec<String> {
+    let file = json::encode(&yaml::decode(ALERTS.as_bytes()).expect("YAML"));
+    let file: Value = serde_json::from_slice(&file).expect("JSON");
+    let rules = items(&file["groups"]).iter().flat_map(|group| items(&group["rules"]));
+    rules.map(|rule| rule[field].as_str().expect(field).to_owned()).collect()
+}
+
+/// Returns an alert's expression in a form that has data whenever all its operands have, and their labels match.
+fn without_filter(expression: &str) -> String {
+    let expression = expression.strip_prefix("absent").unwrap_or(expression).to_owned();
+    [" > ", " < ", " == "].iter().fold(expression, |text, operator| text.replace(operator, &format!("{operator}bool ")))
+}
+
+/// Returns the queries of the dashboard's panels and variables, as Grafana sends them.
+fn dashboard_queries() -> Vec<String> {
+    let dashboard: Value = serde_json::from_str(DASHBOARD).expect("JSON");
+    let targets = items(&dashboard["panels"]).iter().flat_map(|panel| items(&panel["targets"]));
+    let panels = targets.map(|target| target["expr"].as_str().expect("a query").to_owned());
+    let variables = items(&dashboard["templating"]["list"]).iter().filter(|variable| variable["type"] == "query");
+    let variables = variables.map(|variable| {
+        let arguments = variable["query"].as_str().and_then(|query| query.strip_prefix("label_values("));
+        let (series, label) = arguments.and_then(|text| text.strip_suffix(')')?.rsplit_once(", ")).expect("a query");
+        format!("count by ({label}) ({series})")
+    });
+    let expand =
+        |query: String| query.replace("$job", "apiserver").replace("$instance", ".+").replace("$__rate_interval", "1m");
+    panels.chain(variables).map(expand).collect()
+}
+
+/// Waits until all these alerts fire.
+fn wait_for_alerts(prometheus: &Prometheus, alerts: &[&str], meanwhile: impl Fn()) {
+    prometheus.wait_for("alerts", || {
+        meanwhile();
+        let firing = prometheus.firing();
+        alerts.iter().filter(|alert| !firing.contains(**alert)).collect()
+    });
+}
+
+/// Checks that a healthy server raises no alert, that faults raise theirs, and that every query has data, except those
+/// for the metrics that begin with one of `absent`.
+fn check(server: &Server, absent: &[&str]) -> Prometheus {
+    let prometheus = Prometheus::start(server);
+    let faults = Faults::prepare(server);
+    let _watch = Watch::open(server.port(), "/api/v1/namespaces?watch=true").expect("a watch");
+    let calls = r#"rate(apiserver_admission_webhook_request_total{code="200"}[1m]) > 0"#;
+    prometheus.wait_for("webhook calls", || {
+        faults.send_requests();
+        [calls].into_iter().filter(|query| !prometheus.has_data(query)).collect()
+    });
+    // Latency and disk space depend on the machine, and a busy one can miss a scrape or a probe.
+    let is_unexpected = |alert: &String| !alert.ends_with("Slow") && alert != "StoreDiskLow";
+    prometheus.wait_for("no alerts", || prometheus.firing().into_iter().filter(is_unexpected).collect());
+
+    faults.begin();
+    wait_for_alerts(&prometheus, &CAUSED, || faults.send_requests());
+    let mut queries = dashboard_queries();
+    queries.extend(of_alerts("expr").iter().map(|expression| without_filter(expression)));
+    assert!(queries.len() > 50, "{queries:?}");
+    prometheus.wait_for("data", || {
+        faults.send_requests();
+        queries.retain(|query| prometheus.has_data(query) == absent.iter().any(|metric| query.contains(metric)));
+        queries.clone()
+    });
+
+    faults.remove_apiservice();
+    prometheus.wait_for("recovery", || Vec::from_iter(prometheus.firing().take("APIServiceUnavailable")));
+    prometheus
+}
+
+#[test]
+fn embedded_store_is_monitored() {
+    let mut server = Server::prepare();
+    let backups = server.dir().join("backups");
+    server.set_arguments(&["--controllers=*", &format!("--backup-dir={}", backups.display()), "--backup-interval=2s"]);
+    server.run();
+    let prometheus = check(&server, &["apiserver_etcd_member_up"]);
+
+    // A file in the directory's place stops even root from writing backups.
+    prometheus.wait_for("a file", || {
+        let _ = std::fs::remove_dir_all(&backups);
+        Vec::from_iter(std::fs::write(&backups, "").err())
+    });
+    wait_for_alerts(&prometheus, &["BackupFailing", "BackupOverdue"], || ());
+    server.kill();
+    wait_for_alerts(&prometheus, &["APIServerDown"], || ());
+}
+
+#[test]
+fn etcd_is_monitored() {
+    let mut members = Etcd::cluster(3, |_, _| Vec::new());
+    let urls: Vec<String> = members.iter().map(Etcd::url).collect();
+    let mut server = Server::prepare();
+    server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", urls.join(","))]);
+    server.run();
+    let prometheus = check(&server, &["apiserver_storage_disk_free_bytes", "apiserver_backup_"]);
+
+    members[0].kill();
+    let one_down = [
+        format!(r#"ALERTS{{alertname="EtcdMemberDown", member="{}"}}"#, urls[0]),
+        "sum(apiserver_etcd_member_up) == 2 and sum(apiserver_storage_healthy) == 1".to_owned(),
+    ];
+    prometheus.wait_for("one member", || one_down.iter().filter(|query| !prometheus.has_data(query)).collect());
+
+    // Without a quorum, the scraper must still be authenticated and authorized.
+    members[1].kill();
+    let write = || {
+        let map = serde_json::json!({"metadata": {"generateName": "a"}});
+        server.request("POST", "/api/v1/namespaces/default/configmaps?timeout=200ms", Some(&map));
+    };
+    wait_for_alerts(&prometheus, &["EtcdMemberDown", "StoreUnhealthy", "StoreErrors"], write);
+}
+
+#[test]
+fn rules_pass_promtool() {
+    let tests = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/monitoring/rule_tests.yaml");
+    for arguments in [["check", "rules", "alerts.yaml"], ["test", "rules", tests]] {
+        let output = Command::new(client_path("promtool")).args(arguments).current_dir(DEPLOY).output().expect("runs");
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{said}");
+    }
+}
+
+#[test]
+fn alerts_are_tested_and_documented() {
+    for alert in of_alerts("alert") {
+        assert!(include_str!("monitoring/rule_tests.yaml").contains(&format!("alertname=\"{alert}\"")), "{alert}");
+        assert!(include_str!("../../../docs/monitoring.md").contains(&format!("| `{alert}` |")), "{alert}");
+    }
+}
