@@ -1,18 +1,9 @@
-# An identity for Prometheus that may read /metrics, and a token for it that does not expire.
+# An identity for Prometheus that may read /metrics. See docs/monitoring.md for its token.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: apiserver-metrics
   namespace: kube-system
----
-apiVersion: v1
-kind: Secret
-metadata:
-  name: apiserver-metrics
-  namespace: kube-system
-  annotations:
-    kubernetes.io/service-account.name: apiserver-metrics
-type: kubernetes.io/service-account-token
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

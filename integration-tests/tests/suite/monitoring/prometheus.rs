@@ -9,7 +9,6 @@ use std::{
     process::{Child, Command},
 };
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Server, client_path, free_port};
 use serde_json::Value;
 
@@ -26,18 +25,16 @@ pub(super) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Applies the shipped RBAC objects and starts scraping with their token, every second.
+    /// Applies the shipped RBAC objects and starts scraping with their account's token, every second.
     pub(super) fn start(server: &Server) -> Self {
         let dir = server.dir().join("prometheus");
         fs::create_dir(&dir).expect("a directory");
         let write = |name: &str, content: &[u8]| fs::write(dir.join(name), content).expect("written");
 
         server.kubectl(&["apply", "--validate=false", "-f", &format!("{DEPLOY}/rbac.yaml")]);
-        let secret = || server.request("GET", "/api/v1/namespaces/kube-system/secrets/apiserver-metrics", None).json();
-        server.in_the_end("the Secret gets a token", || secret()["data"]["token"].is_string());
-        for name in ["token", "ca.crt"] {
-            write(name, &STANDARD.decode(secret()["data"][name].as_str().expect(name)).expect("base64"));
-        }
+        let token = server.kubectl(&["create", "token", "--namespace=kube-system", "apiserver-metrics"]);
+        write("token", token.as_bytes());
+        write("ca.crt", &fs::read(server.data().join("pki/ca.crt")).expect("the CA"));
 
         let config = fs::read_to_string(format!("{DEPLOY}/prometheus.yaml")).expect("shipped");
         let config = config.replace(":6443", &format!(":{}", server.port())).replace("30s", "1s");
