@@ -55,7 +55,10 @@ fn run(flags: &Parsed) -> Result<()> {
     let (pki, _) = Pki::inspect(&config);
     let mut cluster = cluster(flags, &config, &pki)?;
     if let Some((url, host)) = server {
-        warn_if_not_covered(&config, &host);
+        // A server name means that the operator's certificate is served, and a generated one is a leftover.
+        if cluster.server_name.is_none() {
+            warn_if_not_covered(&config, &host);
+        }
         cluster = Cluster { server: url, server_name: None, ..cluster };
     }
     let text = cluster.kubeconfig(&format!("{}@local", user.name), &user.name, &credentials);
