@@ -21,8 +21,8 @@ use crate::{config::Config, files, flags::Parsed};
 /// Returns the warning for a command line that chooses no authorizer.
 pub(crate) fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
     (!flags.is_given("authorization-mode") && flags.text("authorization-config").is_empty()).then_some(
-        "AUTHORIZATION IS OFF: --authorization-mode is not set and defaults to AlwaysAllow, so every authenticated user \
-         and service account can do anything. Start with --authorization-mode=Node,RBAC, or pass \
+        "AUTHORIZATION IS OFF: --authorization-mode is not set and defaults to AlwaysAllow, so every authenticated \
+         user and service account can do anything. Start with --authorization-mode=Node,RBAC, or pass \
          --authorization-mode=AlwaysAllow if this is intended",
     )
 }

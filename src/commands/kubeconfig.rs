@@ -21,8 +21,8 @@ use crate::{
 pub(super) const COMMAND: Command = Command {
     name: "kubeconfig",
     summary: "Issue a kubeconfig for a user, groups and lifetime.",
-    description: "Signs a new client certificate with the CA in --data-dir, and prints a self-contained kubeconfig. The \
-                  server may be running or not, and nothing in its directory changes. For a server with \
+    description: "Signs a new client certificate with the CA in --data-dir, and prints a self-contained kubeconfig. \
+                  The server may be running or not, and nothing in its directory changes. For a server with \
                   --client-ca-file, pass that flag, and a CA that it trusts in --cluster-signing-cert-file and \
                   --cluster-signing-key-file.\n\n\
                   With RBAC, the user has no permissions until a role is bound to it or to one of its groups. A \

@@ -69,7 +69,7 @@ impl Authority {
             }
             // A running server checks every minute, and has a metric for this.
             Err(error) if pass.phase != Phase::Running => {
-                tracing::warn!(%path, "the CA certificate expires soon or is not valid now, and cannot be renewed: {error:#}");
+                tracing::warn!(%path, "cannot renew the CA certificate, which expires soon or is invalid: {error:#}");
             }
             _ => {}
         }

@@ -70,7 +70,7 @@ impl Expiry {
             .chain(sni);
         let desc = describe(
             "apiserver_certificate_expiration_timestamp_seconds",
-            "When a certificate that the server uses expires, in Unix seconds. For a chain or a CA bundle, the earliest.",
+            "When a certificate in use expires, in Unix seconds. For a chain or a CA bundle, the earliest.",
             &["name"],
         );
         // A pipe cannot be read again.

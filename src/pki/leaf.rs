@@ -182,8 +182,8 @@ impl Leaf {
 impl Stored {
     fn is_due(&self, pass: Pass) -> bool {
         let left = self.not_after - pass.now;
-        // It was issued under a clock that was ahead. Only a start corrects that, so that replicas whose clocks disagree
-        // do not take turns.
+        // It was issued under a clock that was ahead. Only a start corrects that, so that replicas whose clocks
+        // disagree do not take turns.
         let lasts_too_long =
             left > LIFETIME + RENEW_BEFORE && pass.now >= EARLIEST_TIME && pass.phase != Phase::Running;
         pass.now < self.not_before || left <= RENEW_BEFORE || lasts_too_long

@@ -79,8 +79,8 @@ impl Pki {
         Self::ensure_in(config, Pass::now(Phase::Start))
     }
 
-    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would generate
-    /// have empty paths.
+    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would
+    /// generate have empty paths.
     pub(crate) fn inspect(config: &Config) -> (Self, Vec<PkiError>) {
         match Self::ensure_in(config, Pass::now(Phase::DryRun)) {
             Ok(pki) => (pki, Vec::new()),

@@ -64,7 +64,8 @@ impl Folder {
         }
         let directory = fs::File::open(&self.path).map_err(|error| PkiError::io(&self.path, &error))?;
         if let Err(error) = directory.lock() {
-            tracing::warn!(path = %self.path.display(), %error, "cannot lock the directory; do not share it between servers");
+            let path = self.path.display();
+            tracing::warn!(%path, %error, "cannot lock the directory; do not share it between servers");
         }
         Ok(Some(directory))
     }
