@@ -18,11 +18,11 @@ fn show(value: &Value) -> String {
     String::from_utf8(json::encode(value)).expect("UTF-8")
 }
 
-/// Loads a recording of upstream's output, if the environment specifies the directory.
-fn recorded(file: &str) -> Option<Value> {
-    let folder = std::env::var_os("KUBE_REFERENCE_DIR")?;
+/// Loads a recording of upstream's output.
+fn recorded(file: &str) -> Value {
+    let folder = std::env::var_os("KUBE_REFERENCE_DIR").expect("KUBE_REFERENCE_DIR is set");
     let text = std::fs::read(std::path::Path::new(&folder).join(file)).expect("the folder has the file");
-    Some(json::decode(&text).expect("JSON"))
+    json::decode(&text).expect("JSON")
 }
 
 /// Looks up a kind in any version, since some are stored in a version that is not served.
@@ -63,8 +63,9 @@ fn check_round_trip(name: &str, bytes: &[u8], inexact: &mut usize) -> Value {
 }
 
 #[test]
+#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
 fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
-    let Some(pairs) = recorded("protobuf.json") else { return };
+    let pairs = recorded("protobuf.json");
     let (mut compared, mut inexact) = (0, 0);
     for pair in pairs.as_array().expect("a list") {
         let path = pair.str_at(&["path"]).expect("a path");
@@ -88,8 +89,9 @@ fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
 }
 
 #[test]
+#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
 fn recorded_values_of_etcd_are_decoded() {
-    let Some(recorded) = recorded("etcd.json") else { return };
+    let recorded = recorded("etcd.json");
     let (mut compared, mut inexact) = (0, 0);
     for entry in recorded.as_array().expect("a list") {
         let key = entry.str_at(&["key"]).expect("a key");
