@@ -50,7 +50,7 @@ fn a_file_tells_plugins_what_to_do() {
     assert!(
         why.ends_with(
             "typed.yaml: json: cannot unmarshal number into Go struct field AdmissionConfiguration.plugins of type \
-             []v1.AdmissionPluginConfiguration"
+             []v1.AdmissionPluginConfiguration (line 3)"
         ),
         "{why}"
     );

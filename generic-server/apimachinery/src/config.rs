@@ -254,7 +254,7 @@ mod tests {
     fn values_of_a_wrong_type_are_told_as_go_does() {
         let check = |content: &str, expect: &str| {
             let why = KIND.read(format!("{HEAD}{content}").as_bytes()).expect_err(content);
-            assert_eq!(why.to_string(), format!("json: cannot unmarshal {expect}"), "{content}");
+            assert_eq!(why.to_string(), format!("json: cannot unmarshal {expect} (line 3)"), "{content}");
         };
         check("names: a", "string into Go struct field AuthenticationConfiguration.names of type []string");
         check("names: [3]", "number into Go struct field AuthenticationConfiguration.names of type string");
@@ -263,6 +263,20 @@ mod tests {
             "anonymous: {conditions: 3}",
             "number into Go struct field Anonymous.anonymous.conditions of type []v1.Condition",
         );
+    }
+
+    #[test]
+    fn errors_name_their_line() {
+        let check = |content: &str, end: &str| {
+            let why = KIND.read(content.as_bytes()).expect_err(content).to_string();
+            assert!(why.ends_with(end), "{why}");
+        };
+        check(&format!("{HEAD}anonymous:\n  conditions:\n  - path: /a\n  - path: [b]\nnames: []"), "string (line 6)");
+        check("{\r\n\"kind\": \"A\",\r\n}\r\n", "'}' looking for beginning of object key string (line 3)");
+        check("```yaml\nkind: A\n", "yaml: line 1: found character that cannot start any token");
+        let head = r#"{"kind": "AuthenticationConfiguration", "apiVersion": "apiserver.config.k8s.io/v1","#;
+        check(&format!("{head}\n\t\"names\": [\n\t\t\"a\",\n\t\t1]}}"), "of type string (line 4)");
+        check(&format!("{head} \"names\": [1]}}\n"), "of type string");
     }
 
     #[test]

@@ -15,7 +15,7 @@ pub enum DocumentError {
     /// Input that starts like JSON but is invalid.
     #[error("couldn't get version/kind; json parse error: {0}")]
     Json(JsonError),
-    /// Invalid YAML.
+    /// Invalid YAML, or invalid JSON at one of the lines of a configuration file.
     #[error(transparent)]
     Yaml(YamlError),
     /// A list or scalar at the top level.

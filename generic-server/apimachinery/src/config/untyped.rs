@@ -9,7 +9,7 @@ use super::{ConfigError, DocumentError, Unregistered, Warning, document, nearest
 use crate::{
     Map, Str, Value,
     codec::{
-        json::{self, Finding},
+        json::{self, Finding, JsonError},
         scan, text,
         yaml::{self, YamlError},
     },
@@ -78,10 +78,13 @@ impl Untyped {
             (Ok(Value::Object(_)), malformed) => {
                 (bytes.to_vec(), None, Vec::from_iter(malformed.or_else(|| text::replaced_in_json(bytes))))
             }
-            (Err(error), _) if !may_be_yaml => return Err(DocumentError::Json(error)),
+            (Err(error), _) if !may_be_yaml => return Err(syntax_error(error, &source)),
             (_, Some(malformed)) => return Err(DocumentError::Yaml(YamlError::encoding(malformed.line))),
             (_, None) => {
-                let decoded = yaml::decode_fully(bytes).map_err(|error| DocumentError::Yaml(error.without_input()))?;
+                let decoded = yaml::decode_fully(bytes).map_err(|error| {
+                    let error = error.without_input();
+                    DocumentError::Yaml(if has_several_lines(&source) { error.with_first_line() } else { error })
+                })?;
                 (json::encode(&decoded.value), decoded.duplicates, decoded.warnings)
             }
         };
@@ -177,9 +180,16 @@ impl Untyped {
     /// [`ignored`](Self::ignored) reports both.
     ///
     /// # Errors
-    /// A value has the wrong type.
+    /// A value has the wrong type. If the file has several lines, the error names the value's.
     pub fn decoded(&self, shape: &Schema) -> Result<Value, DecodeError> {
-        schema::decode_text(shape, self.document.clone(), Some(&self.text)).map(|(document, _)| document)
+        let (document, _) = schema::decode_text(shape, self.document.clone(), Some(&self.text)).map_err(|error| {
+            if self.offset == 0 && !has_several_lines(&self.source.text) {
+                return error;
+            }
+            let path = undecodable(shape, &self.document);
+            DecodeError(format!("{error} (line {})", self.line(path.trim_start_matches('.'))))
+        })?;
+        Ok(document)
     }
 
     /// Returns what is lost in parsing the file, whatever its type.
@@ -251,6 +261,41 @@ impl Untyped {
         };
         json::strict_findings(&self.text, shape).unwrap_or_default().into_iter().map(describe).collect()
     }
+}
+
+fn has_several_lines(text: &str) -> bool {
+    text.trim_end().contains('\n')
+}
+
+/// Returns the error for invalid JSON, with its line if the file has several.
+fn syntax_error(error: JsonError, source: &str) -> DocumentError {
+    match error {
+        JsonError::Invalid { offset, .. } if has_several_lines(source) => {
+            let line = 1 + source.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+            DocumentError::Yaml(YamlError::of_json(&DocumentError::Json(error).to_string(), line))
+        }
+        _ => DocumentError::Json(error),
+    }
+}
+
+/// Returns the path (`.rules[0].level`) of the first innermost value that does not fit its schema.
+fn undecodable(shape: &Schema, value: &Value) -> String {
+    let below = |step: String, shape: &Schema, value: &Value| {
+        schema::decode(shape, value.clone()).is_err().then(|| step + &undecodable(shape, value))
+    };
+    let found = match (&shape.resolve().shape, value) {
+        (Shape::List(items), Value::Array(given)) => {
+            given.iter().enumerate().find_map(|(index, item)| below(format!("[{index}]"), items, item))
+        }
+        (Shape::Map(values), Value::Object(given)) => {
+            given.iter().find_map(|(key, value)| below(format!(".{key}"), values, value))
+        }
+        (Shape::Object(object), Value::Object(given)) => given.iter().find_map(|(key, value)| {
+            below(format!(".{key}"), &object.fields.iter().find(|field| field.name == *key)?.schema, value)
+        }),
+        _ => None,
+    };
+    found.unwrap_or_default()
 }
 
 /// Follows the path of an unknown field to the struct that lacks it. Returns that, the key and its value.

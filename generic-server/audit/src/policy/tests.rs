@@ -105,11 +105,13 @@ fn what_is_wrong_is_told_as_upstream_does() {
     );
     check(
         &format!("{head}rules: [{{level: None, users: a, omitManagedFields: \"yes\"}}]"),
-        "failed decoding: json: cannot unmarshal string into Go struct field PolicyRule.rules.omitManagedFields of type bool",
+        "failed decoding: json: cannot unmarshal string into Go struct field PolicyRule.rules.omitManagedFields \
+         of type bool (line 3)",
     );
     check(
         &format!("{head}rules: [{{level: 5}}]"),
-        "failed decoding: json: cannot unmarshal number into Go struct field PolicyRule.rules.level of type string",
+        "failed decoding: json: cannot unmarshal number into Go struct field PolicyRule.rules.level of type string \
+         (line 3)",
     );
     check(&format!("{head}rules: ["), "failed decoding: yaml: line 3: did not find expected node content");
     check(

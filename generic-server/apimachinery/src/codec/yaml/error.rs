@@ -7,6 +7,8 @@ use granit_parser::{ErrorKind, ScanError};
 /// A YAML error. Its message matches upstream's: `yaml: line 2: did not find expected key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct YamlError {
+    /// What precedes the text.
+    prefix: &'static str,
     text: String,
     /// The line, if the text does not name it.
     line: Option<usize>,
@@ -14,7 +16,7 @@ pub struct YamlError {
 
 impl YamlError {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        YamlError { text: text.into(), line: None }
+        YamlError { prefix: "yaml: ", text: text.into(), line: None }
     }
 
     pub(super) fn at(self, line: usize) -> Self {
@@ -28,9 +30,19 @@ impl YamlError {
         YamlError::new(format!("line {line}: {}", if problem == "anchor" { "anchor contains itself" } else { problem }))
     }
 
+    /// Returns the error with a line even if that is the first, which go-yaml omits.
+    pub(crate) fn with_first_line(self) -> Self {
+        if self.text.starts_with("line ") { self } else { YamlError::new(format!("line 1: {}", self.text)) }
+    }
+
     /// Creates the error for a file that is not in a Unicode encoding.
     pub(crate) fn encoding(line: usize) -> Self {
         YamlError::new(format!("line {line}: invalid UTF-8: save the file as UTF-8"))
+    }
+
+    /// Creates the error for a file in YAML's JSON subset from the message of the JSON parser, which names no line.
+    pub(crate) fn of_json(message: &str, line: usize) -> Self {
+        YamlError { prefix: "", text: format!("{message} (line {line})"), line: None }
     }
 
     /// Converts a scanner or parser error. `flow` is the enclosing flow collection (`[` or `{`).
@@ -54,7 +66,7 @@ impl YamlError {
 
 impl fmt::Display for YamlError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "yaml: {}", self.text)
+        write!(f, "{}{}", self.prefix, self.text)
     }
 }
 

@@ -282,16 +282,20 @@ jwt:
         let go = "json: cannot unmarshal";
         check(
             "jwt: 3",
-            &format!("{go} number into Go struct field AuthenticationConfiguration.jwt of type []v1.JWTAuthenticator"),
+            &format!(
+                "{go} number into Go struct field AuthenticationConfiguration.jwt of type \
+                 []v1.JWTAuthenticator (line 3)"
+            ),
         );
         check(
             "jwt:\n- issuer: {audiences: a}",
-            &format!("{go} string into Go struct field Issuer.jwt.issuer.audiences of type []string"),
+            &format!("{go} string into Go struct field Issuer.jwt.issuer.audiences of type []string (line 4)"),
         );
         check(
             "jwt:\n- claimMappings: {username: {claim: a, prefix: 1}}",
             &format!(
-                "{go} number into Go struct field PrefixedClaimOrExpression.jwt.claimMappings.username.prefix of type string"
+                "{go} number into Go struct field PrefixedClaimOrExpression.jwt.claimMappings.username.prefix of type \
+                 string (line 4)"
             ),
         );
         check(

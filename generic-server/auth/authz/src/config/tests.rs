@@ -116,11 +116,12 @@ fn webhooks_are_checked_in_full() {
     );
     check("matchConditions: [{expression: ''}]", "matchConditions[0].expression: Required value");
     let load = "failed to load AuthorizationConfiguration from file: ";
-    assert_eq!(wrong(&webhook(&file, "timeout: abc")), format!("{load}time: invalid duration \"abc\""));
+    assert_eq!(wrong(&webhook(&file, "timeout: abc")), format!("{load}time: invalid duration \"abc\" (line 12)"));
     assert_eq!(
         wrong(&webhook(&file, "timeout: 5")),
         format!(
-            "{load}json: cannot unmarshal number into Go struct field WebhookConfiguration.authorizers.webhook.timeout of type string"
+            "{load}json: cannot unmarshal number into Go struct field WebhookConfiguration.authorizers.webhook.timeout \
+             of type string (line 12)"
         )
     );
 }
