@@ -11,8 +11,10 @@ use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle, Tag};
 use super::{
     YamlError,
     go_syntax::{go_quote, go_syntax},
-    input::{Lenient, parser, source},
+    input::{Lenient, parser},
+    reread::reread,
     resolve::{Scalar, resolve},
+    source::Source,
 };
 use crate::{Map, Str, Value, codec::text::Warning, json::max_depth};
 
@@ -41,7 +43,7 @@ pub struct Decoded {
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
 /// and non-string keys become strings.
 pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
-    Decoder::new(&source(bytes)?, false).document().map(|d| d.value)
+    read(bytes, |source| Decoder::new(source, false).document().map(|d| d.value))
 }
 
 /// Like [`decode`], and also returns [`Decoded::duplicates`].
@@ -51,11 +53,18 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError>
 
 /// Like [`decode`], and also reports what is lost.
 pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
-    let source = source(bytes)?;
-    let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(&source, false).document()?;
-    let lines = if has_duplicates { Decoder::new(&source, true).document()?.duplicates } else { Vec::new() };
-    let duplicates = (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
-    Ok(Decoded { value, duplicates, warnings })
+    read(bytes, |source| {
+        let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(source, false).document()?;
+        let lines = if has_duplicates { Decoder::new(source, true).document()?.duplicates } else { Vec::new() };
+        let duplicates = (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
+        Ok(Decoded { value, duplicates, warnings })
+    })
+}
+
+/// Calls `decode` with the input's text, and again if it may have failed on tabs that go-yaml allows.
+fn read<T>(bytes: &[u8], decode: impl Fn(&Source<'_>) -> Result<T, YamlError>) -> Result<T, YamlError> {
+    let source = Source::read(bytes)?;
+    decode(&source).or_else(|error| decode(&source.untabbed().ok_or(error)?))
 }
 
 /// Returns the line of the first content after a document. Empty documents are none.
@@ -99,7 +108,7 @@ struct Size {
 }
 
 struct Decoder<'a> {
-    source: &'a str,
+    source: &'a Source<'a>,
     open: Vec<Open>,
     /// Finished anchored nodes; `None` while one is open.
     anchors: HashMap<usize, Option<(Value, Size)>>,
@@ -120,7 +129,7 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
-    fn new(source: &'a str, strict: bool) -> Self {
+    fn new(source: &'a Source<'a>, strict: bool) -> Self {
         Decoder {
             source,
             open: Vec::new(),
@@ -140,10 +149,10 @@ impl<'a> Decoder<'a> {
     }
 
     fn document(mut self) -> Result<Self, YamlError> {
-        let mut parser = parser(self.source);
+        let mut parser = parser(&self.source.text);
         while let Some(event) = parser.next_event() {
             let (event, span) =
-                event.map_err(|e| YamlError::from_scan(&e, self.source, self.flow.last().copied().flatten()))?;
+                event.map_err(|e| YamlError::from_scan(&e, &self.source.text, self.flow.last().copied().flatten()))?;
             if matches!(event, Event::DocumentEnd | Event::StreamEnd) {
                 break;
             }
@@ -163,6 +172,10 @@ impl<'a> Decoder<'a> {
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 self.nodes += 1;
+                let text = reread(self.source, &text, style, span).map_or(text, Cow::Owned);
+                if style == ScalarStyle::Plain {
+                    self.check_indicator(&text, anchor != 0 || tag.is_some());
+                }
                 let scalar = self.scalar(&text, style, tag.as_deref());
                 let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
                 self.add_scalar((scalar, &text), merge, anchor, line);
@@ -196,6 +209,17 @@ impl<'a> Decoder<'a> {
     fn warn(&mut self, cause: impl FnOnce() -> String) {
         if self.warnings.len() < MAX_WARNINGS {
             self.warnings.push(Warning { line: self.line, cause: cause() });
+        }
+    }
+
+    /// Warns of a plain scalar whose first character go-yaml takes for the start of a key (`[?a]`) or, after an anchor
+    /// or tag, of a value. Differs: here it is part of the scalar, as in YAML 1.2.
+    fn check_indicator(&mut self, text: &str, has_properties: bool) {
+        let is_indicator = text.starts_with('?') || has_properties && text.starts_with(':');
+        if is_indicator && matches!(self.flow.last(), Some(Some(_))) {
+            self.warn(|| {
+                format!("a leading {} inside [] or {{}} is read as text, but not by kubectl: quote it", &text[..1])
+            });
         }
     }
 
@@ -328,7 +352,7 @@ impl<'a> Decoder<'a> {
         let (value, size) = match self.anchors.get(&id) {
             Some(Some((value, size))) => (value.clone(), *size),
             _ => {
-                let name = span.slice(self.source).unwrap_or_default().trim_start_matches('*').to_owned();
+                let name = span.slice(&self.source.text).unwrap_or_default().trim_start_matches('*').to_owned();
                 self.fail(|| format!("anchor '{name}' value contains itself"));
                 (Value::Null, Size { nodes: 1, ..Size::default() })
             }

@@ -9,7 +9,9 @@ mod go_syntax;
 mod input;
 mod lines;
 mod order;
+mod reread;
 mod resolve;
+mod source;
 mod style;
 #[cfg(test)]
 mod tests;

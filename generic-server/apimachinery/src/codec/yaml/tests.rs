@@ -198,6 +198,45 @@ fn losses_are_reported() {
     check("{\"a\": 1}\n\n{\"b\": 2}\n", &[rest]);
     check("---\na: 1\n---\n# nothing\n---\n...\n", &[]);
     check("on: a\n80: b\ntrue: c\n'no': d", &["line 1: the unquoted key on is read as \"true\""]);
+    check("a: ?b\nc: [?d]", &["line 2: a leading ? inside [] or {} is read as text, but not by kubectl: quote it"]);
     check("1.10: a", &["line 1: the unquoted key 1.10 is read as \"1.1\""]);
     check("a: !!binary /w==", &["line 1: !!binary data that is not valid UTF-8 is replaced with U+FFFD"]);
+}
+
+/// Checks that a document's member `a`, written as `text`, has this JSON value.
+fn check_member(text: &str, expect: &str) {
+    let document = decode(format!("k: &k v\na: {text}").as_bytes()).expect(text);
+    assert_eq!(document.get("a"), Some(&crate::json::decode(expect.as_bytes()).expect(expect)), "{text:?}");
+}
+
+#[test]
+fn tokens_end_as_in_go() {
+    check_member("[-, a, -]", r#"["-", "a", "-"]"#);
+    check_member("[a:, b :]", r#"["a:", "b :"]"#);
+    check_member(r#""a\'b\\'\"c""#, r#""a'b\\'\"c""#);
+    check_member(r"'a\'", r#""a\\""#);
+    check_member("{*k: b}", r#"{"v": "b"}"#);
+    check_member("\n  *k: b", r#"{"v": "b"}"#);
+    check_member("&j:b c", r#"":b c""#);
+    check_member(
+        "\n  b: [\n\tc,\n\t\"d\n\te\"\n\t]\n  f: |\n    g\n    \th\n",
+        r#"{"b": ["c", "d e"], "f": "g\n\th\n"}"#,
+    );
+    assert!(decode(b"a: [\n\tb]\nc:\n\td: e").is_err());
+}
+
+#[test]
+fn unicode_breaks_end_lines() {
+    check_member("b\u{85}c: d", r#""b""#);
+    check_member("b # c\u{2028}a: d", r#""d""#);
+    check_member("\"b \u{85} c\"", r#""b c""#);
+    check_member("b \u{2028}  c\n\u{2029} d", r#""b\u2028c\u2029d""#);
+    check_member("'b''\u{2028}\n  c'", r#""b'\u2028\nc""#);
+    check_member("\"b\\ \u{2028} c\\\u{2028} d\\n\"", r#""b \u2028cd\n""#);
+    check_member("|\n\u{2029}  b\u{2028}   c\n  d\u{2028}\n", r#""\u2029b\u2028 c\nd\u2028""#);
+    check_member(">+\n  b \u{2028}  c\n  d\n\u{2028}  e\n\u{2029}", r#""b \u2028c d\u2028e\n\u2029""#);
+    for text in ["a\u{2028}b", "a\u{2028}b\nc", "a\u{85}b"] {
+        let value = object! {"k" => object! {"text" => text}};
+        assert_eq!(decode(&encode(&value)), Ok(value));
+    }
 }
