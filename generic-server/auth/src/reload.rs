@@ -11,10 +11,9 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use aws_lc_rs::digest::{SHA256, digest};
 pub use directory::Directory;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
-pub use reload::Stamp;
+pub use reload::{Stamp, hash};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -215,15 +214,6 @@ impl ReloadMetrics {
         self.reloads.with_label_values(&self.values(status)).inc();
         self.last.with_label_values(&self.values(status)).set(now);
     }
-}
-
-/// Hashes a value that metrics must not expose. Returns `sha256:` and the hash, or an empty string for empty input.
-pub fn hash(data: &[u8]) -> String {
-    if data.is_empty() {
-        return String::new();
-    }
-    let hex: String = digest(&SHA256, data).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("sha256:{hex}")
 }
 
 #[cfg(test)]

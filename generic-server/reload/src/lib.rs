@@ -12,8 +12,10 @@
 //! assert_eq!(*token.current(), "secret");
 //! ```
 
+mod hash;
 mod poll;
 mod watched;
 
+pub use hash::hash;
 pub use poll::{Stamp, Subscription, on_change};
 pub use watched::{LoadError, Watched, is_rereadable};

@@ -6,9 +6,9 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use aws_lc_rs::digest;
 use histograms::{HistogramVec, register};
 use prometheus::{Gauge, GaugeVec, HistogramOpts, IntCounterVec, IntGaugeVec, Opts, Registry, exponential_buckets};
+use reload::hash;
 
 /// The `transformation_type` of a decryption.
 pub(super) const FROM_STORAGE: &str = "from_storage";
@@ -45,7 +45,7 @@ impl EncryptionMetrics {
         const TYPE: &str = "transformation_type";
         let storage = |name: &str, help: &str| Opts::new(format!("apiserver_storage_transformation_{name}"), help);
         let envelope = |name: &str, help: &str| Opts::new(format!("apiserver_envelope_encryption_{name}"), help);
-        let by_server = |name, help| envelope(name, help).const_label("apiserver_id_hash", hash(server));
+        let by_server = |name, help| envelope(name, help).const_label("apiserver_id_hash", hash(server.as_bytes()));
         let histogram = |opts: Opts, start, count, labels: &[&str]| {
             let buckets = exponential_buckets(start, 2.0, count).expect("valid buckets");
             register(registry, HistogramVec::new(HistogramOpts::from(opts).buckets(buckets), labels))
@@ -141,7 +141,7 @@ impl EncryptionMetrics {
 
     /// Calls `record` with the key's hash, after dropping the series of the key that it displaces.
     fn with_key(&self, provider: &str, key_id: &str, record: impl FnOnce(&str)) {
-        let key = [provider.to_owned(), hash(key_id)];
+        let key = [provider.to_owned(), hash(key_id.as_bytes())];
         let mut known = self.key_ids.lock().unwrap_or_else(PoisonError::into_inner);
         known.retain(|other| *other != key);
         if let Some([provider, hash]) = (known.len() == MAX_KEY_IDS).then(|| known.pop_front()).flatten() {
@@ -155,11 +155,6 @@ impl EncryptionMetrics {
         record(&key[1]);
         known.push_back(key);
     }
-}
-
-fn hash(text: &str) -> String {
-    let digest = digest::digest(&digest::SHA256, text.as_bytes());
-    format!("sha256:{}", digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect::<String>())
 }
 
 fn now() -> f64 {
@@ -181,6 +176,6 @@ mod tests {
         let families = registry.gather();
         let uses = families.iter().find(|family| family.name().ends_with("key_id_hash_total")).expect("a family");
         assert_eq!(uses.get_metric().len(), MAX_KEY_IDS);
-        assert_eq!(metrics.key_uses.with_label_values(&[FROM_STORAGE, "vault", &hash("current")]).get(), 30);
+        assert_eq!(metrics.key_uses.with_label_values(&[FROM_STORAGE, "vault", &hash(b"current")]).get(), 30);
     }
 }
