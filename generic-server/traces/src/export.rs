@@ -3,7 +3,6 @@
 
 use std::{collections::BTreeMap, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
-use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -19,6 +18,7 @@ use tonic::{
 };
 
 use crate::{
+    grpc,
     options::{Destination, ExportOptions},
     otlp::{self, Any, ExportRequest, ExportResponse, KeyValue, Resource, ResourceSpans, Scope, ScopeSpans},
     queue::{Ended, Losses},
@@ -172,15 +172,10 @@ async fn send(
         ResourceSpans { resource: Some(resource.clone()), scope_spans: by_scope(spans), schema_url: SCHEMA.to_owned() };
     let mut request = tonic::Request::new(ExportRequest { resource_spans: vec![spans] });
     *request.metadata_mut() = MetadataMap::from_headers(options.headers.clone());
-    let sending = async {
-        let mut client = tonic::client::Grpc::new(channel.clone());
-        if options.gzip {
-            client = client.send_compressed(CompressionEncoding::Gzip);
-        }
-        client.ready().await.map_err(|error| error.to_string())?;
-        let codec: tonic_prost::ProstCodec<ExportRequest, ExportResponse> = tonic_prost::ProstCodec::default();
-        let answer = client.unary(request, PathAndQuery::from_static(otlp::EXPORT), codec).await;
-        answer.map(|_| ()).map_err(|status| status.message().to_owned())
-    };
-    timeout(options.timeout, sending).await.unwrap_or_else(|_| Err(format!("no answer within {:?}", options.timeout)))
+    let mut client = tonic::client::Grpc::new(channel.clone());
+    if options.gzip {
+        client = client.send_compressed(CompressionEncoding::Gzip);
+    }
+    let sent: Result<ExportResponse, _> = grpc::unary(client, otlp::EXPORT, request, options.timeout).await;
+    sent.map(drop).map_err(|status| grpc::rpc_error(&status))
 }

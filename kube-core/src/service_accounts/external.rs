@@ -11,27 +11,23 @@ use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
 use authn::jwt::{Token, VerifyingKey};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
 use prost::Message;
-use tokio::{net::UnixStream, time::Instant};
-use tonic::{
-    Code, Status,
-    transport::{Channel, Endpoint},
-};
+use tokio::time::Instant;
+use tonic::{Code, Status};
+use traces::grpc::{PluginClient, rpc_error};
 
 use super::{
     external_metrics::ExternalMetrics,
     jwt::{NO_KEYS, NOT_SIGNED},
 };
 
-/// Timeout for fetching the signer's keys, at startup and later.
-const SYNC_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for metadata and signing calls.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Retry intervals after a failed key fetch and while the signer is not yet available.
+/// Timeout for signing and for fetching the signer's keys, at startup and later.
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// Retry interval after a failed key fetch.
 const RETRY_SYNC: Duration = Duration::from_secs(10);
-const RETRY_CONNECT: Duration = Duration::from_millis(200);
+/// The seconds of a valid protobuf timestamp: the years 1 to 9999.
+const VALID_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 /// Maximum key ID length, and the minimum token lifetime that a signer must support, in seconds.
 const MAX_KEY_ID: usize = 1024;
 const MIN_EXPIRATION: i64 = 600;
@@ -119,7 +115,7 @@ pub enum SignerError {
 
 /// An external signer.
 pub struct ExternalSigner {
-    channel: Channel,
+    client: PluginClient,
     keys: ArcSwap<ExternalKeys>,
     flight: Flight<Result<(), String>>,
     budget: Budget,
@@ -134,31 +130,18 @@ impl ExternalSigner {
     /// The signer is not available in time, or returns an invalid response.
     pub async fn connect(socket: &str, registry: &prometheus::Registry) -> Result<Arc<Self>, SignerError> {
         let metrics = ExternalMetrics::new(registry);
-        let channel = channel(socket);
-        let fill = async {
-            loop {
-                match fetch(&channel, &metrics).await {
-                    // Emulate a call that waits for the signer to become available.
-                    Err((_, Some(Code::Unavailable))) => tokio::time::sleep(RETRY_CONNECT).await,
-                    other => return other.map_err(|(why, _)| why),
-                }
-            }
-        };
-        let keys = tokio::time::timeout(SYNC_TIMEOUT, fill).await.unwrap_or_else(|_| {
-            Err("while getting externally supported jwt signing keys: rpc error: code = DeadlineExceeded desc = context \
-                 deadline exceeded"
-                .to_owned())
-        });
-        let keys = keys.map_err(SignerError::Keys)?;
+        let client = PluginClient::new(socket);
+        let keys = fetch(&client, &metrics).await.map_err(|(why, _)| SignerError::Keys(why))?;
         let metadata = MetadataRequest {};
-        let metadata: Result<MetadataResponse, _> = call(&channel, "Metadata", metadata, CALL_TIMEOUT, &metrics).await;
+        let metadata: Result<MetadataResponse, _> =
+            call(&client, "Metadata", metadata, METADATA_TIMEOUT, &metrics).await;
         let metadata = metadata.map_err(|status| SignerError::Metadata(rpc_error(&status)))?;
         let max_expiration = metadata.max_token_expiration_seconds;
         if max_expiration < MIN_EXPIRATION {
             return Err(SignerError::Expiration(max_expiration));
         }
         let signer = Arc::new(ExternalSigner {
-            channel,
+            client,
             keys: ArcSwap::from_pointee(keys),
             flight: Flight::default(),
             budget: Budget::default(),
@@ -210,8 +193,7 @@ impl ExternalSigner {
             }
             let signer = self.clone();
             Ok(async move {
-                let fetched = tokio::time::timeout(SYNC_TIMEOUT, fetch(&signer.channel, &signer.metrics)).await;
-                let fetched = fetched.map_err(|_| "context deadline exceeded".to_owned())?;
+                let fetched = fetch(&signer.client, &signer.metrics).await;
                 signer.keys.store(Arc::new(fetched.map_err(|(why, _)| why)?));
                 Ok(())
             })
@@ -224,7 +206,7 @@ impl ExternalSigner {
         let payload = BASE64.encode(json::encode(claims));
         let request = SignRequest { claims: payload.clone() };
         let signed: Result<SignResponse, Status> =
-            call(&self.channel, "Sign", request, CALL_TIMEOUT, &self.metrics).await;
+            call(&self.client, "Sign", request, CALL_TIMEOUT, &self.metrics).await;
         self.metrics.signed(signed.as_ref().map_or_else(Status::code, |_| Code::Ok));
         let signed = signed.map_err(|status| format!("while signing jwt: {}", rpc_error(&status)))?;
         self.check_header(&signed.header).await.map_err(|why| format!("while validating header: {why}"))?;
@@ -294,18 +276,9 @@ async fn refresh(signer: std::sync::Weak<ExternalSigner>) {
     }
 }
 
-fn channel(socket: &str) -> Channel {
-    let path = socket.strip_prefix('@').map_or_else(|| socket.to_owned(), |name| format!("\0{name}"));
-    // The connector ignores the address. An unavailable signer is retried on each call.
-    Endpoint::from_static("http://localhost").connect_with_connector_lazy(tower::service_fn(move |_| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
-    }))
-}
-
-async fn fetch(channel: &Channel, metrics: &ExternalMetrics) -> Result<ExternalKeys, (String, Option<Code>)> {
+async fn fetch(client: &PluginClient, metrics: &ExternalMetrics) -> Result<ExternalKeys, (String, Option<Code>)> {
     let answer: Result<FetchKeysResponse, Status> =
-        call(channel, "FetchKeys", FetchKeysRequest {}, SYNC_TIMEOUT, metrics).await;
+        call(client, "FetchKeys", FetchKeysRequest {}, CALL_TIMEOUT, metrics).await;
     let keys = match answer {
         Ok(answer) => {
             let data_time = answer.data_timestamp;
@@ -331,8 +304,11 @@ fn read_keys(answer: FetchKeysResponse) -> Result<ExternalKeys, String> {
     if answer.keys.is_empty() {
         return Err("found no keys".to_owned());
     }
-    if answer.data_timestamp.is_none_or(|at| !(0..1_000_000_000).contains(&at.nanos)) {
-        return Err("invalid data timestamp: it is nil, or no time".to_owned());
+    if answer
+        .data_timestamp
+        .is_none_or(|at| !VALID_SECONDS.contains(&at.seconds) || !(0..1_000_000_000).contains(&at.nanos))
+    {
+        return Err("invalid data timestamp: missing or out of range".to_owned());
     }
     let mut keys = Vec::with_capacity(answer.keys.len());
     for key in answer.keys {
@@ -353,35 +329,22 @@ fn read_keys(answer: FetchKeysResponse) -> Result<ExternalKeys, String> {
 
 /// Calls the signer.
 async fn call<Q, A>(
-    channel: &Channel,
+    client: &PluginClient,
     method: &'static str,
     request: Q,
     timeout: Duration,
     metrics: &ExternalMetrics,
 ) -> Result<A, Status>
 where
-    Q: Message + 'static,
+    Q: Message + Clone + 'static,
     A: Message + Default + 'static,
 {
     let path = format!("{SERVICE}/{method}");
     let started = StdInstant::now();
-    let answer = async {
-        let mut client = tonic::client::Grpc::new(channel.clone());
-        client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let codec: tonic_prost::ProstCodec<Q, A> = tonic_prost::ProstCodec::default();
-        let uri: PathAndQuery = path.parse().map_err(|_| Status::internal("the method has no path"))?;
-        client.unary(tonic::Request::new(request), uri, codec).await.map(tonic::Response::into_inner)
-    };
-    let answer = tokio::time::timeout(timeout, answer).await;
-    let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded")));
+    let answer = client.call(&path, request, timeout).await;
     let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
     metrics.called(&path, code, started.elapsed());
     answer
-}
-
-/// Formats an error as Go's gRPC library does.
-fn rpc_error(status: &Status) -> String {
-    format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }
 
 /// Returns the seconds since 1970.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use prometheus::{Gauge, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use tonic::Code;
+use traces::grpc::code_name;
 
 use super::external::now;
 
@@ -51,9 +52,9 @@ impl ExternalMetrics {
         let code = match result {
             Ok(()) => {
                 self.fetched_at.set(now());
-                text(Code::Ok)
+                code_name(Code::Ok)
             }
-            Err(Some(code)) => text(code),
+            Err(Some(code)) => code_name(code),
             Err(None) => "unknown-non-grpc".to_owned(),
         };
         self.fetches.with_label_values(&[code]).inc();
@@ -64,19 +65,10 @@ impl ExternalMetrics {
     }
 
     pub(super) fn signed(&self, code: Code) {
-        self.signatures.with_label_values(&[text(code)]).inc();
+        self.signatures.with_label_values(&[code_name(code)]).inc();
     }
 
     pub(super) fn called(&self, method: &str, code: Code, took: Duration) {
-        self.durations.with_label_values(&[method, &text(code)]).observe(took.as_secs_f64());
-    }
-}
-
-/// Formats a code as Go does.
-fn text(code: Code) -> String {
-    match code {
-        Code::Ok => "OK".to_owned(),
-        Code::Cancelled => "Canceled".to_owned(),
-        other => format!("{other:?}"),
+        self.durations.with_label_values(&[method, &code_name(code)]).observe(took.as_secs_f64());
     }
 }

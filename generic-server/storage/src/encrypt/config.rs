@@ -355,7 +355,7 @@ impl Validation {
             self.invalid(&format!("{field}.timeout"), &timeout, "timeout should be a positive value");
         }
         let endpoint = format!("{field}.endpoint");
-        match kms.endpoint.split_once("://") {
+        match kms.endpoint.split_once("://").or_else(|| kms.endpoint.split_once(":/")) {
             _ if kms.endpoint.is_empty() => self.invalid(&endpoint, "", "endpoint is a mandatory field for a kms"),
             Some(("unix", path)) if !path.is_empty() => {}
             Some(("unix", _)) | None => {

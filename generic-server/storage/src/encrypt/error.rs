@@ -3,10 +3,7 @@
 use std::{io, path::PathBuf, time::Duration};
 
 use apimachinery::config::ConfigError;
-
-use super::metrics::NOT_GRPC;
-
-const RPC_ERROR: &str = "rpc error: code = ";
+use tonic::Code;
 
 /// An error loading an encryption configuration.
 #[derive(Debug, thiserror::Error)]
@@ -131,27 +128,17 @@ pub enum KmsError {
     Cipher(#[from] CipherError),
 }
 
-impl KmsError {
-    /// Returns the error of a call that the plugin or the transport failed, in the words of Go's gRPC client.
-    pub(super) fn of_status(status: &tonic::Status) -> Self {
-        let code = match status.code() {
-            tonic::Code::Cancelled => "Canceled".to_owned(),
-            code => format!("{code:?}"),
-        };
-        let message = format!("{RPC_ERROR}{code} desc = {}", status.message());
-        if status.code() == tonic::Code::Unavailable { KmsError::Away(message) } else { KmsError::Call(message) }
-    }
+/// A [`KmsError`], with the gRPC code of the call that caused it, if one did.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{error}")]
+pub(super) struct KmsFailure {
+    pub(super) error: KmsError,
+    pub(super) code: Option<Code>,
+}
 
-    /// Returns the name of the gRPC code, for metrics.
-    pub(super) fn status(&self) -> &str {
-        match self {
-            KmsError::Call(message) | KmsError::Away(message) => {
-                message.strip_prefix(RPC_ERROR).and_then(|rest| rest.split(' ').next()).unwrap_or(NOT_GRPC)
-            }
-            KmsError::Timeout { .. } => "DeadlineExceeded",
-            KmsError::DataKey(error) => error.status(),
-            _ => NOT_GRPC,
-        }
+impl<E: Into<KmsError>> From<E> for KmsFailure {
+    fn from(error: E) -> Self {
+        KmsFailure { error: error.into(), code: None }
     }
 }
 
@@ -222,5 +209,5 @@ pub(super) enum DecryptError {
     #[error(transparent)]
     Cipher(#[from] CipherError),
     #[error(transparent)]
-    Kms(#[from] KmsError),
+    Kms(#[from] KmsFailure),
 }

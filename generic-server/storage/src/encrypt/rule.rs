@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::{
     BROKEN, ENCRYPTED, Encryption, Provider, advice,
-    error::DecryptError,
+    error::{DecryptError, KmsFailure},
     metrics::{FROM_STORAGE, NOT_GRPC, OK, TO_STORAGE},
 };
 use crate::{Error, KeyValue};
@@ -113,9 +113,13 @@ impl Rule {
             Some(Provider::Identity) => "identity",
             Some(Provider::Local { prefix, .. } | Provider::Kms { prefix, .. }) => prefix,
         };
+        let code;
         let status = match error {
             None => OK,
-            Some(DecryptError::Kms(error)) => error.status(),
+            Some(DecryptError::Kms(KmsFailure { code: Some(known), .. })) => {
+                code = traces::grpc::code_name(*known);
+                &code
+            }
             Some(_) => NOT_GRPC,
         };
         self.encryption.metrics.transformed(&self.names[0], direction, prefix, status, begun.elapsed());

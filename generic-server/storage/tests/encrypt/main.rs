@@ -382,3 +382,47 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     }
     panic!("{:?}", encryption.kms_health());
 }
+
+/// Returns the error of a server's first health check.
+async fn first_failure(encryption: &Encryption) -> String {
+    loop {
+        match encryption.kms_health().remove(0).1.expect_err("unhealthy") {
+            KmsError::NotAsked => tokio::time::sleep(Duration::from_millis(10)).await,
+            error => return error.to_string(),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kms_responses_are_checked() {
+    let setup = Setup::new();
+    let plugin = setup.plugin();
+    let load = || setup.load(&[("secrets", &setup.kms())]);
+    plugin.state.lock().unwrap().other_key_id = Some("two".into());
+    assert!(first_failure(&load()).await.contains("Status and Encrypt name different keys"));
+    plugin.state.lock().unwrap().other_key_id = None;
+    plugin.state.lock().unwrap().annotation = "version".into();
+    assert!(first_failure(&load()).await.contains("failed to validate annotations"));
+    // A plugin that reports a problem but works still serves writes.
+    plugin.state.lock().unwrap().annotation = "version.example.com".into();
+    plugin.state.lock().unwrap().healthz = "degraded".into();
+    let encryption = load();
+    assert_eq!(first_failure(&encryption).await, "got unexpected healthz status: degraded");
+    create(&*encryption.wrap(setup.memory.clone(), "", "secrets"), KEY, VALUE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kms_calls_wait_for_a_restart() {
+    let setup = Setup::new();
+    let encryption = setup.load(&[("secrets", &setup.first_kms())]);
+    let store = encryption.wrap(setup.memory.clone(), "", "secrets");
+    let start = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        setup.plugin()
+    };
+    let (_, _plugin) = tokio::join!(create(&*store, KEY, VALUE), start);
+    // The wait ends with the timeout.
+    let absent = setup.kms().replace("kms.sock", "absent.sock").replace("20s", "1s");
+    let error = first_failure(&setup.load(&[("secrets", &absent)])).await;
+    assert!(error.contains("code = Unavailable") && error.contains("absent.sock"), "{error}");
+}

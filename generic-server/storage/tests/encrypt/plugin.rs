@@ -18,6 +18,10 @@ use tonic::{Code, Request, Response, Status, body::Body};
 #[derive(Clone, Debug)]
 pub(crate) struct State {
     pub(crate) key_id: String,
+    /// The key that `Encrypt` uses, if it is not the one that `Status` names.
+    pub(crate) other_key_id: Option<String>,
+    /// The name of the annotation that `Decrypt` needs back.
+    pub(crate) annotation: String,
     pub(crate) healthz: String,
     pub(crate) mood: Mood,
     pub(crate) encrypted: usize,
@@ -114,6 +118,8 @@ impl Plugin {
         let listener = UnixListener::bind(socket).unwrap();
         let state = Arc::new(Mutex::new(State {
             key_id: "one".into(),
+            other_key_id: None,
+            annotation: "kek.example.com".into(),
             healthz: "ok".into(),
             mood: Mood::Well,
             encrypted: 0,
@@ -122,10 +128,12 @@ impl Plugin {
         }));
         let shared = state.clone();
         let task = tokio::spawn(async move {
+            // They close with the plugin, as those of a process do.
+            let mut connections = tokio::task::JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 let state = shared.clone();
                 let service = hyper::service::service_fn(move |request| answer(state.clone(), request));
-                tokio::spawn(async move {
+                connections.spawn(async move {
                     let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
                     // The client eventually disconnects.
                     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
@@ -157,9 +165,14 @@ async fn answer(
     request: http::Request<hyper::body::Incoming>,
 ) -> Result<http::Response<Body>, Infallible> {
     let request = request.map(Body::new);
-    let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
-    if request.uri().path().starts_with("/v1beta1.") {
-        return Ok(answer_first(state, &method, request).await);
+    assert!(request.headers().contains_key("grpc-timeout") && request.uri().host() == Some("localhost"));
+    let (service, method) = request.uri().path().rsplit_once('/').map(|(s, m)| (s.to_owned(), m.to_owned())).unwrap();
+    match (&*service, &*method) {
+        ("/v1beta1.KeyManagementService", "Version" | "Encrypt" | "Decrypt") => {
+            return Ok(answer_first(state, &method, request).await);
+        }
+        ("/v2.KeyManagementService", "Status" | "Encrypt" | "Decrypt") => {}
+        _ => return Ok(Status::unimplemented("unknown method").into_http()),
     }
     Ok(match &*method {
         "Status" => {
@@ -224,16 +237,17 @@ fn turn(state: &State, text: &[u8]) -> Vec<u8> {
 
 /// "Encrypts" by flipping bits. Decryption requires the key that was used to encrypt.
 fn crypt(state: &mut State, encrypt: bool, asked: Asked) -> Result<Answer, Status> {
-    assert!(!asked.uid.is_empty());
+    assert!(asked.uid.split('-').map(str::len).eq([8, 4, 4, 4, 12]), "a UUID");
     let turned = turn(state, &asked.text);
     if encrypt {
         state.encrypted += 1;
         state.seen.push(asked.text);
-        let annotations = HashMap::from([("kek.example.com".to_owned(), state.key_id.clone().into_bytes())]);
-        return Ok(Answer { text: turned, key_id: state.key_id.clone(), annotations });
+        let key_id = state.other_key_id.clone().unwrap_or_else(|| state.key_id.clone());
+        let annotations = HashMap::from([(state.annotation.clone(), key_id.clone().into_bytes())]);
+        return Ok(Answer { text: turned, key_id, annotations });
     }
     state.decrypted += 1;
-    if asked.annotations.get("kek.example.com").map(Vec::as_slice) != Some(asked.key_id.as_bytes()) {
+    if asked.annotations.get(&state.annotation).map(Vec::as_slice) != Some(asked.key_id.as_bytes()) {
         return Err(Status::new(Code::InvalidArgument, "the annotations are not those of the encryption"));
     }
     Ok(Answer { text: turned, ..Answer::default() })

@@ -80,11 +80,12 @@ async fn answer(
             let service = tower::service_fn(move |_: Request<FetchKeysRequest>| now_is(Ok(keys(&state))));
             tonic::server::Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await
         }
-        _ => {
+        "/v1.ExternalJWTSigner/Sign" => {
             let service =
                 tower::service_fn(move |asked: Request<SignRequest>| now_is(Ok(sign(&state, &asked.into_inner()))));
             tonic::server::Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await
         }
+        _ => Status::unimplemented("unknown method").into_http(),
     })
 }
 
@@ -233,6 +234,8 @@ async fn keys_are_read_only_as_they_must_be() {
     check(&|answer| answer.refresh_hint_seconds = -1, "found invalid refresh hint (-1s)");
     check(&|answer| answer.keys.clear(), "found no keys");
     check(&|answer| answer.data_timestamp = None, "invalid data timestamp");
+    let far = Some(TimeMessage { seconds: i64::MAX, nanos: 0 });
+    check(&|answer| answer.data_timestamp = far, "invalid data timestamp");
     check(&|answer| answer.keys[0].key_id.clear(), "found invalid public key id \"\"");
     check(&|answer| answer.keys[0].key.clear(), "found empty public key");
     check(&|answer| answer.keys[0].key.truncate(9), "while parsing external public keys: ");

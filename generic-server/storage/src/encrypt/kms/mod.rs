@@ -14,7 +14,7 @@ use self::{
 };
 use super::{
     EncryptionMetrics,
-    error::{EncryptionFault, KmsError, UnwellPlugin},
+    error::{EncryptionFault, KmsError, KmsFailure, UnwellPlugin},
 };
 
 /// How long health checks reuse a healthy and an unhealthy result (same as upstream).
@@ -133,10 +133,10 @@ impl Kms {
     }
 
     /// Appends the encrypted value to `out`.
-    pub(super) async fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsError> {
+    pub(super) async fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsFailure> {
         match self {
             Kms::V1(kms) => kms.encrypt(path, value, out).await,
-            Kms::V2(kms) => kms.encrypt(path, value, out),
+            Kms::V2(kms) => Ok(kms.encrypt(path, value, out)?),
         }
     }
 
@@ -157,7 +157,7 @@ impl Kms {
     }
 
     /// Decrypts a stored value. Blocks on the plugin if the data key is not cached.
-    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
+    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsFailure> {
         match self {
             Kms::V1(kms) => kms.decrypt(path, stored),
             Kms::V2(kms) => kms.decrypt(path, stored),

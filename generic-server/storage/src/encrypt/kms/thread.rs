@@ -10,16 +10,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
+use futures_util::TryFutureExt as _;
 use prost::Message;
-use tokio::{net::UnixStream, sync::oneshot};
-use tonic::transport::{Channel, Endpoint};
+use tokio::sync::oneshot;
+use tonic::{Code, Status};
+use traces::grpc::{PluginClient, code_name, rpc_error};
 
 use super::Reached;
 use crate::encrypt::{
-    error::{EncryptionFault, KmsError},
-    metrics::{EncryptionMetrics, OK},
+    error::{EncryptionFault, KmsError, KmsFailure},
+    metrics::EncryptionMetrics,
 };
 
 /// The extra time to wait for the thread, beyond the plugin's timeout.
@@ -28,7 +28,7 @@ const MORE: Duration = Duration::from_secs(1);
 /// A plugin's socket and call timeout.
 #[derive(Clone)]
 pub(super) struct Connection {
-    channel: Channel,
+    client: PluginClient,
     timeout: Duration,
     meter: Meter,
 }
@@ -64,14 +64,12 @@ impl Thread {
     where
         P: Future<Output = Duration>,
     {
-        let path = endpoint.strip_prefix("unix://").unwrap_or(endpoint);
-        let path =
-            path.strip_prefix("/@").or(path.strip_prefix('@')).map_or(path.to_owned(), |name| format!("\0{name}"));
+        let socket = socket_of(endpoint);
         let (jobs, asked) = tokio::sync::mpsc::unbounded_channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| EncryptionFault::Client { what: "runtime", error })?;
         let thread = std::thread::Builder::new().name("storage-kms".into());
-        let started = thread.spawn(move || runtime.block_on(run(path, timeout, meter, poll, asked)));
+        let started = thread.spawn(move || runtime.block_on(run(socket, timeout, meter, poll, asked)));
         started.map_err(|error| EncryptionFault::Client { what: "thread", error })?;
         Ok(Thread { name: name.into(), endpoint: endpoint.into(), timeout, jobs, probed: Mutex::new(Instant::now()) })
     }
@@ -97,21 +95,32 @@ impl Thread {
     }
 
     /// Runs `work` on the plugin's thread and awaits the result.
-    pub(super) async fn ask<T, F>(&self, work: impl FnOnce(Connection) -> F + Send + 'static) -> Result<T, KmsError>
+    pub(super) async fn ask<T, F>(&self, work: impl FnOnce(Connection) -> F + Send + 'static) -> Result<T, KmsFailure>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, KmsError>> + Send + 'static,
+        F: Future<Output = Result<T, KmsFailure>> + Send + 'static,
     {
         let (tell, told) = oneshot::channel();
         self.send(work, move |result| drop(tell.send(result)))?;
-        told.await.unwrap_or(Err(KmsError::ThreadEnded))
+        told.await.unwrap_or(Err(KmsError::ThreadEnded.into()))
+    }
+
+    /// Runs a health check on the plugin's thread and awaits the result.
+    pub(super) async fn probe<F>(&self, check: impl FnOnce(Connection) -> F + Send + 'static) -> Result<(), KmsError>
+    where
+        F: Future<Output = Result<(), KmsError>> + Send + 'static,
+    {
+        self.ask(|connection| check(connection).err_into()).await.map_err(|failure| failure.error)
     }
 
     /// Runs `work` on the plugin's thread, for callers that can only block. It may make one call.
-    pub(super) fn ask_blocking<T, F>(&self, work: impl FnOnce(Connection) -> F + Send + 'static) -> Result<T, KmsError>
+    pub(super) fn ask_blocking<T, F>(
+        &self,
+        work: impl FnOnce(Connection) -> F + Send + 'static,
+    ) -> Result<T, KmsFailure>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, KmsError>> + Send + 'static,
+        F: Future<Output = Result<T, KmsFailure>> + Send + 'static,
     {
         let (tell, told) = mpsc::sync_channel(1);
         self.send(work, move |result| drop(tell.send(result)))?;
@@ -121,11 +130,11 @@ impl Thread {
     fn send<T, F>(
         &self,
         work: impl FnOnce(Connection) -> F + Send + 'static,
-        tell: impl FnOnce(Result<T, KmsError>) + Send + 'static,
+        tell: impl FnOnce(Result<T, KmsFailure>) + Send + 'static,
     ) -> Result<(), KmsError>
     where
         T: Send + 'static,
-        F: Future<Output = Result<T, KmsError>> + Send + 'static,
+        F: Future<Output = Result<T, KmsFailure>> + Send + 'static,
     {
         let job: Job = Box::new(|connection| {
             let work = work(connection);
@@ -135,19 +144,20 @@ impl Thread {
     }
 }
 
+/// Returns the path or `@name` in an endpoint.
+fn socket_of(endpoint: &str) -> String {
+    let path = endpoint.strip_prefix("unix://").or(endpoint.strip_prefix("unix:")).unwrap_or(endpoint);
+    path.strip_prefix('/').filter(|name| name.starts_with('@')).unwrap_or(path).to_owned()
+}
+
 async fn run<P: Future<Output = Duration>>(
-    path: String,
+    socket: String,
     timeout: Duration,
     meter: Meter,
     poll: impl Fn(Connection) -> P,
     mut asked: tokio::sync::mpsc::UnboundedReceiver<Job>,
 ) {
-    // The connector ignores the address. If the plugin is not up yet, each call retries the connection.
-    let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(tower::service_fn(move |_| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
-    }));
-    let connection = Connection { channel, timeout, meter };
+    let connection = Connection { client: PluginClient::new(&socket), timeout, meter };
     let polling = async {
         loop {
             let pause = poll(connection.clone()).await;
@@ -167,28 +177,41 @@ async fn run<P: Future<Output = Duration>>(
 
 impl Connection {
     /// Calls a method of a service (`v2.KeyManagementService`).
-    pub(super) async fn call<Q, A>(&self, service: &str, method: &'static str, request: Q) -> Result<A, KmsError>
+    pub(super) async fn call<Q, A>(&self, service: &str, method: &'static str, request: Q) -> Result<A, KmsFailure>
     where
         Q: Message + Default + Clone + 'static,
         A: Message + Default + 'static,
     {
         let (begun, name) = (Instant::now(), format!("/{service}/{method}"));
-        let path = PathAndQuery::try_from(&name).map_err(|error| KmsError::Call(error.to_string()))?;
-        let answer = async {
-            let mut client = tonic::client::Grpc::new(self.channel.clone());
-            client.ready().await.map_err(|error| KmsError::Call(error.to_string()))?;
-            let codec: tonic_prost::ProstCodec<Q, A> = tonic_prost::ProstCodec::default();
-            let answer = client.unary(tonic::Request::new(request), path, codec).await;
-            answer.map(tonic::Response::into_inner).map_err(|status| KmsError::of_status(&status))
-        };
-        let answer = tokio::time::timeout(self.timeout, answer).await;
-        let answer = answer.unwrap_or(Err(KmsError::Timeout { method, timeout: self.timeout }));
-        let status = answer.as_ref().map_or_else(KmsError::status, |_| OK);
-        self.meter.metrics.called(&self.meter.provider, &name, status, begun.elapsed());
-        answer
+        let answer = self.client.call(&name, request, self.timeout).await;
+        let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
+        self.meter.metrics.called(&self.meter.provider, &name, &code_name(code), begun.elapsed());
+        answer.map_err(|status| {
+            let error = match code {
+                Code::DeadlineExceeded if begun.elapsed() >= self.timeout => {
+                    KmsError::Timeout { method, timeout: self.timeout }
+                }
+                Code::Unavailable => KmsError::Away(rpc_error(&status)),
+                _ => KmsError::Call(rpc_error(&status)),
+            };
+            KmsFailure { error, code: Some(code) }
+        })
     }
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_name_sockets() {
+        assert_eq!(
+            ["unix:///a/b", "unix:/a/b", "unix:///@a", "unix://@a"].map(socket_of),
+            ["/a/b", "/a/b", "@a", "@a"]
+        );
+    }
 }

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     encrypt::{
         data_key::new_key,
-        error::{EncryptionFault, KmsError, ObjectError},
+        error::{EncryptionFault, KmsError, KmsFailure, ObjectError},
         metrics::{FROM_STORAGE, TO_STORAGE},
     },
     tally::DATA_KEY_MISSES,
@@ -85,7 +85,7 @@ struct Shared {
     /// Whether uncached keys count as misses. False if caching is configured off.
     counts_misses: bool,
     /// When and why the plugin failed to respond.
-    away: Mutex<Option<(Instant, KmsError)>>,
+    away: Mutex<Option<(Instant, KmsFailure)>>,
 }
 
 impl KmsV1 {
@@ -121,7 +121,7 @@ impl KmsV1 {
     /// Checks the plugin's health now.
     pub(super) async fn probe(&self) -> Result<(), KmsError> {
         let shared = self.shared.clone();
-        self.thread.ask(move |connection| async move { shared.check(&connection).await }).await
+        self.thread.probe(move |connection| async move { shared.check(&connection).await }).await
     }
 
     /// Returns an error if the plugin is unhealthy.
@@ -130,7 +130,7 @@ impl KmsV1 {
     }
 
     /// Appends the plugin-encrypted key and then the encrypted value to `out`.
-    pub(super) async fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsError> {
+    pub(super) async fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsFailure> {
         let bytes = new_key()?;
         let key = Arc::new(ValueKey::new(&bytes)?);
         let shared = self.shared.clone();
@@ -165,7 +165,7 @@ impl KmsV1 {
     }
 
     /// Decrypts a stored value. Blocks on the plugin if the key is not cached.
-    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
+    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsFailure> {
         let (wrapped, text) = split(stored)?;
         let key = match self.known(wrapped) {
             Some(key) => key,
@@ -211,7 +211,7 @@ impl Shared {
 
     /// Encrypts and decrypts a probe value.
     async fn probe(&self, connection: &Connection) -> Result<(), KmsError> {
-        let failed = |section| move |error| KmsError::Probe { section, error: Box::new(error) };
+        let failed = |section| move |failure: KmsFailure| KmsError::Probe { section, error: Box::new(failure.error) };
         let made = self.crypt(connection, "Encrypt", b"ping").await.map_err(failed("encrypt"))?;
         self.crypt(connection, "Decrypt", &made).await.map(drop).map_err(failed("decrypt"))
     }
@@ -220,14 +220,14 @@ impl Shared {
     fn fetching(
         self: Arc<Self>,
         wrapped: Vec<u8>,
-    ) -> impl FnOnce(Connection) -> BoxFuture<'static, Result<Arc<ValueKey>, KmsError>> + Send {
+    ) -> impl FnOnce(Connection) -> BoxFuture<'static, Result<Arc<ValueKey>, KmsFailure>> + Send {
         if self.counts_misses {
             DATA_KEY_MISSES.add();
         }
         move |connection| {
             Box::pin(async move {
                 let bytes = self.crypt(&connection, "Decrypt", &wrapped).await;
-                let away = |error: &KmsError| matches!(error, KmsError::Away(_) | KmsError::Timeout { .. });
+                let away = |failure: &KmsFailure| matches!(failure.error, KmsError::Away(_) | KmsError::Timeout { .. });
                 *lock(&self.away) =
                     bytes.as_ref().err().filter(|why| away(why)).map(|why| (Instant::now(), why.clone()));
                 let key = Arc::new(ValueKey::new(&bytes?)?);
@@ -238,16 +238,16 @@ impl Shared {
     }
 
     /// Returns the recent error, if any, that lets callers skip the plugin for now.
-    fn is_away(&self) -> Option<KmsError> {
+    fn is_away(&self) -> Option<KmsFailure> {
         lock(&self.away).as_ref().filter(|(since, _)| since.elapsed() < AWAY_FOR).map(|(_, error)| error.clone())
     }
 
-    async fn crypt(&self, connection: &Connection, method: &'static str, text: &[u8]) -> Result<Vec<u8>, KmsError> {
+    async fn crypt(&self, connection: &Connection, method: &'static str, text: &[u8]) -> Result<Vec<u8>, KmsFailure> {
         if !self.checked.load(Relaxed) {
             let asked = VersionRequest { version: VERSION.into() };
             let told: VersionResponse = connection.call(SERVICE, "Version", asked).await?;
             if told.version != VERSION {
-                return Err(KmsError::FirstVersion(told.version));
+                return Err(KmsError::FirstVersion(told.version).into());
             }
             self.checked.store(true, Relaxed);
         }

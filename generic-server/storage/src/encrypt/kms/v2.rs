@@ -3,10 +3,11 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, OnceLock},
     time::{Duration, Instant},
 };
 
+use apimachinery::meta::{domains::fully_qualified_domain_name, field_error::aggregate};
 use aws_lc_rs::digest;
 use futures_util::future::BoxFuture;
 use prost::Message;
@@ -18,7 +19,7 @@ use super::{
 use crate::{
     encrypt::{
         data_key::{DataKey, Kept, SEED, TYPE_KEY, TYPE_SEED, derive, new_key},
-        error::{CipherError, EncryptionFault, KmsError, ObjectError, UnwellPlugin},
+        error::{CipherError, EncryptionFault, KmsError, KmsFailure, ObjectError, UnwellPlugin},
         keys::random,
         metrics::{FROM_STORAGE, TO_STORAGE},
     },
@@ -121,11 +122,13 @@ pub(in crate::encrypt) struct KmsV2 {
 
 struct Shared {
     meter: Meter,
+    /// The protocol version that the plugin reported first.
+    version: OnceLock<String>,
     current: Mutex<Option<Arc<Current>>>,
     health: Mutex<Result<(), KmsError>>,
     keys: Mutex<HashMap<Vec<u8>, Arc<Kept>>>,
     /// Recent key decryption failures with their time and cause. Thousands of values may share one key.
-    failures: Mutex<HashMap<Vec<u8>, (Instant, KmsError)>>,
+    failures: Mutex<HashMap<Vec<u8>, (Instant, KmsFailure)>>,
 }
 
 impl KmsV2 {
@@ -133,6 +136,7 @@ impl KmsV2 {
     pub(super) fn start(reached: Reached<'_>, meter: Meter) -> Result<KmsV2, EncryptionFault> {
         let shared = Arc::new(Shared {
             meter: meter.clone(),
+            version: OnceLock::new(),
             current: Mutex::default(),
             health: Mutex::new(Err(KmsError::NotAsked)),
             keys: Mutex::default(),
@@ -154,7 +158,7 @@ impl KmsV2 {
     /// Checks the plugin's health now.
     pub(super) async fn probe(&self) -> Result<(), KmsError> {
         let shared = self.shared.clone();
-        self.thread.ask(move |connection| async move { shared.check(&connection).await }).await
+        self.thread.probe(move |connection| async move { shared.check(&connection).await }).await
     }
 
     /// Returns an error if the plugin is unhealthy.
@@ -206,16 +210,16 @@ impl KmsV2 {
     }
 
     /// Decrypts a stored value. Blocks on the plugin if the data key is not cached.
-    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsError> {
+    pub(super) fn decrypt(&self, path: &str, stored: &[u8]) -> Result<Vec<u8>, KmsFailure> {
         let object = decode(stored)?;
         if let Some(key) = self.shared.known(&object) {
-            return self.shared.open(&key, path, &object);
+            return Ok(self.shared.open(&key, path, &object)?);
         }
         if let Some(error) = self.shared.recent_failure(&object) {
             return Err(error);
         }
         let key = self.thread.ask_blocking(self.shared.clone().fetching(keyless(object.clone())))?;
-        self.shared.open(&key, path, &object)
+        Ok(self.shared.open(&key, path, &object)?)
     }
 }
 
@@ -248,6 +252,19 @@ fn check(object: &EncryptedObject) -> Result<(), ObjectError> {
     Ok(())
 }
 
+/// Checks what a plugin has returned for a new seed, after its status named `key_id`.
+fn check_new(object: &EncryptedObject, key_id: &str) -> Result<(), String> {
+    if object.key_id != key_id {
+        let [status, encrypt] = [key_id, object.key_id.as_str()].map(|id| reload::hash(id.as_bytes()));
+        return Err(format!(
+            "Status and Encrypt name different keys: statusKeyIDHash={status}, encryptKeyIDHash={encrypt}"
+        ));
+    }
+    // Upstream could not read values with other annotations.
+    let errors = object.annotations.keys().flat_map(|name| fully_qualified_domain_name(name, "annotations"));
+    aggregate(&errors.collect::<Vec<_>>()).map_or(Ok(()), |why| Err(format!("failed to validate annotations: {why}")))
+}
+
 fn check_key_id(key_id: &str) -> Result<(), ObjectError> {
     if key_id.is_empty() || key_id.len() > MAX_KEY_ID {
         return Err(ObjectError::KeyId(key_id.len()));
@@ -270,12 +287,12 @@ impl Shared {
         opened
     }
 
-    fn recent_failure(&self, object: &EncryptedObject) -> Option<KmsError> {
+    fn recent_failure(&self, object: &EncryptedObject) -> Option<KmsFailure> {
         let failures = lock(&self.failures);
         failures.get(&fingerprint(object)).filter(|(at, _)| at.elapsed() < FAILED_FOR).map(|(_, error)| error.clone())
     }
 
-    fn note_failure(&self, object: &EncryptedObject, error: &KmsError) {
+    fn note_failure(&self, object: &EncryptedObject, error: &KmsFailure) {
         let mut failures = lock(&self.failures);
         if failures.len() >= MAX_KEYS {
             failures.clear();
@@ -302,7 +319,7 @@ fn fingerprint(object: &EncryptedObject) -> Vec<u8> {
 impl Shared {
     /// Checks the plugin's health, and remembers the result.
     async fn check(&self, connection: &Connection) -> Result<(), KmsError> {
-        let result = self.poll(connection).await;
+        let result = self.poll(connection).await.map_err(|failure| failure.error);
         if let Err(error) = &result {
             tracing::warn!(provider = &*self.meter.provider, %error, "KMS provider health check failed");
         }
@@ -310,15 +327,26 @@ impl Shared {
         result
     }
 
-    /// Polls the status, and generates a new seed if the plugin's key has changed.
-    async fn poll(&self, connection: &Connection) -> Result<(), KmsError> {
+    /// Polls the status. As upstream, a plugin that reports a problem but names its key keeps writes working.
+    async fn poll(&self, connection: &Connection) -> Result<(), KmsFailure> {
         let status: StatusResponse = connection.call(SERVICE, "Status", StatusRequest {}).await?;
         if !["v2", "v2beta1"].contains(&&*status.version) {
-            return Err(KmsError::Version(status.version));
+            return Err(KmsError::Version(status.version).into());
         }
+        let renewed = self.renew(connection, &status).await;
         if status.healthz != "ok" {
-            return Err(KmsError::Healthz(status.healthz));
+            return Err(KmsError::Healthz(status.healthz).into());
         }
+        let (first, version) = (self.version.get_or_init(|| status.version.clone()), &status.version);
+        if first != version {
+            let rule = "KMSv2 API version should not change after the initial status response";
+            return Err(KmsError::Call(format!("{rule} version {first}, got {version}")).into());
+        }
+        renewed
+    }
+
+    /// Extends the use of the seed, or generates a new one if the plugin's key has changed.
+    async fn renew(&self, connection: &Connection, status: &StatusResponse) -> Result<(), KmsFailure> {
         let Meter { provider, metrics } = &self.meter;
         check_key_id(&status.key_id).inspect_err(|_| metrics.invalid_key_reported(provider, &status.key_id))?;
         metrics.key_reported(provider, &status.key_id);
@@ -329,11 +357,11 @@ impl Shared {
             *lock(&self.current) = Some(Arc::new(next));
             return Ok(());
         }
-        self.make(connection, until).await
+        self.make(connection, &status.key_id, until).await
     }
 
-    /// Generates a new seed that is valid for writes up to `until`.
-    async fn make(&self, connection: &Connection, until: Instant) -> Result<(), KmsError> {
+    /// Generates a new seed under the plugin's key `key_id` that is valid for writes up to `until`.
+    async fn make(&self, connection: &Connection, key_id: &str, until: Instant) -> Result<(), KmsFailure> {
         let seed = new_key()?;
         let request = EncryptRequest { plaintext: seed.to_vec(), uid: uid()? };
         let made: EncryptResponse = connection.call(SERVICE, "Encrypt", request).await?;
@@ -345,6 +373,7 @@ impl Shared {
             source_type: TYPE_SEED,
         };
         check(&object)?;
+        check_new(&object, key_id).map_err(|why| KmsError::Call(format!("failed to rotate DEK: {why}")))?;
         self.keep(&object, Kept::own(DataKey::new(seed.to_vec(), TYPE_SEED)?));
         *lock(&self.current) = Some(Arc::new(Current { seed: seed.to_vec(), object, until }));
         Ok(())
@@ -354,7 +383,7 @@ impl Shared {
     fn fetching(
         self: Arc<Self>,
         object: EncryptedObject,
-    ) -> impl FnOnce(Connection) -> BoxFuture<'static, Result<Arc<Kept>, KmsError>> + Send {
+    ) -> impl FnOnce(Connection) -> BoxFuture<'static, Result<Arc<Kept>, KmsFailure>> + Send {
         DATA_KEY_MISSES.add();
         move |connection| {
             Box::pin(async move {
@@ -367,7 +396,7 @@ impl Shared {
         }
     }
 
-    async fn fetch(&self, connection: &Connection, object: &EncryptedObject) -> Result<Arc<Kept>, KmsError> {
+    async fn fetch(&self, connection: &Connection, object: &EncryptedObject) -> Result<Arc<Kept>, KmsFailure> {
         if let Some(key) = self.known(object) {
             return Ok(key);
         }
@@ -377,16 +406,17 @@ impl Shared {
             key_id: object.key_id.clone(),
             annotations: object.annotations.clone(),
         };
-        let answer: Result<DecryptResponse, KmsError> = connection.call(SERVICE, "Decrypt", request).await;
-        let bytes = answer.map_err(|error| KmsError::DataKey(Box::new(error)))?.plaintext;
+        let answer: Result<DecryptResponse, _> = connection.call(SERVICE, "Decrypt", request).await;
+        let of_data_key = |KmsFailure { error, code }| KmsFailure { error: KmsError::DataKey(Box::new(error)), code };
+        let bytes = answer.map_err(of_data_key)?.plaintext;
         let key = Kept::told(DataKey::new(bytes, object.source_type)?);
         self.keep(object, key.clone());
         Ok(key)
     }
 }
 
-/// Generates a request ID for the plugin's logs.
+/// Generates a request ID for the plugin's logs: a random UUID, as upstream.
 fn uid() -> Result<String, CipherError> {
-    let bytes: [u8; 16] = random()?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    let hex = format!("{:032x}", u128::from_be_bytes(random()?));
+    Ok(format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..]))
 }
