@@ -8,20 +8,24 @@ use apimachinery::{
     object,
 };
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use generic_server::{
     endpoint::Endpoint,
     handlers::computed::{Computed, ComputedSource},
 };
+use outbound::{Call, Fetched, Trust};
 use storage::Store;
 
 /// Components that listen on their own local port.
 const NEIGHBOURS: [(&str, u16); 2] = [("scheduler", 10259), ("controller-manager", 10257)];
 const STORE: &str = "etcd-0";
 /// The timeout for probing a component.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// The most bytes of a response that are read, and that are reported.
+const MAX_RESPONSE: usize = 1 << 20;
+const MAX_MESSAGE: usize = 10 << 10;
 
-/// The handler for `componentstatuses`. Differs: a local component is healthy if its port accepts connections; its
-/// health endpoint is not queried.
+/// The handler for `componentstatuses`.
 pub(crate) struct ComponentStatuses {
     pub(crate) store: Arc<dyn Store>,
 }
@@ -29,11 +33,9 @@ pub(crate) struct ComponentStatuses {
 #[async_trait]
 impl ComputedSource for ComponentStatuses {
     async fn all(&self) -> Vec<Value> {
-        let mut all = Vec::new();
-        for name in NEIGHBOURS.iter().map(|(name, _)| *name).chain([STORE]) {
-            all.extend(self.component(name).await);
-        }
-        all
+        let names = NEIGHBOURS.iter().map(|(name, _)| *name).chain([STORE]);
+        let probes: Vec<_> = names.map(|name| self.component(name)).collect();
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     async fn one(&self, name: &str) -> Result<Value, Status> {
@@ -50,33 +52,34 @@ impl ComponentStatuses {
 
     /// Returns a component's status, or `None` for an unknown name.
     async fn component(&self, name: &str) -> Option<Value> {
-        let found = match NEIGHBOURS.iter().find(|(known, _)| *known == name) {
-            Some((_, port)) => dial(*port).await,
-            None if name == STORE => self.store.health().await.map_err(|error| error.to_string()),
+        let (status, member, text) = match NEIGHBOURS.iter().find(|(known, _)| *known == name) {
+            Some((_, port)) => match probe(*port).await {
+                Ok(body) => ("True", "message", body),
+                Err(why) => ("False", "message", why),
+            },
+            None if name == STORE => match self.store.health().await {
+                Ok(()) => ("True", "message", "ok".to_owned()),
+                Err(error) => ("False", "error", error.to_string()),
+            },
             None => return None,
-        };
-        let (status, message) = match found {
-            Ok(()) => ("True", "ok".to_owned()),
-            Err(why) => ("False", why),
         };
         Some(object! {
             "kind" => "ComponentStatus", "apiVersion" => "v1", "metadata" => object! { "name" => name },
-            "conditions" => array![object! { "type" => "Healthy", "status" => status, "message" => message }],
+            "conditions" => array![object! { "type" => "Healthy", "status" => status, member => text }],
         })
     }
 }
 
-/// Checks that a local port accepts connections. The error matches that of upstream's health request.
-async fn dial(port: u16) -> Result<(), String> {
-    let failed = |why: &str| format!("Get \"https://127.0.0.1:{port}/healthz\": dial tcp 127.0.0.1:{port}: {why}");
-    match tokio::time::timeout(TIMEOUT, tokio::net::TcpStream::connect(("127.0.0.1", port))).await {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            Err(failed("connect: connection refused"))
-        }
-        Ok(Err(error)) => Err(failed(&format!("connect: {error}"))),
-        Err(_) => Err(failed("i/o timeout")),
+/// Requests a local component's `/healthz` on a new connection, and returns the body. As upstream, its certificate is
+/// not verified.
+async fn probe(port: u16) -> Result<String, String> {
+    let client = outbound::client(Trust::Anybody, None, None).map_err(|error| error.to_string())?;
+    let (url, call) = (format!("https://127.0.0.1:{port}/healthz"), Call { timeout: TIMEOUT, limit: MAX_RESPONSE });
+    let Fetched { status, body, .. } = outbound::get(&client, &url, None, call).await.map_err(|why| why.to_string())?;
+    if !(200..300).contains(&status) {
+        return Err(format!("HTTP probe failed with statuscode: {status}"));
     }
+    Ok(String::from_utf8_lossy(&body[..body.len().min(MAX_MESSAGE)]).into_owned())
 }
 
 #[cfg(test)]
@@ -140,5 +143,34 @@ mod tests {
         let form = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";
         assert_eq!(ask(&format!("{ALL}/etcd-0"), form).await.expect("an object"), item);
         assert_eq!(ask(ALL, form).await.expect_err("a list").code, 406);
+    }
+
+    /// Answers one request over TLS with this status line, and returns the port.
+    fn component(status: &'static str) -> u16 {
+        use std::io::{Read as _, Write as _};
+        let own = rcgen::generate_simple_self_signed(["component".to_owned()]).expect("a certificate");
+        let key = rustls::pki_types::PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        let config = rustls::ServerConfig::builder_with_provider(Arc::new(x509::provider()));
+        let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
+        let config = config.with_single_cert(vec![own.cert.der().clone()], key.into()).expect("a pair");
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = listener.local_addr().expect("bound").port();
+        std::thread::spawn(move || {
+            let tls = rustls::ServerConnection::new(Arc::new(config)).expect("a session");
+            let mut stream = rustls::StreamOwned::new(tls, listener.accept()?.0);
+            let mut request = [0; 4096];
+            let length = stream.read(&mut request)?;
+            assert!(request[..length].starts_with(b"GET /healthz "));
+            stream.write_all(format!("HTTP/1.1 {status}\r\nContent-Length: 2\r\n\r\nok").as_bytes())?;
+            stream.flush()
+        });
+        port
+    }
+
+    #[tokio::test]
+    async fn health_endpoint_decides() {
+        assert_eq!(probe(component("200 OK")).await.as_deref(), Ok("ok"));
+        let failed = probe(component("500 Internal Server Error")).await;
+        assert_eq!(failed, Err("HTTP probe failed with statuscode: 500".to_owned()));
     }
 }
