@@ -25,6 +25,7 @@ use generic_server::{
     tasks::{Task, Tasks},
     transport::{BindOptions, Lifecycle, Listener},
 };
+use kube_core::groups::apiserverinternal::StorageVersionPublisher;
 use kube_core::{KubeCore, allocators, allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::{
     Resolver,
@@ -139,7 +140,9 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
 
     let listers = storage.listers.values().chain([crds, aggregator.registry.lister()]);
     let caches: Vec<_> = listers.map(|lister| lister.cache().clone()).collect();
-    let own = assembly.storage_tasks(&storage, &caches, &core.registries, &aggregator)?;
+    let publisher = storage_versions(config, &core.registries, tables);
+    let mut own = assembly.storage_tasks(&storage, &caches, &aggregator)?;
+    own.extend(publisher.as_ref().map(StorageVersionPublisher::task));
     let tasks = [core.tasks, extensions.tasks, aggregator.tasks, own, controllers];
     let ready = CancellationToken::new();
     let tasks = Tasks::start_with_readiness(tasks.into_iter().flatten().collect(), ready.clone())
@@ -152,7 +155,11 @@ pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<
     let pages = assembly.pages(&storage, &access, &tasks, caches);
     let announce = health::announce_readiness(pages.checks.readyz.clone(), tasks.clone(), ready.clone());
     tokio::spawn(lifecycle.requested().clone().run_until_cancelled_owned(announce));
-    let pipeline = assembly.pipeline(pages.attach(aggregator.builder), steps, access, ready);
+    let mut front = pages.attach(aggregator.builder);
+    if let Some(publisher) = publisher {
+        front = publisher.guard(front);
+    }
+    let pipeline = assembly.pipeline(front, steps, access, ready);
     slot.open(&pipeline);
     remotes::open_loopback(egress, &pipeline);
     let (store, others) = (storage.stores.main.clone(), storage.stores.others());
@@ -287,22 +294,14 @@ impl<'a> Assembly<'a> {
     }
 
     /// Returns the tasks that span the storage of all three servers.
-    fn storage_tasks(
-        &self,
-        storage: &Storage,
-        caches: &[Arc<Cache>],
-        registries: &Registries,
-        aggregator: &Aggregator,
-    ) -> Result<Vec<Task>> {
+    fn storage_tasks(&self, storage: &Storage, caches: &[Arc<Cache>], aggregator: &Aggregator) -> Result<Vec<Task>> {
         let Assembly { config, metrics, tables, .. } = self;
         let observed = observe_storage(metrics.registry(), &storage.stores.main, tables, aggregator)?;
         let observed = observed.with_overrides(storage.stores.others());
-        let mut tasks = vec![
+        Ok(vec![
             observed.task(config.storage.count_period, config.storage.size_period),
             storage_readiness(caches.to_vec(), config.storage.initialization_timeout),
-        ];
-        tasks.extend(storage_versions(config, registries, tables));
-        Ok(tasks)
+        ])
     }
 
     fn pages(
@@ -397,11 +396,15 @@ fn observe_storage(
 }
 
 /// Publishes the versions that this server reads and writes, if that API is served.
-fn storage_versions(config: &Config, registries: &Registries, tables: &ServerTables) -> Option<Task> {
+fn storage_versions(
+    config: &Config,
+    registries: &Registries,
+    tables: &ServerTables,
+) -> Option<StorageVersionPublisher> {
     let registry = registries.get("internal.apiserver.k8s.io", "storageversions")?;
     let host = crate::host::name();
-    let task = || kube_core::groups::apiserverinternal::storage_versions(registry, RestMapper(tables.all()), host);
-    config.features.is_on("StorageVersionAPI").then(task)
+    let publisher = || StorageVersionPublisher::new(registry, RestMapper(tables.all()), host);
+    config.features.is_on("StorageVersionAPI").then(publisher)
 }
 
 fn request_timeout(config: &Config) -> Duration {

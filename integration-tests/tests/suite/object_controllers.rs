@@ -233,3 +233,37 @@ fn storage_versions_forget_servers_that_are_gone() {
     patched(&server, &format!("{versions}/old.things/status"), status(json!([says("gone", "v1")]), json!("v1")));
     is_gone(&server, &format!("{versions}/old.things"));
 }
+
+#[test]
+fn writes_wait_for_their_storage_version() {
+    const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+    let mut server = Server::start();
+    let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "resources": ["storageversions"], "operations": ["*"]});
+    let validation = json!({"expression": "object.metadata.name != 'core.configmaps'", "message": "held back"});
+    let spec = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [validation]});
+    server.made(&format!("{ADMISSION}/validatingadmissionpolicies"), json!({"metadata": {"name": "p"}, "spec": spec}));
+    let (bindings, spec) = (
+        format!("{ADMISSION}/validatingadmissionpolicybindings"),
+        json!({"policyName": "p", "validationActions": ["Deny"]}),
+    );
+    server.made(&bindings, json!({"metadata": {"name": "b"}, "spec": spec}));
+    server.terminate();
+    server.set_arguments(&[
+        "--feature-gates=StorageVersionAPI=true",
+        "--runtime-config=internal.apiserver.k8s.io/v1alpha1=true",
+    ]);
+    server.run_until(|line| line.contains("serving"));
+    let create = |resource: &str| {
+        let path = format!("/api/v1/namespaces/default/{resource}");
+        server.request("POST", &path, Some(&json!({"metadata": {"generateName": "a-"}})))
+    };
+    server.in_the_end("others are published", || create("secrets").status == 201);
+    let refused = create("configmaps");
+    let (text, why) = (refused.text(), "wait for storage version registration to complete for resource: configmaps");
+    assert!(refused.status == 503 && text.contains(why) && text.contains("held back"), "{text}");
+    assert_eq!(server.request("GET", "/api/v1/configmaps", None).status, 200);
+    assert_eq!(server.request("GET", "/readyz", None).status, 500);
+    assert_eq!(server.request("DELETE", &format!("{bindings}/b"), None).status, 200);
+    server.in_the_end("published", || create("configmaps").status == 201);
+    server.in_the_end("ready", || server.request("GET", "/readyz", None).status == 200);
+}

@@ -1,9 +1,10 @@
 //! The internal.apiserver.k8s.io group: the versions in which each API server stores and serves each resource.
 
+mod precondition;
 mod publish;
 mod rules;
 
-pub use publish::{of_servers, storage_versions};
+pub use publish::{StorageVersionPublisher, of_servers, storage_versions};
 use registry::{
     printer::{AGE, Doc, NAME, Table, UNSET, age, items, name, some_of, text},
     resource::Resource,

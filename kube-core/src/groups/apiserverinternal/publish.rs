@@ -11,11 +11,15 @@ use apimachinery::{
 };
 use generic_server::{
     discovery::compare_versions,
+    server::{Builder, GenericServer, ServerScope},
     tasks::{Task, TaskResult},
 };
 use registry::{Registry, resource::Resource};
 
-use super::rules::common_version;
+use super::{
+    precondition::{Precondition, name_of},
+    rules::common_version,
+};
 use crate::groups::coordination::server_name;
 
 /// The interval at which the published versions are reconciled.
@@ -25,25 +29,61 @@ const EQUAL: &str = "AllEncodingVersionsEqual";
 
 /// Writes a StorageVersion for each built-in resource that the tables serve.
 pub fn storage_versions(registry: &Arc<Registry>, tables: RestMapper, host: &str) -> Task {
-    let (registry, server) = (registry.clone(), Str::from(server_name(host)));
-    Task::new("built-in-resources-storage-version-updater", move |cx| {
-        let (registry, tables, server) = (registry.clone(), tables.clone(), server.clone());
-        async move {
-            registry.cache().ready().await?;
-            loop {
-                for (name, said) in says(&tables, &server) {
-                    publish(&registry, &name, &said).await?;
-                }
-                cx.ready();
-                tokio::select! {
-                    () = cx.cancelled() => return Ok(()),
-                    () = tokio::time::sleep(INTERVAL) => {}
+    StorageVersionPublisher::new(registry, tables, host).task().best_effort()
+}
+
+/// Publishes this server's storage versions, and holds back the writes that must not precede them.
+#[derive(Clone)]
+pub struct StorageVersionPublisher {
+    registry: Arc<Registry>,
+    server: Str,
+    precondition: Arc<Precondition>,
+}
+
+impl StorageVersionPublisher {
+    /// Creates the publisher for the built-in resources that the tables serve.
+    pub fn new(registry: &Arc<Registry>, tables: RestMapper, host: &str) -> Self {
+        let precondition = Arc::new(Precondition::new(tables));
+        StorageVersionPublisher { registry: registry.clone(), server: Str::from(server_name(host)), precondition }
+    }
+
+    /// Returns the task that writes the StorageVersions. It is ready once all are written.
+    pub fn task(&self) -> Task {
+        let publisher = self.clone();
+        let task = Task::new("built-in-resources-storage-version-updater", move |cx| {
+            let publisher = publisher.clone();
+            async move {
+                publisher.registry.cache().ready().await?;
+                loop {
+                    publisher.publish_all().await?;
+                    cx.ready();
+                    tokio::select! {
+                        () = cx.cancelled() => return Ok(()),
+                        () = tokio::time::sleep(INTERVAL) => {}
+                    }
                 }
             }
+        });
+        task.after("start-kube-apiserver-identity-lease-controller")
+    }
+
+    /// Returns a server that answers 503 to writes of a resource whose version is not published yet, and passes all
+    /// else to `delegate`.
+    pub fn guard(&self, delegate: Arc<GenericServer>) -> Arc<GenericServer> {
+        let builder = Builder::new("storage versions", ServerScope::Resources);
+        builder.versions(self.precondition.clone()).delegate(delegate).build()
+    }
+
+    /// Writes all StorageVersions. One that fails does not hold back the others.
+    async fn publish_all(&self) -> TaskResult {
+        let mut outcome = Ok(());
+        for (name, said) in says(&self.precondition.tables, &self.server) {
+            let result = publish(&self.registry, &name, &said).await;
+            self.precondition.record(name, result.as_ref().copied().map_err(ToString::to_string));
+            outcome = outcome.and(result);
         }
-    })
-    .after("start-kube-apiserver-identity-lease-controller")
-    .best_effort()
+        outcome.inspect(|()| self.precondition.complete())
+    }
 }
 
 /// Returns this server's entry for each resource, by object name. Resources that share storage have one entry, under
@@ -68,14 +108,13 @@ fn says(tables: &RestMapper, server: &Str) -> BTreeMap<String, Value> {
         let decodable: Vec<Value> =
             decodable.into_iter().map(of).chain(others).map(|version| Value::from(version.as_str())).collect();
         let served: Vec<Value> = own.iter().map(|other| Value::from(other.api_version())).collect();
-        let group = if row.group.is_empty() { "core" } else { row.group.as_str() };
         let says = object! {
             "apiServerID" => server.clone(),
             "encodingVersion" => of(&row.storage_version.version).as_str(),
             "decodableVersions" => decodable,
             "servedVersions" => served,
         };
-        said.insert(format!("{group}.{}", row.plural), says);
+        said.insert(name_of(row), says);
     }
     said
 }
