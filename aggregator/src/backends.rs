@@ -117,7 +117,7 @@ pub(crate) struct Proxied {
 
 /// All remote APIServices.
 pub(crate) struct Backends {
-    resolver: Arc<Resolver>,
+    pub(crate) resolver: Arc<Resolver>,
     proxy: Identity,
     proxied: Proxied,
     all: ArcSwap<HashMap<GroupVersion, Arc<Backend>>>,
@@ -173,6 +173,16 @@ impl Backends {
             return None; // the common case, on every request's path
         }
         all.get(&GroupVersion::new(group, version)).map(|b| b.clone() as Arc<dyn Endpoint>)
+    }
+
+    /// Returns the backend of a group version, if any.
+    pub(crate) fn find(&self, version: &GroupVersion) -> Option<Arc<Backend>> {
+        self.all.load().get(version).cloned()
+    }
+
+    /// Returns the backends by their group versions.
+    pub(crate) fn by_version(&self) -> Arc<HashMap<GroupVersion, Arc<Backend>>> {
+        self.all.load_full()
     }
 
     /// Returns all backends.

@@ -4,7 +4,7 @@
 //! `row` and `rules` describe the APIService kind; `autoregister` registers what the chain itself serves;
 //! `registered` reads the remote servers into `backends`, and `proxy` forwards requests to them. `monitor` runs a task
 //! for each, in which `availability` probes it, and `remote_discovery` and `remote_openapi` `download` what it serves.
-//! `peers` covers the other API servers on the same store.
+//! `triggers` wakes those tasks. `peers` covers the other API servers on the same store.
 //!
 //! ```
 //! let row = aggregator::api_services();
@@ -26,6 +26,7 @@ mod remote_discovery;
 mod remote_openapi;
 mod row;
 mod rules;
+mod triggers;
 
 use std::{path::Path, sync::Arc};
 

@@ -2,17 +2,19 @@
 //! server therefore delays no other.
 
 use std::{
+    collections::HashMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use apimachinery::meta::GroupVersion;
 use generic_server::tasks::{Task, TaskContext, TaskResult};
 use registry::Registry;
 use storage::cache::CacheEntry;
 use tokio::{
     sync::{mpsc, watch},
     task::{AbortHandle, JoinSet},
-    time::{sleep, timeout},
+    time::timeout,
 };
 
 use crate::{
@@ -22,10 +24,9 @@ use crate::{
     metrics,
     remote_discovery::Refresher,
     remote_openapi,
+    triggers::{SERVICE_NAME, Triggers},
 };
 
-/// The cache polling interval.
-const TICK: Duration = Duration::from_millis(200);
 /// The interval between checks of a server whose Service does not change.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// The longest that readiness waits for the first checks.
@@ -62,39 +63,52 @@ impl Monitors {
 
     /// Starts and stops tasks as backends come and go.
     async fn supervise(&self, mut unchecked: Unchecked) -> TaskResult {
-        let mut tasks = JoinSet::new();
-        let mut running: Vec<(Arc<Backend>, AbortHandle)> = Vec::new();
+        let (mut tasks, mut triggers) = (JoinSet::new(), Triggers::new(self.registry.cache(), &self.backends.resolver));
+        let mut running: HashMap<GroupVersion, (Arc<Backend>, AbortHandle)> = HashMap::new();
         loop {
-            let all = self.backends.all();
-            let is_gone = |(old, _): &mut (Arc<Backend>, _)| !all.iter().any(|backend| Arc::ptr_eq(old, backend));
-            running.extract_if(.., is_gone).for_each(|(_, task)| task.abort());
-            for backend in all {
-                if !running.iter().any(|(known, _)| Arc::ptr_eq(known, &backend)) {
-                    running.push((backend.clone(), tasks.spawn(self.clone().monitor(backend, unchecked.clone()))));
-                }
+            let all = self.backends.by_version();
+            let gone =
+                running.extract_if(|version, (old, _)| all.get(version).is_none_or(|new| !Arc::ptr_eq(old, new)));
+            gone.for_each(|(_, (_, task))| task.abort());
+            for (version, backend) in all.iter() {
+                running.entry(version.clone()).or_insert_with(|| {
+                    let trigger = triggers.subscribe(&backend.service);
+                    (backend.clone(), tasks.spawn(self.clone().monitor(backend.clone(), trigger, unchecked.clone())))
+                });
             }
             unchecked = None;
-            tokio::select! {
-                () = self.backends.replaced.notified() => {}
-                Some(Err(error)) = tasks.join_next() => if error.is_panic() {
-                    return Err(error.into());
-                },
+            loop {
+                tokio::select! {
+                    () = self.backends.replaced.notified() => break,
+                    () = triggers.relay(&self.backends) => {}
+                    Some(Err(error)) = tasks.join_next() => match error.is_panic() {
+                        true => return Err(error.into()),
+                        false => triggers.prune(),
+                    },
+                }
             }
         }
     }
 
-    async fn monitor(self, backend: Arc<Backend>, unchecked: Unchecked) {
+    async fn monitor(self, backend: Arc<Backend>, trigger: watch::Receiver<()>, unchecked: Unchecked) {
         let (changed, changes) = watch::channel(());
-        tokio::join!(self.check(&backend, &changed, unchecked), remote_openapi::follow(&backend, changes));
+        tokio::join!(self.check(&backend, trigger, &changed, unchecked), remote_openapi::follow(&backend, changes));
     }
 
-    /// Checks a server again and again. Signals `changed` when its OpenAPI documents may have changed.
-    async fn check(&self, backend: &Backend, changed: &watch::Sender<()>, mut unchecked: Unchecked) {
+    /// Checks a server at intervals, and when `trigger` signals new inputs. Signals `changed` when its OpenAPI
+    /// documents may have changed.
+    async fn check(
+        &self,
+        backend: &Backend,
+        mut trigger: watch::Receiver<()>,
+        changed: &watch::Sender<()>,
+        mut unchecked: Unchecked,
+    ) {
         let (mut discovery, mut failures, mut was_available) = (Refresher::default(), 0, false);
         loop {
             // Until then the service is unknown, not missing.
             while backend.resolver.ready().await.is_err() {
-                sleep(TICK).await;
+                let _ = timeout(INTERVAL, trigger.changed()).await;
             }
             let inputs = self.inputs(backend);
             let found = availability::probe(backend).await;
@@ -123,7 +137,8 @@ impl Monitors {
             }
             let is_well = was_available && is_written && backend.is_fresh();
             failures = if is_well { 0 } else { u32::saturating_add(failures, 1) };
-            let _ = timeout(backoff(failures, INTERVAL), self.changed(backend, &inputs)).await;
+            let new_inputs = async { while trigger.changed().await.is_ok() && self.inputs(backend) == inputs {} };
+            let _ = timeout(backoff(failures, INTERVAL), new_inputs).await;
         }
     }
 
@@ -136,21 +151,8 @@ impl Monitors {
         let service = services.get(&format!("{}{namespace}/{name}", resolver.service_prefix));
         let prefix = format!("{}{namespace}/", resolver.slice_prefix);
         let slices = slices.range(&prefix, None).filter_map(CacheEntry::object);
-        let slices = slices.filter(|slice| slice.labels().get("kubernetes.io/service-name") == Some(name.as_str()));
+        let slices = slices.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(name.as_str()));
         let created = registered.map(|object| object.create_revision());
         created.into_iter().chain(service.map(CacheEntry::revision)).chain(slices.map(|s| s.revision())).collect()
-    }
-
-    /// Waits until the inputs of a check differ from these.
-    async fn changed(&self, backend: &Backend, inputs: &[u64]) {
-        let caches = [self.registry.cache(), &backend.resolver.services, &backend.resolver.slices];
-        let mut seen = None;
-        loop {
-            sleep(TICK).await;
-            let changes = Some(caches.map(|cache| cache.metrics().changes));
-            if std::mem::replace(&mut seen, changes) != changes && self.inputs(backend) != inputs {
-                return;
-            }
-        }
     }
 }

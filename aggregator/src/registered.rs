@@ -15,7 +15,7 @@ use generic_server::{
     tasks::Task,
 };
 use registry::{Lister, read_error};
-use storage::cache::{CacheEntry, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
+use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 
 use crate::{
     autoregister::{AUTOMANAGED, group_version},
@@ -70,14 +70,14 @@ impl Registered {
                 let cache = registered.services.cache();
                 let mut follower = cache.follow(Scope::All, Arc::new(Everything));
                 while let Some(followed) = cx.cancel_token().run_until_cancelled(follower.next()).await.flatten() {
+                    // A cache that is being rebuilt sends its full state when it is done.
+                    let Ok(snapshot) = cache.synced() else { continue };
                     if let Followed::Event(WatchEvent::Object { object, .. }) = followed
-                        && object.labels().get(AUTOMANAGED).is_some()
-                        && !registered.backends.knows(object.name())
+                        && table.load().is_loaded()
+                        && registered.is_current(&object, &snapshot)
                     {
                         continue;
                     }
-                    // A cache that is being rebuilt sends its full state when it is done.
-                    let Ok(snapshot) = cache.synced() else { continue };
                     registered.sync(&snapshot);
                     if !table.load().is_loaded() {
                         table.store(Arc::new(table.load().to_loaded()));
@@ -87,6 +87,17 @@ impl Registered {
                 Ok(())
             }
         })
+    }
+
+    /// Returns whether the backends already reflect an APIService that has changed, as after a write to its status.
+    fn is_current(&self, changed: &Object, snapshot: &Snapshot) -> bool {
+        match snapshot.get(changed.key()).map(Registration::of) {
+            None | Some(Registration::Automanaged) => !self.backends.knows(changed.name()),
+            Some(Registration::Remote(spec)) => {
+                self.backends.find(&group_version(changed.name())).is_some_and(|backend| backend.spec == spec)
+            }
+            Some(Registration::Local(_) | Registration::Unreadable) => false,
+        }
     }
 
     fn sync(&self, snapshot: &Snapshot) {
