@@ -15,6 +15,7 @@ use hyper_util::{
     client::legacy::{Builder, Client, Error, ResponseFuture},
     rt::{TokioExecutor, TokioTimer},
 };
+use tokio::time::Instant;
 
 use crate::{
     body::OutboundBody,
@@ -47,8 +48,8 @@ pub(super) struct Pools {
     http1: Pool,
     /// Pools that offer HTTP/2, unless it is disabled. Each has one connection per server, and a reference per
     /// response in progress. A request beyond a server's stream limit would wait for a watch to end, so a full pool is
-    /// followed by another.
-    http2: Option<Mutex<Vec<Arc<Pool>>>>,
+    /// followed by another. Each has the time of its last request.
+    http2: Option<Mutex<Vec<(Arc<Pool>, Instant)>>>,
 }
 
 impl Pools {
@@ -95,13 +96,16 @@ impl Pools {
         Ok(response.await?.map(|body| ResponseBody { body, _lease: lease }))
     }
 
-    fn lease(&self, pools: &Mutex<Vec<Arc<Pool>>>) -> Arc<Pool> {
-        let mut pools = pools.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(pool) = pools.iter().find(|pool| Arc::strong_count(pool) <= MAX_STREAMS) {
+    /// Returns the first pool with a free stream, and drops those that a past burst has left idle.
+    fn lease(&self, pools: &Mutex<Vec<(Arc<Pool>, Instant)>>) -> Arc<Pool> {
+        let (mut pools, now) = (pools.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        pools.retain(|(pool, used)| Arc::strong_count(pool) > 1 || now.duration_since(*used) < IDLE);
+        if let Some((pool, used)) = pools.iter_mut().find(|(pool, _)| Arc::strong_count(pool) <= MAX_STREAMS) {
+            *used = now;
             return pool.clone();
         }
         let pool = Arc::new(self.builder.build(Connector { alpn: &[HTTP2, HTTP1], ..self.connector.clone() }));
-        pools.push(Arc::clone(&pool));
+        pools.push((Arc::clone(&pool), now));
         pool
     }
 }
@@ -136,5 +140,30 @@ impl Body for ResponseBody {
 
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn idle_pools_are_dropped() {
+        let pools = crate::client(crate::Trust::Anybody, None, None).expect("a client").pools();
+        let http2 = pools.http2.as_ref().expect("enabled");
+        let count_after_request = || {
+            pools.lease(http2);
+            http2.lock().expect("not poisoned").len()
+        };
+        let mut burst: Vec<_> = (0..4 * MAX_STREAMS).map(|_| pools.lease(http2)).collect();
+        let watch = burst.pop();
+        drop(burst);
+        assert_eq!(count_after_request(), 4);
+        tokio::time::advance(IDLE / 2).await;
+        assert_eq!(count_after_request(), 4);
+        tokio::time::advance(IDLE / 2).await;
+        assert_eq!(count_after_request(), 2);
+        drop(watch);
+        assert_eq!(count_after_request(), 1);
     }
 }
