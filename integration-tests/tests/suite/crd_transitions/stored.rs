@@ -143,3 +143,29 @@ fn shared_schema_is_stored_once() {
     assert_eq!(code(&server, "DELETE", &format!("{CRDS}/widgets.a.test")), 200);
     server.in_the_end("deleted", || code(&server, "GET", "/apis/a.test/v2/widgets") == 404);
 }
+
+#[test]
+fn stored_faults_have_reasons() {
+    const APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
+    let etcd = Etcd::start();
+    let reference = json!({"validation": {"openAPIV3Schema": {"properties": {"spec": {"$ref": "#/definitions/a"}}}}});
+    store(&etcd, "reference.test", &reference, &json!({}));
+    for group in ["missing.k8s.io", "invalid.k8s.io", "corrupt.test"] {
+        store(&etcd, group, &json!({}), &json!({}));
+    }
+    let key = format!("{CRD_KEYS}/widgets.invalid.k8s.io");
+    let mut invalid: Value = serde_json::from_slice(&etcd.get(&key).expect("stored")).expect("JSON");
+    invalid["metadata"]["annotations"] = json!({"api-approved.kubernetes.io": "yes"});
+    etcd.put(&key, invalid.to_string().as_bytes());
+    etcd.put("/registry/corrupt.test/widgets/w", b"not an object");
+    let server = server_on(&etcd.url());
+    assert_eq!(code(&server, "DELETE", &format!("{CRDS}/widgets.corrupt.test")), 200);
+    for (group, kind, expect) in [
+        ("reference.test", "NonStructuralSchema", ["Unknown", "StructuralError"]),
+        ("missing.k8s.io", APPROVED, ["False", "MissingAnnotation"]),
+        ("invalid.k8s.io", APPROVED, ["False", "InvalidAnnotation"]),
+        ("corrupt.test", "Terminating", ["True", "InstanceDeletionFailed"]),
+    ] {
+        server.in_the_end(expect[1], || condition(&server, group, kind)[..2] == expect);
+    }
+}
