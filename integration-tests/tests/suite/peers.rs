@@ -1,7 +1,9 @@
 //! Two API servers on one etcd that serve different APIs. Each proxies what it lacks to the other.
 
-use integration_tests::{Etcd, Server, raw};
+use integration_tests::{Authority, Etcd, Server, raw};
 use serde_json::{Value, json};
+
+use crate::reloads::replace;
 
 const ONLY_THERE: &str = "/apis/networking.k8s.io/v1beta1/servicecidrs";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
@@ -32,7 +34,10 @@ fn what_only_a_peer_serves_is_asked_of_it() {
     let proxies = format!("--requestheader-client-ca-file={}", pki.join("front-proxy-ca.crt").display());
     peer.set_arguments(&[&store, &proxies, "--runtime-config=networking.k8s.io/v1beta1=true"]);
     peer.run();
-    let authority = format!("--peer-ca-file={}", peer.data().join("pki/ca.crt").display());
+    let (ca_file, ca) = (server.dir().join("peer-ca.crt"), peer.data().join("pki/ca.crt"));
+    let ca = std::fs::read_to_string(ca).expect("the peer's CA");
+    replace(&ca_file, &ca);
+    let authority = format!("--peer-ca-file={}", ca_file.display());
     server.set_arguments(&[&store, &authority, "--peer-advertise-ip=192.0.2.7", "--peer-advertise-port=7443"]);
     server.run();
     let get = |server: &Server, header: &str| {
@@ -74,6 +79,12 @@ fn what_only_a_peer_serves_is_asked_of_it() {
         own.iter().filter_map(|l| l["metadata"]["name"].as_str()).find(|n| *n != "apiserver-peer").expect("its own");
     let told = etcd.get(&format!("/registry/peerserverleases/{name}")).expect("it says where it is");
     assert!(String::from_utf8_lossy(&told).contains(name), "{told:?}");
+
+    // A replaced CA file ends the trust in open connections too.
+    replace(&ca_file, &Authority::new("other").pem());
+    server.in_the_end("the peer is not trusted", || get(&server, "").status != 200);
+    replace(&ca_file, &ca);
+    server.in_the_end("the peer is trusted again", || get(&server, "").status == 200);
 
     peer.kill();
     assert_eq!(get(&server, "").status, 503, "it does not answer");
