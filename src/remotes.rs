@@ -10,7 +10,7 @@ use outbound::egress::{Egress, EgressMetrics, Network};
 use registry::Listers;
 
 use crate::{
-    config::{Config, egress_ca_file},
+    config::{Config, egress_ca_files},
     pki::Pki,
 };
 
@@ -19,15 +19,9 @@ use crate::{
 pub(crate) fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
     outbound::read_environment();
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
-    let metrics = EgressMetrics::registered(metrics);
-    let mut egress = Egress::new(selections, &metrics)?;
     let configuration = config.flags.get("egress-selector-config-file").map(Path::new);
-    for (network, proxy) in selections {
-        if let (Some(proxy), Some(file)) = (proxy, configuration.and_then(|path| egress_ca_file(path, *network))) {
-            egress = egress.following_ca((*network, proxy), &file, &metrics);
-        }
-    }
-    Ok(egress)
+    let ca_files = configuration.and_then(egress_ca_files).unwrap_or_default();
+    Ok(Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))?)
 }
 
 /// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.

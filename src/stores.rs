@@ -86,6 +86,7 @@ async fn connect(
 ) -> Result<Arc<dyn Store>> {
     let storage = &config.storage;
     let options = EtcdOptions {
+        dial: outbound::etcd_dialer(egress.to(Network::Etcd), &servers)?,
         servers,
         ca: remote.ca.clone(),
         identity: remote.certificate.as_ref().map(|files| (files.certificate.clone(), files.key.clone())),
@@ -95,7 +96,6 @@ async fn connect(
         compaction_interval: storage.compaction_interval,
         lease_reuse: storage.lease_reuse,
         health_timeout: storage.health_timeout.max(storage.ready_timeout),
-        dial: outbound::grpc_proxy(egress.to(Network::Etcd))?,
         traced: config.tracing.is_some(),
     };
     Ok(Etcd::connect(options).await?)

@@ -47,10 +47,13 @@ fn dialer(options: &ExportOptions, destination: &Destination, egress: Option<&Di
     let read = |path: &Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     let bundle = options.authorities.as_deref().map(read).transpose()?;
     let identity = match &options.identity {
-        Some((certificate, key)) => Some(Identity { certificate: read(certificate)?, key: read(key)?, files: None }),
-        None => None,
+        Some((certificate, key)) => {
+            Identity { certificate: read(certificate)?, key: read(key)?, files: options.identity.clone() }
+        }
+        None => Identity::default(),
     };
-    Ok(outbound::grpc_tls_dialer(egress, bundle.as_deref().map_or(Trust::System, Trust::Bundle), identity.as_ref())?)
+    let trust = bundle.as_deref().map_or(Trust::System, Trust::Bundle);
+    Ok(outbound::grpc_tls_dialer(egress, (trust, options.authorities.as_deref()), &identity)?)
 }
 
 impl Exporting {

@@ -77,12 +77,15 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
     }
 }
 
-/// Returns the path of the CA bundle that a configuration file names for a network's proxy.
-pub(crate) fn ca_file(configuration: &Path, network: Network) -> Option<PathBuf> {
+/// Returns the CA file of each network for whose proxy a configuration file names one. [`Selections`] hold only their
+/// content.
+pub(crate) fn ca_files(configuration: &Path) -> Option<Vec<(Network, PathBuf)>> {
     let config = KIND.read(&crate::files::read(configuration).ok()?).ok()?;
-    let service = config.document.get("egressSelections")?.as_array()?.iter().find(|s| name(s) == network.name())?;
-    let path = said(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
-    (!path.is_empty()).then(|| path.into())
+    let files = config.document.get("egressSelections")?.as_array()?.iter().filter_map(|service| {
+        let path = said(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
+        Some((Network::named(&name(service)).filter(|_| !path.is_empty())?, path.into()))
+    });
+    Some(files.collect())
 }
 
 fn read(content: &[u8]) -> Result<Option<Selections>, String> {

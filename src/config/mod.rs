@@ -37,7 +37,7 @@ pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub(crate) use early_log::collect as collect_warnings;
 pub use egress::Selections as EgressSelections;
-pub(crate) use egress::ca_file as egress_ca_file;
+pub(crate) use egress::ca_files as egress_ca_files;
 use generic_server::metrics::MetricsFilter;
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;

@@ -18,7 +18,6 @@ use outbound::{
     egress::{Egress, Network},
 };
 use tokio_util::sync::CancellationToken;
-use x509::pem::{Bundle, authorities_of};
 
 use super::{read, texts};
 use crate::config::{Config, IdentityProviders};
@@ -96,8 +95,8 @@ fn issuers(
         egress: egress.clone(),
     };
     let rules = IdentityProviders::rules(options.own_issuers.clone(), &config.features);
-    let issuers = Issuers::new(options, providers.config.jwt.clone(), providers.compiled.clone());
-    let issuers = issuers?;
+    let ca_file = config.flags.get("oidc-ca-file").filter(|path| !path.is_empty()).map(Path::new);
+    let issuers = Issuers::with_ca_file(options, providers.config.jwt.clone(), providers.compiled.clone(), ca_file)?;
     if let Some((path, content)) = &providers.file {
         let controller = "authentication_config_controller";
         let metrics = ReloadMetrics::new(metrics.registry(), controller, server, content);
@@ -110,30 +109,7 @@ fn issuers(
         let followed = Followed::new("authentication configuration", path.clone(), content.clone());
         tokio::spawn(followed.follow(Some(metrics), cancel.clone(), reload));
     }
-    if let Some(path) = config.flags.get("oidc-ca-file").filter(|path| !path.is_empty()) {
-        follow_ca(Path::new(path), providers, issuers.clone(), cancel);
-    }
     Ok(issuers)
-}
-
-/// Rebuilds the provider of the `--oidc-*` flags when its CA file changes.
-fn follow_ca(path: &Path, providers: &IdentityProviders, issuers: Arc<Issuers>, cancel: &CancellationToken) {
-    let (Some(provider), compiled) = (providers.config.jwt.first().cloned(), providers.compiled.clone()) else {
-        return;
-    };
-    let content = provider.issuer.certificate_authority.as_bytes().to_vec();
-    let file = path.to_owned();
-    let reload = move |content: Vec<u8>| {
-        let checked = authorities_of(&file, &content, Bundle::Servers).map(drop);
-        let (mut provider, compiled, issuers) = (provider.clone(), compiled.clone(), issuers.clone());
-        provider.issuer.certificate_authority = text::decode(&content).0.into();
-        async move {
-            checked.map_err(|why| ReloadError::Invalid(why.to_string()))?;
-            issuers.replace(vec![provider], compiled).await.map_err(|why| ReloadError::NotYet(why.to_string()))
-        }
-    };
-    let followed = Followed::new("identity provider's CA bundle", path.to_owned(), content);
-    tokio::spawn(followed.follow(None, cancel.clone(), reload));
 }
 
 /// Replaces the providers with those of a new configuration. The anonymous settings stay as in `first`.

@@ -6,11 +6,12 @@ use apimachinery::Value;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use reload::Watched;
+use x509::pem::{FileError, key_pair_of};
 
 use crate::{
     exec_plugin::{ExecPlugin, Issued, secret_header},
     kubeconfig::{ContentSource, Credentials, KubeconfigError, Settings},
-    tls::{ClientError, Identity, Trust, tls_config},
+    tls::Identity,
 };
 
 /// The source of one user's credentials. The default is anonymous.
@@ -32,8 +33,8 @@ pub(crate) struct Presented {
 }
 
 impl Authenticator {
-    /// Reads the files of a user.
-    pub(crate) fn load(settings: &Settings) -> Result<Self, KubeconfigError> {
+    /// Reads the files of a user of the kubeconfig at `path`.
+    pub(crate) fn load(path: &Path, settings: &Settings) -> Result<Self, KubeconfigError> {
         let config = &settings.config;
         let authorization = match &config.credentials {
             Credentials::None => None,
@@ -46,8 +47,11 @@ impl Authenticator {
         };
         let identity = config.identity.clone().map(|(certificate, key)| {
             let build = |[certificate, key]: [Vec<u8>; 2]| Identity { certificate, key, files: None };
-            let check = |own: &Identity| tls_config(Trust::Anybody, Some(own), None).map(drop);
-            follow("client certificate of a kubeconfig", [certificate, key], build, check)
+            let inline = |member: &str| format!("{}: {member} of user {:?}", path.display(), settings.user);
+            let sources = [(certificate, inline("client-certificate-data")), (key, inline("client-key-data"))];
+            follow("client certificate of a kubeconfig", sources, build, |[chain, key]| {
+                key_pair_of(chain, key).map(drop)
+            })
         });
         Ok(Authenticator {
             authorization,
@@ -86,15 +90,19 @@ impl Authenticator {
     }
 }
 
-/// Builds a value from contents that are inline or in files. Changed files replace it if `check` agrees.
+/// A name for messages, and PEM text.
+type Named<'a> = (&'a Path, &'a [u8]);
+
+/// Builds a value from contents that are inline or in files, each given with the name that it has if inline. `check`
+/// warns of skipped PEM blocks, and decides whether changed files replace the value.
 pub(crate) fn follow<T: Send + Sync + 'static, const N: usize>(
     what: &'static str,
-    sources: [ContentSource; N],
+    sources: [(ContentSource, String); N],
     build: fn([Vec<u8>; N]) -> T,
-    check: fn(&T) -> Result<(), ClientError>,
+    check: fn([Named<'_>; N]) -> Result<(), FileError>,
 ) -> Result<Watched<T>, KubeconfigError> {
     let (mut paths, mut contents) = (Vec::new(), Vec::new());
-    for source in &sources {
+    for (source, _) in &sources {
         if let ContentSource::File(path) = source {
             contents.push(read(path)?);
             paths.push(path.clone());
@@ -102,23 +110,20 @@ pub(crate) fn follow<T: Send + Sync + 'static, const N: usize>(
     }
     let assemble = move |files: &[Vec<u8>]| {
         let mut files = files.iter();
-        build(sources.each_ref().map(|source| match source {
-            ContentSource::Inline(bytes) => bytes.clone(),
-            ContentSource::File(_) => files.next().cloned().unwrap_or_default(),
-        }))
+        let named = sources.each_ref().map(|(source, name)| match source {
+            ContentSource::Inline(bytes) => (Path::new(name), bytes.as_slice()),
+            ContentSource::File(path) => (path.as_path(), files.next().map(Vec::as_slice).unwrap_or_default()),
+        });
+        (build(named.map(|(_, content)| content.to_vec())), check(named))
     };
-    let value = assemble(&contents);
+    // Building a client reports unusable content in upstream's words.
+    let (value, _) = assemble(&contents);
     if paths.is_empty() {
         return Ok(Watched::fixed(value));
     }
-    let parse = move |files: &[Vec<u8>]| -> Result<T, String> {
-        // A file that is being rewritten must not read as "no certificate" or "the system's roots".
-        if files.iter().any(Vec::is_empty) {
-            return Err("a file is empty".to_owned());
-        }
-        let value = assemble(files);
-        check(&value).map_err(|error| error.to_string())?;
-        Ok(value)
+    let parse = move |files: &[Vec<u8>]| {
+        let (value, checked) = assemble(files);
+        checked.map(|()| value)
     };
     Ok(Watched::new(what, paths.into_iter().zip(contents).collect(), value, parse))
 }

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use traces::Dial;
+use x509::pem::{Bundle, authorities_of};
 
 use crate::{
     authenticator::{Authenticator, follow},
     failure::CallError,
     kubeconfig::{ContentSource, KubeconfigError, Settings},
-    tls::{Trust, tls_config},
     webhook::{Access, Call, Webhook, WebhookTarget},
 };
 
@@ -40,12 +40,17 @@ impl KubeconfigWebhook {
     pub fn load_through(path: &Path, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
         let settings = Settings::load(path)?;
         settings.warn(path);
-        let authenticator = Authenticator::load(&settings)?;
+        let authenticator = Authenticator::load(path, &settings)?;
         let Settings { config, proxy, disables_compression, cluster_info, .. } = settings;
         let authorities = config.authorities.unwrap_or(ContentSource::Inline(Vec::new()));
-        let check = |pem: &Vec<u8>| tls_config(Trust::Bundle(pem), None, None).map(drop);
+        let source = (authorities, format!("{}: certificate-authority-data", path.display()));
         let access = Access {
-            bundle: follow("CA bundle of a kubeconfig", [authorities], |[pem]| pem, check)?,
+            bundle: follow(
+                "CA bundle of a kubeconfig",
+                [source],
+                |[pem]| pem,
+                |[(name, pem)]| authorities_of(name, pem, Bundle::Servers).map(drop),
+            )?,
             insecure: config.insecure,
             server_name: config.server_name,
             dial: dial.cloned(),

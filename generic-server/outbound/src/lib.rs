@@ -64,7 +64,7 @@ pub use client_span::ClientSpan;
 pub use environment::read_environment;
 pub use failure::{CallError, root_cause, transport};
 pub use get::{Fetched, GetError, GetFailure, get};
-pub use grpc::{grpc_dialer, grpc_proxy, grpc_tls_dialer};
+pub use grpc::{etcd_dialer, grpc_dialer, grpc_tls_dialer};
 pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault};
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;

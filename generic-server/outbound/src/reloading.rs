@@ -1,14 +1,16 @@
-//! A client whose CA bundle follows its file.
+//! Clients and TLS settings whose CA bundle and certificate follow their files.
 
-use std::{error::Error, path::Path};
+use std::{error::Error, path::Path, sync::Arc};
 
 use reload::Watched;
+use rustls::ClientConfig;
 use traces::Dial;
 use x509::pem::{Bundle, authorities_of};
 
 use crate::{
     client::{HttpsClient, client_through},
-    tls::{ClientError, Identity, Trust},
+    rotation::Rotating,
+    tls::{ClientError, Identity, Trust, tls_config},
 };
 
 /// A client that is replaced when its CA file changes, so that no new request uses a connection that was verified with
@@ -27,21 +29,65 @@ impl ReloadingClient {
         server_name: Option<String>,
         identity: &Identity,
     ) -> Result<Self, ClientError> {
-        let client = client_through(dial, trust, server_name.clone(), Some(identity))?;
-        let (Trust::Bundle(bundle), Some(file)) = (trust, file) else { return Ok(Self(Watched::fixed(client))) };
-        let (dial, identity, path) = (dial.cloned(), identity.clone(), file.to_owned());
-        let rebuild = move |files: &[Vec<u8>]| -> Result<_, Box<dyn Error>> {
-            // This names the line and cause of a problem, which the client's own error does not.
-            authorities_of(&path, &files[0], Bundle::Servers)?;
-            Ok(client_through(dial.as_ref(), Trust::Bundle(&files[0]), server_name.clone(), Some(&identity))?)
-        };
-        Ok(Self(Watched::new("CA bundle", vec![(file.to_owned(), bundle.to_vec())], client, rebuild)))
+        let (dial, identity) = (dial.cloned(), identity.clone());
+        following((trust, file), move |trust| {
+            client_through(dial.as_ref(), trust, server_name.clone(), Some(&identity))
+        })
+        .map(Self)
     }
 
     /// Returns the client for the latest usable bundle.
     pub fn current(&self) -> HttpsClient {
         HttpsClient::clone(&self.0.current())
     }
+}
+
+/// The source of TLS settings for single connections.
+#[derive(Clone)]
+pub(crate) struct ReloadingTls(Watched<LatestIdentity>);
+
+/// Returns the settings for one CA bundle and the latest client certificate.
+type LatestIdentity = Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
+
+impl ReloadingTls {
+    /// Follows the file that the bundle in `trust` was read from, if given, and the files of `identity`.
+    pub(crate) fn new(trust: (Trust<'_>, Option<&Path>), identity: &Identity) -> Result<Self, ClientError> {
+        let identity = identity.clone();
+        let settings = following(trust, move |trust| -> Result<LatestIdentity, ClientError> {
+            let config = tls_config(trust, Some(&identity), None)?;
+            let Some(files) = identity.files.clone() else {
+                let fixed = Arc::new(config);
+                return Ok(Box::new(move || fixed.clone()));
+            };
+            let rotating = Rotating::new(&identity, files, config, Arc::new);
+            Ok(Box::new(move || rotating.current()))
+        });
+        settings.map(Self)
+    }
+
+    /// Returns the settings for the latest usable files.
+    pub(crate) fn current(&self) -> Arc<ClientConfig> {
+        self.0.current()()
+    }
+}
+
+/// Builds a value with `trust`, and again with each usable new content of `file`. Warns of skipped PEM blocks.
+fn following<T: Send + Sync + 'static>(
+    (trust, file): (Trust<'_>, Option<&Path>),
+    build: impl Fn(Trust<'_>) -> Result<T, ClientError> + Send + 'static,
+) -> Result<Watched<T>, ClientError> {
+    let value = build(trust)?;
+    let Some(path) = file.map(Path::to_owned) else { return Ok(Watched::fixed(value)) };
+    let content = if let Trust::Bundle(bundle) = trust { bundle.to_vec() } else { Vec::new() };
+    // Building has reported an unusable bundle.
+    let _ = authorities_of(&path, &content, Bundle::Servers);
+    let files = vec![(path.clone(), content)];
+    let rebuild = move |files: &[Vec<u8>]| -> Result<_, Box<dyn Error>> {
+        // This names the line and cause of a problem, which the client's own error does not.
+        authorities_of(&path, &files[0], Bundle::Servers)?;
+        Ok(build(Trust::Bundle(&files[0]))?)
+    };
+    Ok(Watched::new("CA bundle", files, value, rebuild))
 }
 
 #[cfg(test)]

@@ -32,7 +32,7 @@ impl WebhookUsers {
         let mut by_name = HashMap::with_capacity(users.len());
         for settings in users {
             settings.warn(path);
-            by_name.insert(settings.user.clone(), Authenticator::load(&settings)?);
+            by_name.insert(settings.user.clone(), Authenticator::load(path, &settings)?);
         }
         Ok(WebhookUsers { by_name, current })
     }

@@ -3,8 +3,11 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use integration_tests::{Answer, Authority, Collector, Proxy, Server, Webhook};
+use integration_tests::{Answer, Authority, Collector, Etcd, Proxy, Server, Webhook};
 use serde_json::{Value, json};
+
+/// A PEM block that is not a certificate or a key.
+const SKIPPED: &str = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
 
 /// Writes a file in the server's directory and returns its path.
 fn put(server: &Server, name: &str, content: &str) -> String {
@@ -74,6 +77,19 @@ fn environment_selects_proxy() {
 }
 
 #[test]
+fn etcd_follows_https_proxy() {
+    let etcd = Etcd::start();
+    let target = etcd.url().replace("http://", "");
+    let (proxy, address) = Proxy::serve_tcp(move |_| Some(target.clone()));
+    let mut server = Server::prepare();
+    server.set_env("HTTPS_PROXY", &address);
+    server.set_arguments(&["--etcd-servers=http://etcd.test:2379"]);
+    server.run();
+    assert!(etcd.get("/registry/namespaces/default").is_some());
+    assert_eq!(proxy.asked().first().map(String::as_str), Some("etcd.test:2379"));
+}
+
+#[test]
 fn kubeconfig_runs_plugin_and_uses_proxy() {
     let clients = Authority::new("clients");
     let webhook = Webhook::serve_mutual(&["hook.test"], &clients, |_, review| match review["spec"]["token"].as_str() {
@@ -88,9 +104,10 @@ fn kubeconfig_runs_plugin_and_uses_proxy() {
         put(server, "printed", &json!({"apiVersion": version, "kind": "ExecCredential", "status": status}).to_string())
     };
     let target = format!("127.0.0.1:{}", webhook.port());
+    let bundle = STANDARD.encode(format!("{SKIPPED}{}", webhook.authority()));
     let cluster = json!({
         "server": format!("https://{target}/review"), "tls-server-name": "hook.test", "disable-compression": true,
-        "certificate-authority-data": webhook.bundle(), "proxy-url": format!("http://{address}"),
+        "certificate-authority-data": bundle, "proxy-url": format!("http://{address}"),
     });
     let args = [print(&server, "first-secret")];
     let exec = json!({"apiVersion": version, "command": "cat", "args": args, "interactiveMode": "Never"});
@@ -105,15 +122,17 @@ fn kubeconfig_runs_plugin_and_uses_proxy() {
     assert!(is_authenticated(&server));
     assert_eq!(webhook.header("authorization").as_deref(), Some("Bearer second-secret"));
     assert!(!server.log().contains("-secret"));
+    assert!(server.log().contains("kubeconfig: certificate-authority-data: line 1: PEM block skipped"));
 }
 
 #[test]
 fn kubeconfig_files_are_followed() {
     let webhook = Webhook::start(&["127.0.0.1"], |_| authenticated());
     let mut server = Server::prepare();
-    put(&server, "ca.crt", &Authority::new("other").pem());
+    put(&server, "ca.crt", &format!("{SKIPPED}{}", Authority::new("other").pem()));
     let cluster = json!({"server": format!("https://127.0.0.1:{}", webhook.port()), "certificate-authority": "ca.crt"});
     run_with_kubeconfig(&mut server, &cluster, &json!({"token": "fallback", "tokenFile": "token"}));
+    assert!(server.log().contains("ca.crt: line 1: PEM block skipped"), "{}", server.log());
     assert!(!is_authenticated(&server));
     put(&server, "ca.crt", &webhook.authority());
     let presents = |token: &str| is_authenticated(&server) && webhook.header("authorization").as_deref() == Some(token);
@@ -143,11 +162,11 @@ fn exporter_follows_environment() {
     let config =
         "apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\nsamplingRatePerMillion: 1000000\n";
     server.set_arguments(&[&format!("--tracing-config-file={}", put(&server, "tracing.yaml", config))]);
-    let authority = put(&server, "collector.crt", &authority);
+    let ca_file = put(&server, "collector.crt", &format!("{SKIPPED}{}", Authority::new("other").pem()));
     for (name, value) in [
         ("HTTPS_PROXY", address.as_str()),
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://collector.test:4317"),
-        ("OTEL_EXPORTER_OTLP_CERTIFICATE", authority.as_str()),
+        ("OTEL_EXPORTER_OTLP_CERTIFICATE", ca_file.as_str()),
         ("OTEL_EXPORTER_OTLP_HEADERS", "api-key=a%20b"),
         ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
         ("OTEL_BSP_SCHEDULE_DELAY", "10"),
@@ -156,7 +175,11 @@ fn exporter_follows_environment() {
         server.set_env(name, value);
     }
     server.run();
-    assert_eq!(server.request("GET", "/api/v1/namespaces", None).status, 200);
+    let exports = |done: &dyn Fn() -> bool| server.request("GET", "/api/v1/namespaces", None).status == 200 && done();
+    server.in_the_end("the old CA fails", || exports(&|| server.log().contains("failed to export traces")));
+    assert!(collector.spans().is_empty() && server.log().contains("collector.crt: line 1: PEM block skipped"));
+    put(&server, "collector.crt", &authority);
+    server.in_the_end("the new CA is trusted", || exports(&|| !collector.spans().is_empty()));
     let resource = collector.wait(|_| true).resource;
     for (key, value) in [("cluster", "one,"), ("service.name", "apiserver")] {
         assert!(resource.contains(&(key.to_owned(), value.to_owned())), "{resource:?}");
@@ -164,5 +187,5 @@ fn exporter_follows_environment() {
     let call = collector.last_call();
     assert!(call.uri().to_string().starts_with("https://collector.test:4317/"), "{}", call.uri());
     assert!(call.headers()["api-key"] == "a b" && call.headers()["grpc-encoding"] == "gzip");
-    assert_eq!(proxy.asked(), ["collector.test:4317"]);
+    assert_eq!(proxy.asked().first().map(String::as_str), Some("collector.test:4317"));
 }

@@ -16,21 +16,19 @@ use std::{
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper_util::rt::TokioIo;
-use reload::Watched;
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 pub use traces::{Dial, Stream};
-use x509::pem::{Bundle, authorities_of};
 
 pub use self::metrics::EgressMetrics;
 use crate::{
     body::BoxError,
     failure::{EgressError, transport},
     loopback::Loopback,
-    rotation::Rotating,
+    reloading::ReloadingTls,
     tcp,
-    tls::{ClientError, Identity, Trust, server_name, tls_config},
+    tls::{ClientError, Identity, Trust, server_name},
 };
 
 /// A class of egress destinations.
@@ -131,32 +129,28 @@ impl Egress {
     /// # Errors
     /// A certificate is unusable.
     pub fn new(selections: &[(Network, Option<Proxy>)], metrics: &EgressMetrics) -> Result<Self, EgressConfigError> {
+        Self::with_ca_files(selections, &[], metrics)
+    }
+
+    /// Like [`new`](Self::new), but follows the files that the CA bundles of these networks' proxies were read from. A
+    /// change applies to new connections.
+    ///
+    /// # Errors
+    /// A certificate is unusable.
+    pub fn with_ca_files(
+        selections: &[(Network, Option<Proxy>)],
+        ca_files: &[(Network, PathBuf)],
+        metrics: &EgressMetrics,
+    ) -> Result<Self, EgressConfigError> {
         let selections = selections.iter().map(|(network, proxy)| {
+            let ca_file = ca_files.iter().find(|(own, _)| own == network).map(|(_, file)| file.as_path());
             let failed = |why| EgressConfigError::Dialer { network: *network, why };
-            let dialer = proxy.clone().map(|proxy| Dialer::new(proxy, metrics.clone())).transpose().map_err(failed)?;
+            let dialer =
+                proxy.clone().map(|proxy| Dialer::new(proxy, ca_file, metrics.clone())).transpose().map_err(failed)?;
             Ok((*network, dialer.map(Dialer::dial)))
         });
         let selections = Some(selections.collect::<Result<_, EgressConfigError>>()?);
         Ok(Egress { selections, loopback: Arc::default() })
-    }
-
-    /// Follows `file`, which the CA bundle of a network's proxy was read from. A change applies to new connections.
-    #[must_use]
-    pub fn following_ca(self, (network, proxy): (Network, &Proxy), file: &Path, metrics: &EgressMetrics) -> Self {
-        let (Proxy::ConnectTcp { address, tls: Some(tls) }, Some(dial)) = (proxy.clone(), self.to(network)) else {
-            return self;
-        };
-        let (files, path, metrics) = (vec![(file.to_owned(), tls.bundle.clone())], file.to_owned(), metrics.clone());
-        let rebuild = move |files: &[Vec<u8>]| -> Result<Dial, Box<dyn std::error::Error>> {
-            authorities_of(&path, &files[0], Bundle::Servers)?;
-            let tls = Some(ProxyTls { bundle: files[0].clone(), ..tls.clone() });
-            Ok(Dialer::new(Proxy::ConnectTcp { address: address.clone(), tls }, metrics.clone())?.dial())
-        };
-        let watched = Watched::new("egress proxy's CA bundle", files, dial.clone(), rebuild);
-        let following: Dial = Arc::new(move |address| watched.current()(address));
-        let replace =
-            |(own, dial): &Selection| (*own, if *own == network { Some(following.clone()) } else { dial.clone() });
-        Egress { selections: self.selections.as_ref().map(|all| all.iter().map(replace).collect()), ..self }
     }
 
     /// Sets the handler for calls to webhooks at the service `default/kubernetes`, in all clones. It serves a request
@@ -201,33 +195,20 @@ fn failed(why: impl Into<String>) -> io::Error {
 
 struct Dialer {
     proxy: Proxy,
-    tls: Option<(TlsConfig, ServerName<'static>)>,
+    tls: Option<(ReloadingTls, ServerName<'static>)>,
     metrics: EgressMetrics,
 }
 
-/// Returns the TLS configuration with the latest client certificate.
-type TlsConfig = Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
-
 impl Dialer {
-    fn new(proxy: Proxy, metrics: EgressMetrics) -> Result<Arc<Self>, ClientError> {
+    fn new(proxy: Proxy, ca_file: Option<&Path>, metrics: EgressMetrics) -> Result<Arc<Self>, ClientError> {
         let tls = match &proxy {
             Proxy::ConnectTcp { address, tls: Some(tls) } => {
                 let trust = if tls.bundle.is_empty() { Trust::System } else { Trust::Bundle(&tls.bundle) };
-                let config = tls_config(trust, Some(&tls.identity), None)?;
+                let config = ReloadingTls::new((trust, ca_file), &tls.identity)?;
                 let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
                 let host = host.trim_start_matches('[').trim_end_matches(']');
                 let name = server_name(tls.server_name.as_deref().unwrap_or(host))?;
-                let current: TlsConfig = match tls.identity.files.clone() {
-                    Some(files) => {
-                        let rotating = Rotating::new(&tls.identity, files, config, Arc::new);
-                        Box::new(move || rotating.current())
-                    }
-                    None => {
-                        let fixed = Arc::new(config);
-                        Box::new(move || fixed.clone())
-                    }
-                };
-                Some((current, name))
+                Some((config, name))
             }
             _ => None,
         };
@@ -294,7 +275,7 @@ impl Dialer {
                 let stream = tcp::connect(address).await.map_err(unreachable)?;
                 let stream: Box<dyn Stream> = match &self.tls {
                     Some((config, name)) => {
-                        let connecting = TlsConnector::from(config()).connect(name.clone(), stream);
+                        let connecting = TlsConnector::from(config.current()).connect(name.clone(), stream);
                         Box::new(connecting.await.map_err(unreachable)?)
                     }
                     None => Box::new(stream),

@@ -200,7 +200,8 @@ async fn proxy_ca_follows_its_file() {
     let tls = Some(ProxyTls { bundle: other.certificate, identity: identity.clone(), server_name });
     let proxy = Proxy::ConnectTcp { address, tls };
     let metrics = EgressMetrics::registered(&prometheus::Registry::new());
-    let egress = egress(proxy.clone()).0.following_ca((Network::Cluster, &proxy), file.path(), &metrics);
+    let files = [(Network::Cluster, file.path().to_owned())];
+    let egress = Egress::with_ca_files(&[(Network::Cluster, Some(proxy))], &files, &metrics).expect("a proxy");
     let (dial, target) = (egress.to(Network::Cluster).expect("a proxy"), echo().await);
     assert!(dial(target.clone()).await.is_err());
     std::fs::write(&file, &identity.certificate).expect("written");

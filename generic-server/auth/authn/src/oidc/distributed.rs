@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Map, Str, Value, meta::go_text};
-use outbound::HttpsClient;
+use outbound::ReloadingClient;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -23,7 +23,7 @@ const MAX_ISSUERS: usize = 16;
 /// A resolver for a distributed claim.
 pub(super) struct DistributedClaims {
     claim: Str,
-    client: HttpsClient,
+    client: ReloadingClient,
     verification: Arc<Verification>,
     metrics: IssuerMetrics,
     cancel: CancellationToken,
@@ -34,7 +34,7 @@ pub(super) struct DistributedClaims {
 impl DistributedClaims {
     pub(super) fn new(
         claim: Str,
-        client: HttpsClient,
+        client: ReloadingClient,
         verification: Arc<Verification>,
         metrics: IssuerMetrics,
         cancel: CancellationToken,
@@ -74,7 +74,7 @@ impl DistributedClaims {
     async fn resolve(&self, url: &str, token: Option<&str>) -> Result<Value, String> {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_DOCUMENT };
         let claim = go_text::quote(&self.claim);
-        let found = outbound::get(&self.client, url, token, call).await;
+        let found = outbound::get(&self.client.current(), url, token, call).await;
         let found = found.map_err(|why| format!("while getting distributed claim {claim}: {why}"))?;
         if !(200..=226).contains(&found.status) {
             let status = found.status_line();

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use apimachinery::codec::json;
 use arc_swap::ArcSwap;
 use auth::single_flight::{Budget, Flight};
-use outbound::HttpsClient;
+use outbound::ReloadingClient;
 use tokio::time::Instant;
 
 use super::metrics::IssuerMetrics;
@@ -28,7 +28,7 @@ struct KeySet {
 /// A key set fetched from a URL.
 pub(super) struct RemoteKeys {
     url: String,
-    client: HttpsClient,
+    client: ReloadingClient,
     metrics: IssuerMetrics,
     cached: ArcSwap<KeySet>,
     flight: Flight<Result<Arc<KeySet>, String>>,
@@ -36,7 +36,7 @@ pub(super) struct RemoteKeys {
 }
 
 impl RemoteKeys {
-    pub(super) fn new(url: String, client: HttpsClient, metrics: IssuerMetrics) -> Arc<Self> {
+    pub(super) fn new(url: String, client: ReloadingClient, metrics: IssuerMetrics) -> Arc<Self> {
         Arc::new(RemoteKeys {
             url,
             client,
@@ -84,7 +84,7 @@ impl RemoteKeys {
 
     async fn get(&self) -> Result<Arc<KeySet>, String> {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_DOCUMENT };
-        let found = outbound::get(&self.client, &self.url, None, call).await;
+        let found = outbound::get(&self.client.current(), &self.url, None, call).await;
         let found = found.inspect_err(|_| self.metrics.keys_failed());
         let document = found.map_err(|why| format!("oidc: get keys failed {why}"))?;
         if document.status != 200 {

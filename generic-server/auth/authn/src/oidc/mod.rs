@@ -8,7 +8,7 @@ mod mapping;
 mod metrics;
 mod provider;
 
-use std::{sync::Arc, time::Instant};
+use std::{path::Path, sync::Arc, time::Instant};
 
 use apimachinery::{
     Str, Value,
@@ -21,7 +21,7 @@ use distributed::DistributedClaims;
 pub use issuers::{Issuers, IssuersError, IssuersOptions};
 use metrics::IssuerMetrics;
 pub use metrics::OidcMetrics;
-use outbound::{Trust, egress::Network};
+use outbound::{Identity, ReloadingClient, Trust, egress::Network};
 use provider::Provider;
 pub use provider::UnhealthyIssuer;
 use tokio_util::sync::CancellationToken;
@@ -58,7 +58,7 @@ impl IssuerTokens {
     fn new(
         config: JwtAuthenticator,
         expressions: Expressions,
-        options: &IssuersOptions,
+        (options, ca_file): (&IssuersOptions, Option<&Path>),
         metrics: IssuerMetrics,
         cancel: &CancellationToken,
     ) -> Result<Self, IssuersError> {
@@ -73,7 +73,7 @@ impl IssuerTokens {
         let algorithms = options.algorithms.clone();
         let authority = issuer.certificate_authority.as_bytes();
         let trust = if authority.is_empty() { Trust::System } else { Trust::Bundle(authority) };
-        let client = outbound::client_through(dial, trust, None, None)?;
+        let client = ReloadingClient::new(dial, (trust, ca_file), None, &Identity::default())?;
         let verification =
             Arc::new(Verification { issuer: issuer.url.clone(), audiences: issuer.audiences.clone(), algorithms });
         let provider =

@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{Str, codec::json, meta::go_text};
-use outbound::HttpsClient;
+use outbound::ReloadingClient;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -14,7 +14,8 @@ use super::{
     metrics::IssuerMetrics,
 };
 
-/// The delay before retrying a provider after a failure.
+/// The delay before retrying a provider after its first failure, and the longest that it doubles to.
+const FIRST_RETRY: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A provider.
@@ -22,7 +23,7 @@ pub(super) struct Provider {
     issuer: Str,
     /// The URL of the discovery document.
     discovery_url: String,
-    client: HttpsClient,
+    client: ReloadingClient,
     metrics: IssuerMetrics,
     keys: OnceLock<Arc<RemoteKeys>>,
     /// Why there are no keys.
@@ -44,7 +45,7 @@ impl Provider {
     pub(super) fn start(
         issuer: Str,
         discovery_url: Str,
-        client: HttpsClient,
+        client: ReloadingClient,
         metrics: IssuerMetrics,
         cancel: &CancellationToken,
     ) -> Arc<Self> {
@@ -80,6 +81,7 @@ impl Provider {
     }
 
     async fn find(self: Arc<Self>) {
+        let mut delay = FIRST_RETRY;
         loop {
             match self.discover().await {
                 Ok(url) => {
@@ -99,15 +101,17 @@ impl Provider {
                     *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = error;
                 }
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(RETRY_INTERVAL);
         }
     }
 
     /// Discovers the key set URL.
     async fn discover(&self) -> Result<String, String> {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_DOCUMENT };
-        let found =
-            outbound::get(&self.client, &self.discovery_url, None, call).await.map_err(|why| why.to_string())?;
+        let found = outbound::get(&self.client.current(), &self.discovery_url, None, call)
+            .await
+            .map_err(|why| why.to_string())?;
         if found.status != 200 {
             return Err(found.said());
         }
