@@ -107,7 +107,7 @@ impl Local {
             for wanted in due {
                 let settled = self.settle(&wanted).await.inspect_err(|error| {
                     let name = format!("{}.{}", wanted.version, wanted.group);
-                    tracing::warn!(apiservice = name, %error, "cannot bring a local APIService up to date");
+                    tracing::warn!(apiservice = name, %error, "cannot bring a local APIService up to date, retrying");
                     cx.ready(); // requests are served without it
                 });
                 if settled != Ok(true) && unfinished.insert(wanted) {

@@ -58,7 +58,15 @@ pub(crate) async fn report(registry: &Arc<Registry>, backend: &Backend, found: &
     let condition = object! { "type" => "Available", "status" => status, "reason" => reason, "message" => message };
     let name = backend.name();
     let written = write(registry, &name, &backend.spec, &condition).await;
-    written.inspect_err(|error| tracing::warn!(apiservice = name, %error, "cannot write the condition")).is_ok()
+    written
+        .inspect_err(|error| {
+            tracing::warn!(
+                apiservice = name,
+                %error,
+                "failed to update the Available condition of an APIService"
+            )
+        })
+        .is_ok()
 }
 
 /// Returns the task that keeps local APIServices available, such as one whose service has been removed.

@@ -100,7 +100,12 @@ impl Failures {
     pub(crate) fn note(&mut self, backend: &Backend, document: &str, result: Result<(), String>) {
         let Err(error) = result else { return *self = Failures::default() };
         if error != self.last {
-            tracing::warn!(apiservice = backend.name(), document, error, "cannot update an aggregated document");
+            tracing::warn!(
+                apiservice = backend.name(),
+                document,
+                error,
+                "failed to fetch discovery or OpenAPI from an aggregated API server; check its pods and Service"
+            );
         }
         *self = Failures { count: self.count.saturating_add(1), last: error };
     }

@@ -108,7 +108,10 @@ impl Registered {
                 Registration::Local(spec) => local.push(LocalVersion::read(&spec)),
                 Registration::Remote(spec) => remote.push(spec),
                 Registration::Unreadable => {
-                    tracing::warn!(key = &**entry.key(), "cannot read an APIService");
+                    tracing::warn!(
+                        key = &**entry.key(),
+                        "cannot decode or decrypt a stored APIService; check --encryption-provider-config"
+                    );
                     unreadable.push(version_of(entry));
                 }
             }

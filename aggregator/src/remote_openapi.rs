@@ -51,7 +51,7 @@ impl Version {
             Download::Unchanged => return Ok(()),
             Download::Changed(text, etag) => (Some(text), etag),
             Download::Refused(StatusCode::NOT_FOUND) => (None, None),
-            Download::Refused(status) => return Err(format!("the server answered {status}")),
+            Download::Refused(status) => return Err(format!("unexpected status {status}")),
         };
         // Both versions are updated in one task, so neither overwrites the other. Any update may convert a document.
         let spec = offload::once(usize::MAX, || self.with(&backend.openapi.load_full(), text.as_deref()));

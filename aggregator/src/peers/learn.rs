@@ -93,7 +93,11 @@ impl Peers {
                 Err((kind, why)) => {
                     is_complete = false;
                     self.metrics.unlearned(kind);
-                    tracing::debug!(peer = name.as_str(), why, "a peer does not say what it serves");
+                    tracing::debug!(
+                        peer = name.as_str(),
+                        error = why,
+                        "failed to fetch discovery from a peer API server"
+                    );
                 }
             }
         }
@@ -106,7 +110,7 @@ impl Peers {
     async fn ask(&self, name: &Str) -> Result<Peer, (&'static str, String)> {
         let found = self.addresses.find(std::slice::from_ref(name)).await;
         let found = found.map_err(|error| ("hostport_resolution", error.to_string()))?;
-        let no_address = || ("hostport_resolution", "it has written no address".to_owned());
+        let no_address = || ("hostport_resolution", "the peer has not published its address".to_owned());
         let address = found.into_iter().next().ok_or_else(no_address)?;
         let mut peer = Peer::default();
         for path in ["/api", "/apis"] {

@@ -20,17 +20,17 @@ impl PeerMetrics {
         PeerMetrics {
             rerouted: counter(
                 "apiserver_rerouted_request_total",
-                "Requests that a peer was asked to serve; without group, version and resource those for discovery.",
+                "Requests proxied to a peer API server. Discovery requests have no group, version or resource.",
                 &["code", "group", "version", "resource"],
             ),
             failed: counter(
                 "apiserver_peer_proxy_errors_total",
-                "Requests that could not be handed on to a peer.",
+                "Errors in proxying requests to a peer API server.",
                 &["type", "group", "version", "resource"],
             ),
             unlearned: counter(
                 "apiserver_peer_discovery_sync_errors_total",
-                "What went wrong in learning what peers serve.",
+                "Errors in fetching discovery from peer API servers.",
                 &["type"],
             ),
         }

@@ -194,7 +194,7 @@ impl Endpoint for Reroute {
         if let Ok(id) = HeaderValue::from_str(&request.audit_id) {
             headers.insert("audit-id", id);
         }
-        tracing::debug!(%address, path, "a request is handed on to a peer");
+        tracing::debug!(%address, path, "proxying request to a peer API server");
         let answer = match forward(&client.current(), &mut request, uri, headers).await {
             Ok(answer) => answer,
             Err(why) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

@@ -99,7 +99,7 @@ impl<C: Content> Followed<C> {
             Ok(content) if content == self.content => return,
             Ok(content) => content,
             Err(error) => {
-                tracing::error!(%path, %error, "cannot read the {what}, the old one stays in use");
+                tracing::error!(%path, %error, "failed to read the {what}, keeping the previous one; fix the file");
                 metrics.inspect(|metrics| metrics.failed());
                 return;
             }
@@ -111,7 +111,7 @@ impl<C: Content> Followed<C> {
                 self.content = content;
             }
             Err(error) => {
-                tracing::error!(%path, %error, "the new {what} is not used, the old one stays in use");
+                tracing::error!(%path, %error, "failed to reload the {what}, keeping the previous one; fix the file");
                 metrics.inspect(|metrics| metrics.failed());
                 if matches!(error, ReloadError::Invalid(_)) {
                     self.content = content;
@@ -164,7 +164,10 @@ impl ReloadMetrics {
             )
             .expect("valid names"),
             last: GaugeVec::new(
-                opts("automatic_reload_last_timestamp_seconds", "When the configuration file was reloaded last."),
+                opts(
+                    "automatic_reload_last_timestamp_seconds",
+                    "Timestamp of the last reload of the configuration file.",
+                ),
                 &labels([Some("status")]),
             )
             .expect("valid names"),

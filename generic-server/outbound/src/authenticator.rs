@@ -146,7 +146,7 @@ fn token_file(path: &Path, fallback: Option<&str>) -> Result<Watched<HeaderValue
     let first = read(path).and_then(|content| Ok((parse(std::slice::from_ref(&content))?, content)));
     let (value, content) = match (first, fallback) {
         (Err(error), Some(token)) => {
-            tracing::warn!(%error, "using a kubeconfig's token until its tokenFile is usable");
+            tracing::warn!(%error, "cannot read a kubeconfig's tokenFile, using its token meanwhile");
             (bearer(token)?, Vec::new())
         }
         (first, _) => first?,

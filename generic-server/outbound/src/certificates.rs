@@ -21,7 +21,7 @@ static FAMILIES: LazyLock<[[IntCounter; 2]; 2]> = LazyLock::new(|| {
     };
     ["webhooks", "kube_aggregator"].map(|asker| {
         [
-            counter(asker, "missing_san", "Requests to servers whose certificates say no names but the common one."),
+            counter(asker, "missing_san", "Requests to servers whose certificates have no SAN extension."),
             counter(asker, "insecure_sha1", "Requests to servers whose certificates are signed with SHA-1."),
         ]
     })
@@ -60,7 +60,7 @@ impl ServerCertificates {
     fn count(&self, host: &str, flaws: [bool; 2], mut annotate: impl FnMut(String, &'static str)) {
         for (place, _) in flaws.into_iter().enumerate().filter(|(_, there)| *there) {
             let (id, why) = KINDS[place];
-            tracing::info!(host, why, "the certificate of a server is of a kind that is believed no more");
+            tracing::info!(host, reason = why, "server certificate has no SAN or a SHA-1 signature; reissue it");
             annotate(format!("{id}.invalid-cert.kubernetes.io/{host}"), why);
             FAMILIES[self.asker as usize][place].inc();
         }

@@ -37,7 +37,15 @@ impl Environment {
         let any_case = |name: &str| text(name).or_else(|| text(&name.to_lowercase())).unwrap_or_default();
         let seconds = |name: &str| {
             let parsed = text(name)?.parse::<u32>();
-            parsed.map_err(|error| tracing::warn!(name, %error, "ignoring an environment variable")).ok()
+            parsed
+                .map_err(|error| {
+                    tracing::warn!(
+                        name,
+                        %error,
+                        "ignoring an invalid environment variable; set it to a number of seconds"
+                    )
+                })
+                .ok()
         };
         let duration = |seconds: u32| Duration::from_secs(seconds.into());
         let proxies = Proxies::parse(&any_case("HTTP_PROXY"), &any_case("HTTPS_PROXY"), &any_case("NO_PROXY"));

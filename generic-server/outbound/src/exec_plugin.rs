@@ -153,7 +153,7 @@ fn parse(output: &[u8], api_version: &str) -> Result<Issued, String> {
     let document = json::decode(output).ok().or_else(|| yaml::decode(output).ok());
     let is_credential =
         |d: &Value| d.as_object().is_some() && d.str_at(&["kind"]).is_none_or(|k| k == "ExecCredential");
-    let document = document.filter(is_credential).ok_or("decoding stdout: it is no ExecCredential")?;
+    let document = document.filter(is_credential).ok_or("decoding stdout: not an ExecCredential")?;
     let returned = document.str_at(&["apiVersion"]).unwrap_or_default();
     if returned != api_version {
         return Err(format!(
@@ -164,7 +164,7 @@ fn parse(output: &[u8], api_version: &str) -> Result<Issued, String> {
     let status = status.ok_or("exec plugin didn't return a status field")?;
     let text = |key: &str| match status.get(key) {
         None | Some(Value::Null) => Ok(""),
-        Some(value) => value.as_str().ok_or_else(|| format!("decoding stdout: status.{key} is no string")),
+        Some(value) => value.as_str().ok_or_else(|| format!("decoding stdout: status.{key} is not a string")),
     };
     let identity = match (text("token")?, text("clientCertificateData")?, text("clientKeyData")?) {
         ("", "", "") => return Err("exec plugin didn't return a token or cert/key pair".to_owned()),
@@ -235,7 +235,7 @@ mod tests {
         let missing = ExecConfig { command: "/nowhere".into(), install_hint: "Get it.".to_owned(), ..shell("") };
         for (config, expect) in [
             (shell("echo secret; exit 3"), "exec: executable sh failed with exit code 3"),
-            (shell("echo secret"), "decoding stdout: it is no ExecCredential"),
+            (shell("echo secret"), "decoding stdout: not an ExecCredential"),
             (shell("head -c 2000000 /dev/zero"), "exec: executable sh printed more than 1048576 bytes"),
             (shell(r#"echo "$HEAD""#), "exec plugin didn't return a status field"),
             (shell(r#"echo "$HEAD {}""#), "exec plugin didn't return a token or cert/key pair"),

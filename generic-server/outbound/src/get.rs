@@ -81,7 +81,7 @@ pub enum GetFailure {
     #[error("context deadline exceeded")]
     Timeout,
     /// The body exceeds this many bytes.
-    #[error("it is larger than {0} bytes")]
+    #[error("the response is larger than {0} bytes")]
     TooLarge(usize),
 }
 
@@ -106,7 +106,7 @@ pub async fn get(client: &HttpsClient, url: &str, token: Option<&str>, call: Cal
             Some(next) => url = next.url,
         }
     }
-    Err(failed(&url, GetFailure::Place("it is sent on without an end".to_owned())))
+    Err(failed(&url, GetFailure::Place("too many redirects".to_owned())))
 }
 
 fn authority(url: &str) -> Option<String> {

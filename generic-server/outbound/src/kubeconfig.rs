@@ -382,7 +382,7 @@ mod tests {
             "client-certificate-data: YQ==",
             "client-key-data or client-key must be specified for u to use the clientCert authentication method.",
         );
-        check(https, "auth-provider: {name: oidc}", "auth-provider of user \"u\" is not run by this server");
+        check(https, "auth-provider: {name: oidc}", "auth-provider of user \"u\" is not supported");
         check(https, "exec: {command: x}", "apiVersion must be specified for u to use exec authentication plugin");
         check(https, "exec: {command: x, apiVersion: v1}", "exec plugin: invalid apiVersion \"v1\"");
         check(
@@ -395,11 +395,11 @@ mod tests {
             "",
             "invalid 'proxy-url' \"xxxxx@p\" for cluster \"c\": must be an http, https, or socks5 URL",
         );
-        check("server: 1", "", "cluster.server is no string");
+        check("server: 1", "", "cluster.server must be of type string");
         check(
             "server: 'https://h', certificate-authority-data: '%'",
             "",
-            "cluster.certificate-authority-data is no base64",
+            "cluster.certificate-authority-data must be of type base64",
         );
         check(
             "server: 'https://h', insecure-skip-tls-verify: true, certificate-authority-data: YQ==",

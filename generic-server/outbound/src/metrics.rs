@@ -25,12 +25,12 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
         let opts = HistogramOpts::new(format!("rest_client_{name}"), help).buckets(buckets.to_vec());
         HistogramVec::new(opts, &["verb", "host"]).expect("constant names are valid")
     };
-    let requests = Opts::new("rest_client_requests_total", "Requests to other servers by what came of them.");
+    let requests = Opts::new("rest_client_requests_total", "HTTP requests to other servers, by status code.");
     Families {
         requests: IntCounterVec::new(requests, &["code", "method", "host"]).expect("constant names are valid"),
         durations: histogram("request_duration_seconds", "Time of requests to other servers, in seconds.", &SECONDS),
-        request_sizes: histogram("request_size_bytes", "Bytes of the bodies that other servers were sent.", &BYTES),
-        response_sizes: histogram("response_size_bytes", "Bytes of the answers of other servers.", &BYTES),
+        request_sizes: histogram("request_size_bytes", "Size of requests to other servers, in bytes.", &BYTES),
+        response_sizes: histogram("response_size_bytes", "Size of responses from other servers, in bytes.", &BYTES),
     }
 });
 

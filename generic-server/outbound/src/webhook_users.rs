@@ -90,6 +90,6 @@ mod tests {
         check(&["other"], ("x", 443), None);
         std::fs::write(&path, "users: [{name: a, user: {auth-provider: {name: x}}}]").expect("written");
         let why = WebhookUsers::load(&path).expect_err("it is not run");
-        assert!(why.to_string().contains("auth-provider of user \"a\" is not run by this server"), "{why}");
+        assert!(why.to_string().contains("auth-provider of user \"a\" is not supported"), "{why}");
     }
 }

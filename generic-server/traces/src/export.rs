@@ -90,7 +90,11 @@ impl Exporter {
                     self.losses.not_taken(count);
                     if complained.is_none_or(|at| at.elapsed() > LOG_INTERVAL) {
                         complained = Some(Instant::now());
-                        tracing::warn!(error, lost = self.losses.total(), "the collector takes no traces");
+                        tracing::warn!(
+                            error,
+                            lost = self.losses.total(),
+                            "failed to export traces; check the OTLP collector named in --tracing-config-file"
+                        );
                     }
                     if is_over {
                         return self.losses.not_taken(spans.len());

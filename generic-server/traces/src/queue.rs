@@ -36,7 +36,7 @@ pub struct Losses(IntCounterVec);
 impl Default for Losses {
     fn default() -> Self {
         let name = "apiserver_tracing_lost_spans_total";
-        let opts = Opts::new(name, "Spans that were lost, by why: the queue was full, or the collector took none.");
+        let opts = Opts::new(name, "Spans dropped, by reason: the queue was full, or the export failed.");
         Losses(IntCounterVec::new(opts, &["reason"]).expect("constant names are valid"))
     }
 }

@@ -164,7 +164,7 @@ impl ClientCertVerifier for ClientVerifier {
         let others: Vec<_> = intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
         // The client learns only that the issuer is unknown.
         roots.verify(&leaf, &others, Purpose::Client, seconds(now)).map_err(|why| {
-            tracing::info!(%why, "a client's certificate is refused");
+            tracing::info!(error = %why, "TLS handshake error: client certificate rejected");
             CertificateError::UnknownIssuer
         })?;
         Ok(ClientCertVerified::assertion())

@@ -91,7 +91,7 @@ impl Issuer {
         let subject = request.subject().to_der();
         let extensions = self.extensions(request, &subject, terms)?;
         let mut serial = [0; 16];
-        aws_lc_rs::rand::fill(&mut serial).map_err(|_| X509Error::new("no random numbers"))?;
+        aws_lc_rs::rand::fill(&mut serial).map_err(|_| X509Error::new("the random number generator failed"))?;
         let signed = der::sequence(&[
             der::value(0xa0, &der::unsigned(&[2])), // version 3
             der::unsigned(&serial),

@@ -155,7 +155,7 @@ fn a_collector_that_is_gone_costs_spans_alone() {
     let answered = (0..10_000).take_while(|_| lost() == 0.0).count();
     assert!(answered < 10_000, "nothing is said of what is lost");
     assert_eq!(server.request("GET", MAPS, None).status, 200);
-    assert!(server.log().contains("the collector takes no traces"), "{}", server.log());
+    assert!(server.log().contains("failed to export traces"), "{}", server.log());
 }
 
 #[test]

@@ -189,7 +189,7 @@ impl ExternalSigner {
     async fn sync(self: &Arc<Self>) -> Result<(), String> {
         let begin = || {
             if !self.budget.take() {
-                return Err("it was asked too often".to_owned());
+                return Err("key requests are rate limited".to_owned());
             }
             let signer = self.clone();
             Ok(async move {
@@ -198,7 +198,7 @@ impl ExternalSigner {
                 Ok(())
             })
         };
-        self.flight.join(begin).await?.unwrap_or_else(|| Err("the call was given up".to_owned()))
+        self.flight.join(begin).await?.unwrap_or_else(|| Err("the request was canceled".to_owned()))
     }
 
     /// Signs a token with these claims.
@@ -231,7 +231,7 @@ impl ExternalSigner {
 fn read_header(header: &str) -> Result<String, String> {
     let bytes = BASE64.decode(header).map_err(|why| format!("while unwrapping header: {why}"))?;
     let header = json::decode(&bytes).map_err(|why| format!("while parsing header JSON: {why}"))?;
-    let members = header.as_object().ok_or("while parsing header JSON: it is no object")?;
+    let members = header.as_object().ok_or("while parsing header JSON: not an object")?;
     if let Some(unknown) = members.keys().find(|name| !matches!(name.as_str(), "alg" | "kid" | "typ")) {
         return Err(format!("while parsing header JSON: json: unknown field {}", quote(unknown)));
     }

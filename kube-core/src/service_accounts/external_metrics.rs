@@ -26,7 +26,7 @@ impl ExternalMetrics {
             |own: &str, help: &str| IntCounterVec::new(Opts::new(name(own), help), &["code"]).expect("valid names");
         let durations = HistogramOpts::new(name("request_duration_seconds"), "Time that the external signer took.");
         let metrics = ExternalMetrics {
-            fetched_at: Gauge::new(name("fetch_keys_success_timestamp"), "When keys were fetched last.")
+            fetched_at: Gauge::new(name("fetch_keys_success_timestamp"), "Timestamp of the last key fetch.")
                 .expect("valid names"),
             data_from: Gauge::new(name("fetch_keys_data_timestamp"), "Of when the keys are, as the signer says.")
                 .expect("valid names"),

@@ -61,13 +61,13 @@ impl TokenAuthenticator for BootstrapTokens {
         let Some(audiences) = audiences_of(&self.audiences, audiences) else { return Ok(None) };
         let name = format!("bootstrap-token-{id}");
         let Some(held) = self.secrets.find(&name).await? else {
-            tracing::debug!(name, "no secret matches a bootstrap token");
+            tracing::debug!(name, "bootstrap token rejected: Secret not found");
             return Ok(None);
         };
         match user_of(&held, id, secret, Timestamp::now()) {
             Ok(user) => Ok(Some(TokenOwner::new(Arc::new(user.authenticated()), audiences))),
             Err(why) => {
-                tracing::debug!(name, %why, "the secret that matches a bootstrap token cannot be used");
+                tracing::debug!(name, error = %why, "bootstrap token rejected by its Secret");
                 Ok(None)
             }
         }
@@ -85,19 +85,19 @@ fn parse(token: &str) -> Option<(&str, &str)> {
 /// The reason a bootstrap token fails validation against its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 enum SecretError {
-    #[error("it is being deleted")]
+    #[error("the Secret is being deleted")]
     Terminating,
-    #[error("it is of another type")]
+    #[error("the Secret has the wrong type")]
     Type,
-    #[error("it holds another token")]
+    #[error("token-secret does not match")]
     Secret,
-    #[error("it has another token id")]
+    #[error("token-id does not match")]
     Id,
-    #[error("it has expired")]
+    #[error("the token has expired")]
     Expired,
-    #[error("it is not for authentication")]
+    #[error("usage-bootstrap-authentication is not true")]
     Usage,
-    #[error("it has an invalid group")]
+    #[error("auth-extra-groups has an invalid group")]
     Group,
 }
 
@@ -185,20 +185,20 @@ mod tests {
         for group in
             ["system:masters", "system:bootstrappers:", "system:bootstrappers:a-", "system:bootstrappers:A", ","]
         {
-            check(&secret(&[("auth-extra-groups", group)]), Err("it has an invalid group"));
+            check(&secret(&[("auth-extra-groups", group)]), Err("auth-extra-groups has an invalid group"));
         }
-        check(&secret(&[("token-secret", "0123456789abcdee")]), Err("it holds another token"));
-        check(&secret(&[("token-id", "other1")]), Err("it has another token id"));
-        check(&secret(&[("usage-bootstrap-authentication", "yes")]), Err("it is not for authentication"));
-        check(&secret(&[("expiration", "2001-01-01T00:00:00Z")]), Err("it has expired"));
-        check(&secret(&[("expiration", "soon")]), Err("it has expired"));
+        check(&secret(&[("token-secret", "0123456789abcdee")]), Err("token-secret does not match"));
+        check(&secret(&[("token-id", "other1")]), Err("token-id does not match"));
+        check(&secret(&[("usage-bootstrap-authentication", "yes")]), Err("usage-bootstrap-authentication is not true"));
+        check(&secret(&[("expiration", "2001-01-01T00:00:00Z")]), Err("the token has expired"));
+        check(&secret(&[("expiration", "soon")]), Err("the token has expired"));
         check(&secret(&[("expiration", "2031-01-01T00:00:00+02:00")]), Ok(&[GROUP]));
         let mut other = secret(&[]);
         other.set(&["type"], "Opaque");
-        check(&other, Err("it is of another type"));
+        check(&other, Err("the Secret has the wrong type"));
         let mut ending = secret(&[]);
         ending.set(&["metadata", "deletionTimestamp"], "2001-01-01T00:00:00Z");
-        check(&ending, Err("it is being deleted"));
+        check(&ending, Err("the Secret is being deleted"));
     }
 
     #[test]

@@ -56,12 +56,13 @@ impl CacheMetrics {
         let name = |name: &str| format!("authentication_token_cache_{name}");
         let status = ["status"];
         let counter = |own: &str, help: &str| IntCounterVec::new(Opts::new(name(own), help), &status);
-        let durations = HistogramOpts::new(name("request_duration_seconds"), "Time to the verdict on a token.");
-        let active = Opts::new(name("active_fetch_count"), "Tokens being judged now, and who waits for that.");
+        let durations =
+            HistogramOpts::new(name("request_duration_seconds"), "Token authentication latency, in seconds.");
+        let active = Opts::new(name("active_fetch_count"), "Token lookups in flight, and requests blocked on them.");
         let metrics = CacheMetrics {
-            requests: counter("request_total", "Tokens by whether their verdict was kept.").expect("valid names"),
+            requests: counter("request_total", "Token cache requests, by hit or miss.").expect("valid names"),
             durations: HistogramVec::new(durations, &status).expect("valid names"),
-            fetches: counter("fetch_total", "Tokens that were judged.").expect("valid names"),
+            fetches: counter("fetch_total", "Token lookups after a cache miss.").expect("valid names"),
             active: IntGaugeVec::new(active, &status).expect("valid names"),
         };
         for collector in [
@@ -99,7 +100,7 @@ impl Drop for Active {
 
 /// The error returned when the system cannot supply the randomness needed for cache keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the system gives no random numbers")]
+#[error("the system's random number generator failed")]
 pub struct NoRandomNumbers;
 
 impl CachedTokens {

@@ -79,7 +79,12 @@ impl TokenAuthenticator for WebhookTokens {
         let call = outbound::Call { timeout: TIMEOUT, limit: MAX_ANSWER };
         let attempt = || self.webhook.call(document.clone(), call);
         let answer = self.backoff.retry(attempt, CallError::is_transient).await;
-        let answer = answer.inspect_err(|error| tracing::error!(%error, "the token webhook cannot be asked"));
+        let answer = answer.inspect_err(|error| {
+            tracing::error!(
+                %error,
+                "authentication webhook request failed; check the webhook and its kubeconfig"
+            )
+        });
         let answer = answer.map_err(|error| TokenError::Unavailable(error.to_string()))?;
         let review = read(&answer, self.version).map_err(TokenError::Unavailable)?;
         owner(&review, wanted, &self.audiences)
@@ -91,7 +96,7 @@ fn read(answer: &[u8], version: &str) -> Result<Value, String> {
     let asked = ReviewKind { group: GROUP, version, kind: KIND };
     let review = outbound::read_review_by(answer, asked, KnownKinds::All(REGISTRY)).map_err(|why| why.to_string())?;
     // Both versions have the same members.
-    let shape = builtin::schema_of(GvkRef::new(GROUP, "v1", KIND)).ok_or("there is no such kind")?;
+    let shape = builtin::schema_of(GvkRef::new(GROUP, "v1", KIND)).ok_or("unknown kind")?;
     let (review, _) = schema::decode_text(shape, review, Some(answer)).map_err(|e| e.to_string())?;
     Ok(review)
 }

@@ -24,7 +24,7 @@ pub enum AuthorizersError {
     #[error("authorizer type {} is not allowed if it was not enabled at initial server startup", .0.name())]
     NotBegun(AuthorizerType),
     /// A webhook has no connection settings.
-    #[error("a webhook without a configuration")]
+    #[error("a Webhook authorizer has no webhook configuration")]
     NoWebhook,
     /// A webhook's kubeconfig file is invalid.
     #[error(transparent)]

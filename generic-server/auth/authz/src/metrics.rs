@@ -40,11 +40,7 @@ impl AuthorizerMetrics {
         };
         let (of_type, of_result) = (["type", "name"], ["name", "result"]);
         AuthorizerMetrics(Arc::new(Families {
-            decisions: by(
-                "decisions_total",
-                "Decisions that end the question, by authorizer.",
-                &["type", "name", "decision"],
-            ),
+            decisions: by("decisions_total", "Allow and deny decisions, by authorizer.", &["type", "name", "decision"]),
             evaluations: by("webhook_evaluations_total", "Round trips to authorization webhooks.", &of_result),
             durations: timed(
                 "webhook_duration_seconds",
@@ -54,7 +50,7 @@ impl AuthorizerMetrics {
             ),
             fail_open: by(
                 "webhook_evaluations_fail_open_total",
-                "Failures of authorization webhooks that count as no opinion.",
+                "Authorization webhook failures that fail open.",
                 &of_result,
             ),
             condition_errors: by(
@@ -64,7 +60,7 @@ impl AuthorizerMetrics {
             ),
             exclusions: by(
                 "match_condition_exclusions_total",
-                "Requests that match conditions keep from a webhook.",
+                "Requests that skip a webhook because of its match conditions.",
                 &of_type,
             ),
             condition_durations: timed(

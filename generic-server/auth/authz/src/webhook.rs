@@ -85,7 +85,11 @@ impl WebhookAuthorizer {
         let backoff = Backoff::for_webhooks(RETRY_AFTER);
         let answer = backoff.retry(|| self.attempt(&document), CallError::is_transient).await;
         if let Err(error) = &answer {
-            tracing::error!(name = %self.settings.name, %error, "an authorization webhook cannot be asked");
+            tracing::error!(
+                name = %self.settings.name,
+                %error,
+                "authorization webhook request failed; check the webhook and its kubeconfig"
+            );
             if self.settings.on_failure == Verdict::NoOpinion {
                 self.metrics.failed_open(result_of(error));
             }

@@ -24,20 +24,16 @@ impl Default for EgressMetrics {
             IntCounterVec::new(Opts::new(name, help), labels).expect("constant names are valid")
         };
         let durations =
-            HistogramOpts::new("apiserver_egress_dialer_dial_duration_seconds", "Time to a connection, in seconds.");
+            HistogramOpts::new("apiserver_egress_dialer_dial_duration_seconds", "Dial latency, in seconds.");
         let durations = durations.buckets(vec![0.005, 0.025, 0.1, 0.5, 2.5, 12.5]);
         let connections =
             Opts::new("konnectivity_network_proxy_client_client_connections", "Open connections, by their state.");
         EgressMetrics {
-            starts: counter(
-                "apiserver_egress_dialer_dial_start_total",
-                "Connections that were begun.",
-                &["protocol", "transport"],
-            ),
+            starts: counter("apiserver_egress_dialer_dial_start_total", "Dial attempts.", &["protocol", "transport"]),
             durations: HistogramVec::new(durations, &["protocol", "transport"]).expect("constant names are valid"),
             failures: counter(
                 "apiserver_egress_dialer_dial_failure_count",
-                "Connections that failed: to the proxy, or behind it.",
+                "Dial failures, by stage.",
                 &["protocol", "transport", "stage"],
             ),
             packets: counter(

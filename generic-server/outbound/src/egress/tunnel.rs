@@ -49,12 +49,12 @@ impl Tunnel {
         let mut socket = Some(socket);
         // The connector is called once: the stream lives as long as its connection.
         let connector = tower::service_fn(move |_: Uri| {
-            let socket = socket.take().ok_or_else(|| io::Error::other("the connection is gone"));
+            let socket = socket.take().ok_or_else(|| io::Error::other("connection closed"));
             async move { socket }
         });
         let endpoint = Endpoint::from_static("http://konnectivity");
         let connecting = endpoint.connect_with_connector(connector);
-        let unreachable = |why: String| failed(format!("the konnectivity server does not answer: {why}"));
+        let unreachable = |why: String| failed(format!("no response from the konnectivity server: {why}"));
         let channel = timeout(DIAL, connecting).await.map_err(|_| unreachable("i/o timeout".to_owned()))?;
         let channel = channel.map_err(|error| unreachable(crate::root_cause(&error)))?;
         let (packets, waiting) = mpsc::channel::<Packet>(WAITING);

@@ -110,7 +110,9 @@ impl Proxies {
             // The value itself may hold a password.
             match &proxy {
                 Some(proxy) => tracing::info!(name, address = proxy.address, "using a proxy from the environment"),
-                None => tracing::warn!(name, "ignoring an environment variable that is no http, https or socks5 URL"),
+                None => {
+                    tracing::warn!(name, "ignoring an invalid proxy variable; set it to an http, https or socks5 URL")
+                }
             }
             proxy
         };

@@ -37,7 +37,7 @@ pub enum KubeconfigError {
     #[error("read empty token from file {:?}", .0.display().to_string())]
     EmptyToken(PathBuf),
     /// The token, or username and password, cannot be sent in a header. The message omits them.
-    #[error("the token is no text for a header")]
+    #[error("the token has characters that are invalid in an HTTP header")]
     Credentials,
     /// The impersonated identity cannot be encoded in headers.
     #[error("{name}: {why}")]
@@ -77,7 +77,7 @@ pub enum KubeconfigFault {
         version: String,
     },
     /// A field has the wrong type.
-    #[error("{object}.{field} is no {wanted}")]
+    #[error("{object}.{field} must be of type {wanted}")]
     Type {
         /// The kind of object: `config`, `cluster`, `user`, `context`.
         object: String,
@@ -113,7 +113,7 @@ pub enum KubeconfigFault {
     #[error("unsupported protocol scheme {}", quote(.0))]
     Scheme(String),
     /// A cluster is behind a proxy, which connections would bypass.
-    #[error("proxy-url of cluster {} is not followed by this server", quote(.0))]
+    #[error("proxy-url of cluster {} is not supported", quote(.0))]
     Proxy(String),
     /// A cluster specifies CAs but also skips certificate verification.
     #[error("specifying a root certificates file with the insecure flag is not allowed")]
@@ -141,7 +141,7 @@ pub enum KubeconfigFault {
         why: String,
     },
     /// A user's credentials come from a plugin.
-    #[error("{plugin} of user {} is not run by this server", quote(user))]
+    #[error("{plugin} of user {} is not supported", quote(user))]
     Plugin {
         /// `exec` or `auth-provider`.
         plugin: &'static str,

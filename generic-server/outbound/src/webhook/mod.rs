@@ -222,7 +222,7 @@ impl Webhook {
                 }
             }
         }
-        Err(CallError::of_answer("the webhook sends on without an end"))
+        Err(CallError::of_answer("too many redirects"))
     }
 
     /// Sends one request, with its span and metrics.

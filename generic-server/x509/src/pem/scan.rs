@@ -28,7 +28,7 @@ impl Section {
     /// Returns why the block is not used. It quotes nothing but the label, since the content may be secret.
     pub(super) fn cause(&self) -> String {
         let label = self.block.as_ref().map_or("", |block| block.label.as_str());
-        self.fault.clone().unwrap_or_else(|| format!("a block of type {label:?} has no use here"))
+        self.fault.clone().unwrap_or_else(|| format!("a block of type {label:?} is not expected here"))
     }
 
     fn damaged(line: usize, fault: &str) -> Self {

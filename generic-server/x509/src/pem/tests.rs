@@ -50,7 +50,7 @@ fn skipped_blocks_have_line_and_cause() {
         (bad.replace("END CERTIFICATE", "END KEY"), "the BEGIN and END lines name different types"),
         (bad.replacen("-----\n", "-----\nName: value\n\n", 1), "the certificate has PEM headers"),
         ("-----END CERTIFICATE-----\n".to_owned(), "an END line has no BEGIN line"),
-        (key.serialize_pem(), "a block of type \"PRIVATE KEY\" has no use here"),
+        (key.serialize_pem(), "a block of type \"PRIVATE KEY\" is not expected here"),
     ] {
         let mut pem = Pem::parse(format!("# CAs\n\n{block}{good}").as_bytes());
         assert_eq!(pem.authorities(Bundle::Clients).map(|found| found.len()), Ok(1), "{block}");
@@ -94,7 +94,7 @@ fn missing_key_has_a_cause() {
         (b"LS0tLS1CRUdJTiBQUklWQVRFIEtFWS0tLS0t".to_vec(), "the file is PEM that is encoded in base64 once more"),
         (block("ENCRYPTED PRIVATE KEY", "").into_bytes(), encrypted),
         (block("RSA PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\n\n").into_bytes(), encrypted),
-        (certificate.into_bytes(), "line 1: a block of type \"CERTIFICATE\" has no use here"),
+        (certificate.into_bytes(), "line 1: a block of type \"CERTIFICATE\" is not expected here"),
     ] {
         let error = Pem::parse(&content).key_for(&leaf, &crate::provider()).err();
         assert_eq!(error, Some(PemError::Missing(format!("no private key: {cause}"))));

@@ -33,7 +33,7 @@ pub enum KeySetError {
     #[error("no object")]
     NoObject,
     /// The keys are not a list.
-    #[error("the keys are no list")]
+    #[error("keys is not a list")]
     NoList,
 }
 

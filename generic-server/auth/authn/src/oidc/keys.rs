@@ -79,7 +79,7 @@ impl RemoteKeys {
             let keys = self.clone();
             Ok(async move { keys.get().await.inspect(|found| keys.cached.store(found.clone())) })
         };
-        self.flight.join(begin).await?.unwrap_or_else(|| Err("the fetch was given up".to_owned()))
+        self.flight.join(begin).await?.unwrap_or_else(|| Err("the request was canceled".to_owned()))
     }
 
     async fn get(&self) -> Result<Arc<KeySet>, String> {

@@ -26,9 +26,10 @@ impl OidcMetrics {
     /// Metrics of the server with this identity. Key set metrics are exported only if `jwks` is true.
     pub fn new(registry: &Registry, server: &str, jwks: bool) -> Self {
         let name = |name: &str| format!("apiserver_authentication_jwt_authenticator_{name}");
-        let latency = HistogramOpts::new(name("latency_seconds"), "Time to the verdict on a token that is not cached.");
-        let fetched = Opts::new(name("jwks_fetch_last_timestamp_seconds"), "When keys were fetched last.");
-        let key_sets = Opts::new(name("jwks_fetch_last_key_set_info"), "The hash of the keys that were fetched last.");
+        let latency =
+            HistogramOpts::new(name("latency_seconds"), "JWT authentication latency on a cache miss, in seconds.");
+        let fetched = Opts::new(name("jwks_fetch_last_timestamp_seconds"), "Timestamp of the last JWKS fetch.");
+        let key_sets = Opts::new(name("jwks_fetch_last_key_set_info"), "Hash of the last JWKS fetched.");
         let issuer = ["jwt_issuer_hash", "apiserver_id_hash"];
         let metrics = OidcMetrics {
             latency: HistogramVec::new(latency.buckets(BUCKETS.to_vec()), &["result", "jwt_issuer_hash"])

@@ -98,7 +98,7 @@ impl IssuerTokens {
         let claims = self.verification.verify(text, &self.provider).await.map_err(TokenError::Unavailable)?;
         let claims = claims.map_err(|why| invalid(format!("oidc: verify token: {why}")))?;
         let Value::Object(mut claims) = claims else {
-            return Err(invalid("oidc: parse claims: no object".to_owned()));
+            return Err(invalid("oidc: parse claims: not a JSON object".to_owned()));
         };
         if let Some(distributed) = &self.distributed {
             let expanded = distributed.expand(&mut claims).await;

@@ -91,13 +91,17 @@ impl Provider {
                         tracing::warn!(
                             issuer = self.issuer.as_str(),
                             error,
-                            "cannot fetch an identity provider's keys"
+                            "failed to fetch the OIDC provider's signing keys (JWKS); check its jwks_uri"
                         );
                     }
                     return;
                 }
                 Err(error) => {
-                    tracing::error!(issuer = self.issuer.as_str(), error, "cannot ask an identity provider");
+                    tracing::error!(
+                        issuer = self.issuer.as_str(),
+                        error,
+                        "OIDC discovery failed, retrying; check the issuer URL and its CA certificate"
+                    );
                     *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = error;
                 }
             }

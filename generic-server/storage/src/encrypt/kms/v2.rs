@@ -321,7 +321,11 @@ impl Shared {
     async fn check(&self, connection: &Connection) -> Result<(), KmsError> {
         let result = self.poll(connection).await.map_err(|failure| failure.error);
         if let Err(error) = &result {
-            tracing::warn!(provider = &*self.meter.provider, %error, "KMS provider health check failed");
+            tracing::warn!(
+                provider = &*self.meter.provider,
+                %error,
+                "KMS provider health check failed; check the plugin and its socket"
+            );
         }
         lock(&self.health).clone_from(&result);
         result
