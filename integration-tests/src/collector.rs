@@ -98,7 +98,7 @@ impl Collector {
         let (own, acceptor) = (kept.clone(), tokio_rustls::TlsAcceptor::from(Arc::new(tls)));
         runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let stream = acceptor.accept(stream).await.expect("a handshake");
+                let Ok(stream) = acceptor.accept(stream).await else { continue };
                 assert!(stream.get_ref().1.alpn_protocol().is_some(), "grpc-go requires ALPN");
                 tokio::spawn(serve(stream, own.clone()));
             }

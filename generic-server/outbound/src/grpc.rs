@@ -9,6 +9,7 @@ use traces::Dial;
 use crate::{
     connector::{Connector, HTTP2},
     environment::Environment,
+    failure::transport,
     forward_proxy::Proxies,
     reloading::ReloadingTls,
     tcp::host_and_port,
@@ -74,7 +75,9 @@ fn dialer(egress: Option<&Dial>, tls: ReloadingTls, with_tls: bool) -> Dial {
             if !with_tls {
                 return Ok(stream);
             }
-            Ok(connector.secure(stream, host_and_port(&uri).0, connector.alpn).await?.0)
+            let host = host_and_port(&uri).0;
+            let secured = connector.secure(stream, host, connector.alpn).await;
+            Ok(secured.map_err(|error| io::Error::other(transport(&error, host, &address)))?.0)
         })
     })
 }
