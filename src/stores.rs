@@ -42,7 +42,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
             Some(snapshot) if !embedded::holds_store(&dir) => {
                 let why = || format!("--from-snapshot: cannot start from the snapshot {}", snapshot.display());
                 let store = Embedded::open(&dir, options).with_context(why)?;
-                tracing::info!(snapshot = %snapshot.display(), "the store begins as a snapshot");
+                tracing::info!(snapshot = %snapshot.display(), "restored store from snapshot");
                 store
             }
             _ => {

@@ -303,7 +303,7 @@ async fn a_snapshot_is_what_another_server_starts_on() {
     bytes[5000] ^= 1;
     std::fs::write(&file, &bytes).unwrap();
     let refused = etcd_server::Server::start(on("damaged", &file)).await.map(drop).unwrap_err();
-    assert!(format!("{refused:#}").contains("its checksum is another"), "{refused:#}");
+    assert!(format!("{refused:#}").contains("checksum mismatch"), "{refused:#}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

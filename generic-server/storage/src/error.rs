@@ -29,7 +29,7 @@ pub enum Error {
     #[error("invalid key: {0}")]
     InvalidKey(String),
     /// The value exceeds the store's size limit.
-    #[error("the value of {size} bytes is larger than {} the store takes", at_most(*.limit))]
+    #[error("the value of {size} bytes is larger than the store's limit{}", of_bytes(*.limit))]
     TooLarge {
         /// The value's size in bytes.
         size: usize,
@@ -49,10 +49,10 @@ pub enum Error {
     #[error("the store is damaged: {0}")]
     Corrupt(String),
     /// The data directory is in use by another process.
-    #[error("the data folder is in use by another process: {0}")]
+    #[error("the data directory is in use by another process: {0}")]
     Locked(String),
     /// The data directory was written by a newer version.
-    #[error("the data folder has format {found}, this version reads up to {supported}")]
+    #[error("the data directory has format {found}, this version reads up to {supported}; use a newer server")]
     NewerFormat {
         /// The format found.
         found: u32,
@@ -68,13 +68,13 @@ pub enum Error {
         supported: u32,
     },
     /// The store does not record write times.
-    #[error("the store does not keep the times of its revisions")]
+    #[error("the store does not record write times")]
     NoTimes,
     /// The store is closed.
     #[error("the store is closed")]
     Closed,
 }
 
-fn at_most(limit: usize) -> String {
-    if limit == 0 { "what".to_owned() } else { format!("the {limit} that") }
+fn of_bytes(limit: usize) -> String {
+    if limit == 0 { String::new() } else { format!(" of {limit} bytes") }
 }

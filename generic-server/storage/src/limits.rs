@@ -20,7 +20,7 @@ pub fn check_key(key: &str) -> Result<(), Error> {
         return Err(Error::InvalidKey(format!("a key of {} bytes is longer than {MAX_KEY}", key.len())));
     }
     if memchr::memchr(0, key.as_bytes()).is_some() {
-        return Err(Error::InvalidKey("a key must not hold a NUL byte".into()));
+        return Err(Error::InvalidKey("a key must not contain a NUL byte".into()));
     }
     Ok(())
 }

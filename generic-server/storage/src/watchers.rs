@@ -66,7 +66,7 @@ impl Watcher {
 
     fn call(&self, act: impl FnOnce(&dyn Sink)) {
         if self.alive.get() && catch_unwind(AssertUnwindSafe(|| act(&*self.sink))).is_err() {
-            tracing::error!("a watch's sink panicked; the watch is ended");
+            tracing::error!("watch handler panicked, closing the watch; please report this bug");
             self.alive.end();
             let ended = Error::Unavailable("the watch's sink panicked".into());
             // Notify the sink so that its owner can restart. If that panics too, nothing more can be done.

@@ -444,5 +444,5 @@ fn a_store_that_cannot_be_healed_of_panics_shows_it_and_ends() {
     let (health, failed) = panicking(panics("sync_dir", "data", 1, ALWAYS));
     assert!(matches!(health, Err(Error::Unavailable(_))), "{health:?}");
     let failed = failed.unwrap().to_string();
-    assert!(failed.contains("panics again and again"), "{failed}");
+    assert!(failed.contains("panicked repeatedly"), "{failed}");
 }

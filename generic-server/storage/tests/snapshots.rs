@@ -199,12 +199,12 @@ async fn a_snapshot_that_was_cut_or_altered_or_is_newer_is_refused_and_leaves_no
     let cut_inside = [&whole[..8192], &whole[12288..]].concat();
     fs::write(&file, cut_inside).unwrap();
     let refused = start_from(&file, &dir).unwrap_err().to_string();
-    assert!(refused.contains("it should have"), "{refused}");
+    assert!(refused.contains("wrong size"), "{refused}");
     let mut altered = whole.clone();
     altered[end / 2] ^= 1;
     fs::write(&file, &altered).unwrap();
     let refused = restore_into(&store, file.clone()).await.unwrap_err().to_string();
-    assert!(refused.contains("its checksum is another"), "{refused}");
+    assert!(refused.contains("checksum mismatch"), "{refused}");
     let mut newer = whole.clone();
     let form = whole[end..].iter().position(|byte| *byte == b'\n').unwrap() + end - 1;
     newer[form] = b'9';

@@ -60,7 +60,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     etcd.kill();
     let mut server = Server::prepare();
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url())]);
-    let lost = "etcd cannot be reached";
+    let lost = "etcd is unreachable";
     server.run_until(|line| line.contains(lost));
     for _ in 0..2 {
         assert_eq!(server.request("GET", "/readyz", None).status, 500);
@@ -79,7 +79,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
         server.log().contains(lost)
     });
     etcd.run();
-    server.in_the_end("said", || server.log().contains("etcd answers again"));
+    server.in_the_end("said", || server.log().contains("etcd is reachable again"));
     server.terminate();
 }
 

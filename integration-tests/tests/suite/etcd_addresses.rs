@@ -53,7 +53,7 @@ fn address_forms() {
         server.made(MAPS, json!({"metadata": {"name": format!("m{n}")}}));
         assert!(etcd.get(&format!("/registry/configmaps/default/m{n}")).is_some(), "{address}");
         if address.contains("hunter2") {
-            server.in_the_end("logged", || server.log().contains("left the rotation"));
+            server.in_the_end("logged", || server.log().contains("member is unhealthy"));
             assert!(!server.log().contains("hunter2"), "{}", server.log());
         }
         server.kill();

@@ -127,14 +127,14 @@ fn hung_members_leave_and_rejoin() {
         let before = server.log().len();
         let logged = |text: &str| server.log()[before..].lines().any(|l| l.contains(text) && l.contains(&urls[n]));
         member.freeze(true);
-        server.in_the_end("out", || logged("left the rotation"));
+        server.in_the_end("out", || logged("member is unhealthy"));
         for name in (0..4).map(|round| format!("m{n}-{round}")) {
             server.made(MAPS, map(&name, ""));
             assert_eq!(next(&mut watch), format!("ADDED {name}"));
             assert!(server.request("GET", MAPS, None).text().contains(&name));
         }
         member.freeze(false);
-        server.in_the_end("back", || logged("rejoined the rotation"));
+        server.in_the_end("back", || logged("member is healthy again"));
     }
     assert!(!server.log().contains("restored"), "{}", server.log());
 }

@@ -80,7 +80,7 @@ fn servers_begin_as_a_snapshot_of_another() {
     refused.set_arguments(&[&flag]);
     let said = refused.run_in_vain();
     let lines: Vec<_> = said.lines().filter(|line| line.contains("cannot start from the snapshot")).collect();
-    assert!(lines.len() == 1 && lines[0].contains("it was cut short"), "{said}");
+    assert!(lines.len() == 1 && lines[0].contains("the file is truncated"), "{said}");
 }
 
 #[test]

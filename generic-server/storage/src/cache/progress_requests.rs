@@ -50,7 +50,7 @@ impl ProgressRequests {
         *last = Some(Instant::now());
         if let Err(error) = store.request_progress(prefix).await {
             // Waiting reads have their own deadline, and report the cache's revision.
-            tracing::debug!(%error, "the store refused to tell its progress");
+            tracing::debug!(%error, "watch progress request failed");
         }
     }
 }

@@ -102,9 +102,9 @@ async fn keep_in(epoch: &Epoch, store: &dyn Store, shared: &Arc<Shared>) {
         match error {
             // The store logs this itself, once for all caches.
             Error::Unavailable(_) | Error::Timeout(_) => {
-                tracing::debug!(prefix = shared.prefix, %error, "the watch cache has no feed and tries again");
+                tracing::debug!(prefix = shared.prefix, %error, "watch cache cannot reach the store, retrying");
             }
-            _ => tracing::warn!(prefix = shared.prefix, %error, "the watch cache lost its feed and starts it again"),
+            _ => tracing::warn!(prefix = shared.prefix, %error, "watch cache failed to list or watch, retrying"),
         }
         if begun.elapsed() > FINE_AFTER {
             pause = MIN_BACKOFF;

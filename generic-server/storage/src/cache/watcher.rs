@@ -89,10 +89,10 @@ pub struct WatchOptions {
 pub enum WatchEnd {
     /// The watcher was too slow and fell out of the window (upstream closes the connection; the next watch may get a
     /// 410).
-    #[error("too slow: the next event is no longer there")]
+    #[error("the watcher is too slow: its next event has left the watch cache")]
     Lagged,
     /// The cache had to relist or lost its feed (upstream closes the connection; a watch from an earlier revision gets a 410).
-    #[error("the watch cache was filled anew")]
+    #[error("the watch cache was reinitialized")]
     Relisted,
     /// The resource is gone or the server is stopping.
     #[error("the watch cache is stopped")]

@@ -143,7 +143,7 @@ impl Batch {
             let entry = &planned.entry;
             // A corrupt value can still be overwritten or deleted.
             let previous = past.previous(entry).unwrap_or_else(|error| {
-                tracing::error!(%error, key = %entry.key, "the value that a write replaces cannot be read");
+                tracing::error!(%error, key = %entry.key, "overwriting a corrupt or unreadable value; check the disk");
                 None
             });
             let (key, create_revision) = (entry.key.clone(), entry.create_revision);

@@ -110,7 +110,7 @@ impl Checkpoint {
                 Ok(freed)
             }
             Err(error) => {
-                tracing::error!(%error, "the database could not take what the journal holds; it is opened anew");
+                tracing::error!(%error, "checkpoint failed, reopening the database; check the disk and its free space");
                 // This reports its own failures.
                 let _ = shared.reopen();
                 Err(error)
@@ -164,9 +164,9 @@ impl Task {
     /// Runs the task. Reopens the database after a panic, since its state is unknown.
     fn act_safely(self, shared: &Shared) -> Done {
         catch_unwind(AssertUnwindSafe(|| self.act(shared))).unwrap_or_else(|panic| {
-            let why = panic_text(&*panic).unwrap_or("of an unknown kind");
-            let error = Error::Unavailable(format!("the thread that writes the database panicked: {why}"));
-            tracing::error!(%error, "the database is opened anew");
+            let why = panic_text(&*panic).unwrap_or("unknown cause");
+            let error = Error::Unavailable(format!("the checkpoint thread panicked: {why}"));
+            tracing::error!(%error, "checkpoint panicked, reopening the database; please report this bug");
             // This reports its own failures and is retried before the next checkpoint.
             let _ = sound(DATABASE, || shared.reopen());
             Done::Panicked(error)
@@ -209,7 +209,8 @@ impl Checkpoints {
             }
         };
         let thread = Builder::new().name("storage-settle".into()).spawn(work);
-        let thread = thread.map_err(|error| Error::Unavailable(format!("no checkpoint thread: {error}")))?;
+        let thread =
+            thread.map_err(|error| Error::Unavailable(format!("cannot start the checkpoint thread: {error}")))?;
         Ok(Checkpoints {
             tasks: Some(tasks),
             done,
@@ -282,7 +283,7 @@ impl Checkpoints {
 
     /// Returns the fatal error, if the store cannot continue.
     pub(crate) fn fatal(&self) -> Option<Error> {
-        (self.panics >= MAX_PANICS).then(|| Error::Unavailable("the database panics again and again".into()))
+        (self.panics >= MAX_PANICS).then(|| Error::Unavailable("the database panicked repeatedly".into()))
     }
 
     /// Returns whether neither a task nor a copy is in progress.
@@ -350,7 +351,7 @@ impl Writer {
             }
             self.start_checkpoint();
         }
-        let ended = || Error::Unavailable("the checkpoint thread ended".into());
+        let ended = || Error::Unavailable("the checkpoint thread exited".into());
         let done = self.checkpoints.done.recv().map_err(|_| ended())?;
         self.note(done)
     }
@@ -375,7 +376,7 @@ impl Writer {
             }
             std::thread::sleep(BACKOFF);
         }
-        let error = Error::Unavailable("whether the database has what was to be restored cannot be found out".into());
+        let error = Error::Unavailable("the outcome of the restore is unknown; restart the server".into());
         self.fatal = Some(error.clone());
         Err(error)
     }

@@ -120,7 +120,10 @@ impl Folder {
         if size.unwrap_or(0) == 0 {
             if format.is_some() {
                 let what = if size.is_some() { "empty" } else { "missing" };
-                return Err(Error::Corrupt(format!("{} is {what}, though the folder has been in use", path.display())));
+                return Err(Error::Corrupt(format!(
+                    "{} is {what}, though the data directory has been in use",
+                    path.display()
+                )));
             }
             let new = self.dir.join(COPY);
             create_database(&*self.files, &new, cache)?.close().map_err(failed)?;
@@ -153,7 +156,8 @@ impl Folder {
     ) -> Result<u64, Error> {
         journal::make(&self.dir, &*self.files)?;
         let mut number = [0; 8];
-        aws_lc_rs::rand::fill(&mut number).map_err(|_| Error::Unavailable("no random numbers".into()))?;
+        aws_lc_rs::rand::fill(&mut number)
+            .map_err(|_| Error::Unavailable("the system's random number generator failed".into()))?;
         let number = u64::from_le_bytes(number);
         let mut write = database.begin_write().map_err(failed)?;
         write.set_quick_repair(true);

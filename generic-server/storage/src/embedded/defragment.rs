@@ -142,7 +142,7 @@ impl Copied {
 }
 
 fn give_up(shared: &Shared, error: &Error) {
-    tracing::warn!(%error, "room in the database file could not be given back");
+    tracing::warn!(%error, "defragmentation failed; check the disk and its free space");
     // The next copy replaces it.
     let _ = shared.folder.files.remove(&shared.folder.dir.join(COPY));
 }
@@ -150,8 +150,8 @@ fn give_up(shared: &Shared, error: &Error) {
 /// Copies the database on its dedicated thread, converting a panic to an error.
 fn copy_safely(shared: &Shared) -> Result<Copied, Error> {
     catch_unwind(AssertUnwindSafe(|| copy_closely(shared))).unwrap_or_else(|panic| {
-        let why = panic_text(&*panic).unwrap_or("of an unknown kind");
-        let error = Error::Unavailable(format!("the thread that copies the database panicked: {why}"));
+        let why = panic_text(&*panic).unwrap_or("unknown cause");
+        let error = Error::Unavailable(format!("the defragmentation thread panicked: {why}"));
         shared.troubles.set(Part::Copy, error.clone());
         Err(error)
     })
@@ -168,7 +168,7 @@ impl Writer {
         if let Err(error) = disk_space::check_copy(&**files, dir, stored) {
             // Log only once until space is available again.
             if !std::mem::replace(&mut self.cramped, true) {
-                tracing::warn!(%error, "room in the database file cannot be given back for want of room for a copy");
+                tracing::warn!(%error, "not enough disk space to defragment the database; free some space");
             }
             return;
         }
@@ -206,7 +206,10 @@ impl Writer {
         match copier {
             Ok(_) => self.checkpoints.copy_begins(),
             Err(error) => {
-                tracing::warn!(%error, "no thread to give room back with");
+                tracing::warn!(
+                    %error,
+                    "cannot start the defragmentation thread; check the process's thread and memory limits"
+                );
                 self.defragmented(&Err(Error::Unavailable(error.to_string())));
             }
         }

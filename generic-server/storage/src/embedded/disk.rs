@@ -166,7 +166,7 @@ pub(crate) fn close(database: Option<Database>) {
         Ok(())
     });
     if let Err(error) = closed {
-        tracing::error!(%error, "the database could not be closed");
+        tracing::error!(%error, "failed to close the database cleanly; the next start recovers it");
     }
 }
 
@@ -188,9 +188,11 @@ pub(crate) fn failed(error: impl Into<redb::Error>) -> Error {
         redb::Error::Io(error) => io_failed(&error, "store.redb"),
         redb::Error::Corrupted(message) => Error::Corrupt(message),
         redb::Error::TableDoesNotExist(table) => Error::Corrupt(format!("table {table} is missing")),
-        redb::Error::TableTypeMismatch { table, .. } => Error::Corrupt(format!("table {table} has other types")),
-        redb::Error::UpgradeRequired(version) => Error::Corrupt(format!("the engine's file format is {version}")),
-        redb::Error::RepairAborted => Error::Corrupt("the file was not closed well".into()),
+        redb::Error::TableTypeMismatch { table, .. } => {
+            Error::Corrupt(format!("table {table} has unexpected key or value types"))
+        }
+        redb::Error::UpgradeRequired(version) => Error::Corrupt(format!("unsupported redb file format {version}")),
+        redb::Error::RepairAborted => Error::Corrupt("the file was not closed cleanly".into()),
         redb::Error::DatabaseAlreadyOpen => Error::Locked("store.redb".into()),
         error => Error::Unavailable(error.to_string()),
     }

@@ -70,7 +70,7 @@ impl Frozen {
                 continue;
             }
             if let Err(error) = self.keep_block(&mut state, block) {
-                tracing::warn!(%error, "a snapshot ends, for what is overwritten cannot be kept for it");
+                tracing::warn!(%error, "snapshot aborted: cannot save overwritten pages; free disk space and retry");
                 *state = State { failed: Some(error.to_string()), ..State::default() };
                 return;
             }
@@ -100,11 +100,11 @@ impl Frozen {
     pub(crate) fn read(&self, most: usize) -> Result<Vec<u8>, Error> {
         let mut state = self.state();
         if let Some(why) = &state.failed {
-            return Err(Error::Unavailable(format!("what was overwritten could not be kept: {why}")));
+            return Err(Error::Unavailable(format!("snapshot aborted: cannot save overwritten pages: {why}")));
         }
         let (start, end) = (state.read, self.len.min(state.read + most as u64));
         let mut content = vec![0; (end - start) as usize];
-        let told = |error: io::Error| super::disk::io_failed(&error, "the database as it was");
+        let told = |error: io::Error| super::disk::io_failed(&error, "cannot read the database for a snapshot");
         // Anything truncated in the meantime was preserved.
         let there = self.file.len().map_err(told)?.clamp(start, end) - start;
         self.file.read(start, &mut content[..there as usize]).map_err(told)?;

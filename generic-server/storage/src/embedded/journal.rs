@@ -84,7 +84,7 @@ impl Files {
                 opened => opened.map_err(tell)?,
             };
             if file.len().map_err(tell)? != SEGMENT as u64 {
-                return Err(refuse("has another size"));
+                return Err(refuse("has the wrong size"));
             }
             let mut content = vec![0; SEGMENT];
             file.read(0, &mut content).map_err(tell)?;

@@ -68,7 +68,7 @@ pub(crate) fn verify(path: &Path) -> Result<(), Error> {
     match journal {
         None => Ok(()),
         Some(_) => {
-            Err(Error::Corrupt("it is the database of a data directory, which lacks what the journal has".into()))
+            Err(Error::Corrupt("it is the database of a data directory, not a snapshot, and lacks the journal".into()))
         }
     }
 }

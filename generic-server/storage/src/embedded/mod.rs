@@ -213,7 +213,9 @@ impl Embedded {
         writer.begin()?;
         // Sinks decode values on this thread, and recurse as deeply as those nest.
         let thread = std::thread::Builder::new().name("storage-writer".into()).stack_size(64 << 20);
-        thread.spawn(move || writer.run()).map_err(|error| Error::Unavailable(format!("no writer thread: {error}")))?;
+        thread
+            .spawn(move || writer.run())
+            .map_err(|error| Error::Unavailable(format!("cannot start the writer thread: {error}")))?;
         Ok(Arc::new(Embedded { shared }))
     }
 
@@ -221,7 +223,7 @@ impl Embedded {
         let (answer, answered) = oneshot::channel();
         self.shared.queue.push(Request::Write(Write { key: key.into(), change, answer })).await?;
         // The writer replies to every request it takes. If it exits without replying, the outcome is unknown.
-        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
+        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer thread exited".into())))
     }
 }
 
@@ -342,7 +344,7 @@ impl Shared {
             let applied = read_state(&database.begin_read().map_err(failed)?)?.applied;
             match applied >= self.applied() {
                 true => Ok(database),
-                false => Err(Error::Corrupt(format!("{DATABASE} has lost what was written after revision {applied}"))),
+                false => Err(Error::Corrupt(format!("{DATABASE} has lost the writes after revision {applied}"))),
             }
         });
         match judged {
@@ -351,7 +353,7 @@ impl Shared {
                 Ok(())
             }
             Err(error) => {
-                tracing::error!(%error, "the store cannot be opened");
+                tracing::error!(%error, "failed to reopen the database; check the disk, or restore a backup");
                 self.troubles.set(Part::Database, error.clone());
                 Err(error)
             }

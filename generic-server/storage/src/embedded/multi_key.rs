@@ -52,7 +52,7 @@ impl Embedded {
             false => Request::WriteWhole { writes, answer },
         };
         self.shared.queue.push(request).await?;
-        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
+        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer thread exited".into())))
     }
 
     /// Returns the values written at these revisions, with `None` for compacted values and deletes. Reads from disk on

@@ -48,7 +48,7 @@ pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restore
     let (answer, answered) = oneshot::channel();
     let restoring = store.shared.restore_gate.enter().await;
     store.shared.queue.push(Request::Restore { content, restoring, answer }).await?;
-    answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer ended".into())))
+    answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer thread exited".into())))
 }
 
 impl Writer {

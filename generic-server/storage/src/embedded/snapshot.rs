@@ -76,7 +76,7 @@ impl End {
     }
 
     fn decode(block: &[u8], len: u64) -> Result<End, Error> {
-        let cut = || Error::Corrupt("it was cut short, or is no snapshot of a store: its end is missing".into());
+        let cut = || Error::Corrupt("the file is truncated or is not a snapshot: its trailer is missing".into());
         let form = block.strip_prefix(MAGIC).ok_or_else(cut)?;
         let digits = form.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let form = std::str::from_utf8(&form[..digits]).ok().and_then(|form| form.parse::<u32>().ok());
@@ -87,7 +87,7 @@ impl End {
         }
         let (body, sum) = block.split_at(BLOCK - 4);
         if crc32fast::hash(body).to_le_bytes() != sum {
-            return Err(Error::Corrupt("its end is damaged".into()));
+            return Err(Error::Corrupt("its trailer is damaged".into()));
         }
         let number = |at: usize| {
             let bytes = block[NUMBERS + 8 * at..NUMBERS + 8 * (at + 1)].try_into();
@@ -99,7 +99,7 @@ impl End {
         }
         match pages.checked_add(END) == Some(len) {
             true => Ok(End { pages, revision }),
-            false => Err(Error::Corrupt(format!("it should have {pages} bytes and its end, and has {len}"))),
+            false => Err(Error::Corrupt(format!("wrong size: expected {pages} bytes and a trailer, found {len}"))),
         }
     }
 }
@@ -345,7 +345,7 @@ pub fn verify(snapshot: &Path) -> Result<(), Error> {
         .map_err(tell)?;
     match sum.finish().as_ref() == told {
         true => Ok(()),
-        false => Err(Error::Corrupt("it is damaged: its checksum is another".into())),
+        false => Err(Error::Corrupt("checksum mismatch".into())),
     }
 }
 
@@ -430,7 +430,7 @@ impl Folder {
         let journal = Files::open(&self.dir, files, number)?;
         self.write_format()?;
         if proof == Proof::Engine {
-            tracing::info!(to = VERSION, "upgraded the format of the snapshot's copy");
+            tracing::info!(to = VERSION, "upgraded the storage format of the restored snapshot");
         }
         Ok(Opened { database, loaded, journal })
     }
@@ -456,8 +456,8 @@ mod tests {
         let block = end.encode();
         assert_eq!(End::decode(&block, 8192 + END).expect("whole"), end);
         let refused = |block: &[u8], len: u64| End::decode(block, len).expect_err("refused").to_string();
-        assert!(refused(&block, 4096 + END).contains("should have 8192 bytes"));
-        assert!(refused(&[0; BLOCK], 8192 + END).contains("cut short"));
+        assert!(refused(&block, 4096 + END).contains("expected 8192 bytes"));
+        assert!(refused(&[0; BLOCK], 8192 + END).contains("truncated"));
         let mut damaged = block;
         damaged[NUMBERS] ^= 1;
         assert!(refused(&damaged, 8192 + END).contains("damaged"));

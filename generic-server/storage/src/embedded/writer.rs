@@ -86,7 +86,10 @@ impl Writer {
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
         match self.shared.folder.sync().and_then(|()| self.settle_all()) {
             Err(error @ (Error::NoSpace(_) | Error::Unavailable(_))) => {
-                tracing::error!(%error, "nothing can be written until the database has what the journal holds");
+                tracing::error!(
+                    %error,
+                    "store is read-only until its journal is checkpointed; check the disk and its free space"
+                );
                 self.shared.troubles.set(Part::Journal, error);
                 self.renew = true;
                 self.retry_at = Some(Instant::now());
@@ -243,7 +246,7 @@ impl Writer {
         self.floor = self.floor.min(self.shared.index().revision);
         let renewed = if self.renew { self.renew_journal() } else { Ok(()) };
         if let Err(error) = renewed.and_then(|()| self.settle_last()) {
-            tracing::warn!(%error, "the next start has to read the journal");
+            tracing::warn!(%error, "final checkpoint failed; the next start replays the journal");
         }
         self.checkpoints.end();
         self.shared.release();
@@ -258,7 +261,7 @@ impl Drop for Writer {
         let panicked = std::thread::panicking().then(|| Error::Unavailable("the writer panicked".into()));
         let ended = self.fatal.take().or(panicked);
         if let Some(error) = &ended {
-            tracing::error!(%error, "the store has ended");
+            tracing::error!(%error, "fatal storage error; check the disk and restart the server");
             self.shared.troubles.set(Part::Store, error.clone());
         }
         // Do not leave callers waiting on a writer that has exited, even by panic.

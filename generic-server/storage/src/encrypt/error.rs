@@ -46,7 +46,7 @@ pub enum EncryptionFault {
     #[error(transparent)]
     Key(#[from] CipherError),
     /// The system lacks the resources to run a plugin client.
-    #[error("no {what} for the KMS provider: {error}")]
+    #[error("cannot create a {what} for the KMS provider: {error}")]
     Client {
         /// The resource that is unavailable.
         what: &'static str,
@@ -115,7 +115,7 @@ pub enum KmsError {
     #[error("the data key of KMS provider {0} has expired, since its status is unknown")]
     Expired(String),
     /// The thread that calls the plugin has exited.
-    #[error("the KMS provider's thread has ended")]
+    #[error("the KMS provider's thread has exited")]
     ThreadEnded,
     /// The thread that calls the plugin is busy.
     #[error("the KMS provider did not answer")]
@@ -193,7 +193,7 @@ pub enum CipherError {
     #[error("the value could not be encrypted")]
     Failed,
     /// The system's random number generator failed.
-    #[error("no random bytes")]
+    #[error("the system's random number generator failed")]
     NoRandom,
 }
 

@@ -146,7 +146,11 @@ impl Rule {
             Ok(Some(value)) => value.into(),
             Err(error) => {
                 let error = advice::explain(&error, &stored);
-                tracing::error!(key, %error, "a stored value cannot be decrypted");
+                tracing::error!(
+                    key,
+                    %error,
+                    "failed to decrypt a stored object; check that --encryption-provider-config has its key"
+                );
                 self.note_failure(key, &stored);
                 [BROKEN, error.as_bytes()].concat().into()
             }

@@ -23,7 +23,7 @@ pub(super) async fn run(shared: &Shared, interval: Duration) {
         match tick(shared, time, revision).await {
             Ok(next) => (time, revision) = next,
             Err(Error::Closed) => return,
-            Err(error) => tracing::warn!(%error, "etcd could not be compacted"),
+            Err(error) => tracing::warn!(%error, "etcd compaction failed, retrying at the next interval"),
         }
     }
 }
@@ -50,7 +50,7 @@ pub(super) async fn tick(shared: &Shared, time: i64, revision: Revision) -> Resu
     }
     if revision > 0 {
         shared.compact(revision).await?;
-        tracing::debug!(revision, "etcd is compacted");
+        tracing::debug!(revision, "compacted etcd");
     }
     Ok((time + 1, now))
 }

@@ -116,7 +116,8 @@ pub(super) fn key_value(kv: etcd_client::KeyValue) -> Result<KeyValue, Error> {
 
 fn text(key: &[u8]) -> Result<Arc<str>, Error> {
     let text = std::str::from_utf8(key);
-    text.map(Arc::from).map_err(|_| Error::Corrupt(format!("etcd holds the key {:?}", String::from_utf8_lossy(key))))
+    text.map(Arc::from)
+        .map_err(|_| Error::Corrupt(format!("etcd has a key that is not UTF-8: {:?}", String::from_utf8_lossy(key))))
 }
 
 /// Converts an etcd event. Returns `None` for a non-UTF-8 key.

@@ -266,7 +266,11 @@ impl Members {
                 let _ = tokio::time::timeout(SILENCE, self.until(|all| (!all_silent(all)).then_some(()))).await;
                 sleep(LOGGED_AFTER).await;
                 let error = self.faults(&self.conditions.borrow());
-                tracing::warn!(endpoints, error, "etcd cannot be reached");
+                tracing::warn!(
+                    endpoints,
+                    error,
+                    "etcd is unreachable; check its members, --etcd-servers and certificates"
+                );
                 is_logged = true;
                 sleep(CUT_OFF_AFTER).await;
                 self.cut_off.send_replace(true);
@@ -279,7 +283,7 @@ impl Members {
             }
             self.cut_off.send_replace(false);
             if is_logged {
-                tracing::info!(endpoints, after = ?begun.elapsed(), "etcd answers again");
+                tracing::info!(endpoints, after = ?begun.elapsed(), "etcd is reachable again");
             }
         }
     }

@@ -148,7 +148,7 @@ fn dialers(options: &EtcdOptions) -> Result<Vec<Dialer>, Error> {
     let addresses: Result<Vec<Address>, _> = options.servers.iter().map(|server| server.parse()).collect();
     let addresses = addresses.map_err(|error| invalid(&error))?;
     if addresses.is_empty() {
-        return Err(invalid(&"there is none"));
+        return Err(invalid(&"no address is given"));
     }
     let is_configured = options.ca.is_some() || options.identity.is_some();
     let is_secure = |address: &Address| match address.security {

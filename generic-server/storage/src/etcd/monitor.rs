@@ -193,11 +193,11 @@ impl Monitor {
             let fault = self.members.fault(self.member);
             match &fault {
                 Some(reason) if was_out && !is_logged && self.members.is_reachable() => {
-                    tracing::warn!(%endpoint, reason, "etcd member left the rotation");
+                    tracing::warn!(%endpoint, reason, "etcd member is unhealthy, using the others; check that member");
                     is_logged = true;
                 }
                 None if std::mem::take(&mut is_logged) => {
-                    tracing::info!(%endpoint, "etcd member rejoined the rotation")
+                    tracing::info!(%endpoint, "etcd member is healthy again")
                 }
                 _ => {}
             }

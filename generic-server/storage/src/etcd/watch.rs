@@ -105,7 +105,7 @@ impl Feed {
             let (shared, used) = (self.shared.clone(), [stream.link.clone()]);
             let left = tokio::select! {
                 biased;
-                _ = shared.members.better_than(&used) => Left::Lost("its member left the rotation".into()),
+                _ = shared.members.better_than(&used) => Left::Lost("its etcd member is unhealthy".into()),
                 left = self.follow(stream) => left,
             };
             match left {
@@ -176,7 +176,7 @@ impl Feed {
                 }
             };
             if must_ask && requests.request_progress().await.is_err() {
-                return Left::Lost("the stream takes no requests".into());
+                return Left::Lost("the stream is closed for requests".into());
             }
         }
     }
@@ -199,7 +199,10 @@ impl Feed {
         let events: Vec<Event> = response.events().iter().filter_map(event).collect();
         // After a restore, or when an old etcd reports progress ahead of a lagging watch. Skipping it would lose it.
         if events.first().is_some_and(|event| event.revision <= self.watcher.after) {
-            tracing::warn!(prefix = self.prefix, "etcd sent an event for a revision that it had reported as complete");
+            tracing::warn!(
+                prefix = self.prefix,
+                "etcd sent a watch event out of order, relisting; upgrade etcd if this repeats"
+            );
             return Some(Left::Ended(RELIST));
         }
         let last = events.last()?.revision;
@@ -229,7 +232,7 @@ async fn start(shared: &Shared, key: &str, options: &WatchOptions) -> Result<Str
     match &stream.first {
         Some(first) if first.canceled() && first.compact_revision() == 0 => {
             let error = cancelled(first);
-            tracing::warn!(key, %error, "etcd refused a watch");
+            tracing::warn!(key, %error, "etcd refused a watch; check this client's permissions in etcd");
             Err(error)
         }
         _ => Ok(stream),
@@ -264,5 +267,7 @@ pub(super) async fn oldest(shared: &Shared) -> Result<Revision, Error> {
         }
         Err(Error::Unavailable("etcd ended a watch without a reason".into()))
     };
-    timeout(REFUSAL_TIMEOUT, told).await.unwrap_or_else(|_| Err(Error::Timeout("etcd ended no watch".into())))
+    timeout(REFUSAL_TIMEOUT, told)
+        .await
+        .unwrap_or_else(|_| Err(Error::Timeout("etcd did not report its compacted revision".into())))
 }

@@ -94,7 +94,7 @@ impl Writer {
     /// Handles a journal write with an unknown outcome. It counts as failed, and renewing the journal invalidates
     /// anything it left.
     fn journal_failed(&mut self, error: Error) -> Error {
-        tracing::error!(%error, "the journal could not be written");
+        tracing::error!(%error, "journal write failed; check the disk and its free space");
         self.renew = true;
         self.sync_at = None;
         self.retry_at = Some(Instant::now() + BACKOFF);
