@@ -213,6 +213,11 @@ pub trait Store: Send + Sync + 'static {
     /// Returns the oldest readable revision.
     async fn compacted_revision(&self) -> Result<Revision, Error>;
 
+    /// Returns the newest compaction that the store knows of without asking, or 0. A remote store may be further.
+    fn known_compaction(&self) -> Revision {
+        0
+    }
+
     /// Checks that the store is responsive. The error is meant for the operator.
     async fn health(&self) -> Result<(), Error>;
 

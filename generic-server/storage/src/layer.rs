@@ -109,6 +109,10 @@ impl<L: Layer> Store for L {
         self.inner().delivered_revision()
     }
 
+    fn known_compaction(&self) -> Revision {
+        self.inner().known_compaction()
+    }
+
     fn restore_gate(&self) -> Option<RestoreGate> {
         self.inner().restore_gate()
     }

@@ -282,6 +282,10 @@ impl Store for Memory {
         Ok(self.state()?.oldest)
     }
 
+    fn known_compaction(&self) -> Revision {
+        self.state().map_or(0, |state| state.oldest)
+    }
+
     async fn health(&self) -> Result<(), Error> {
         self.state().map(drop)
     }

@@ -150,3 +150,28 @@ fn what_differs_is_told_with_who_did_it_and_when() {
     let message = String::from_utf8_lossy(&bob.stderr).into_owned();
     assert!(message.contains("cannot get path"), "{message}");
 }
+
+#[test]
+fn continue_token_expires_with_compaction() {
+    let etcd = integration_tests::Etcd::start();
+    for store in ["--etcd-prefix=/registry".to_owned(), format!("--etcd-servers={}", etcd.url())] {
+        let mut server = Server::prepare();
+        server.set_arguments(&["--etcd-compaction-interval=200ms", &store]);
+        server.run();
+        for name in ["a", "b", "c"] {
+            write(&server, "POST", name, "1");
+        }
+        let first = server.request("GET", &format!("{MAPS}?limit=1"), None).json();
+        let page = |list: &Value| {
+            let token = list["metadata"]["continue"].as_str().expect("a token");
+            server.request("GET", &format!("{MAPS}?limit=1&continue={token}"), None)
+        };
+        // The listed resource does not change, so its cache could serve the token forever.
+        server.made("/api/v1/namespaces", json!({"metadata": {"name": "other"}}));
+        server.in_the_end("the token expires", || page(&first).status == 410);
+        // The refusal's own token names the current state, and is only good until the next compaction.
+        server.in_the_end("the list continues", || {
+            page(&page(&first).json()).json()["items"][0]["metadata"]["name"] == "b"
+        });
+    }
+}

@@ -251,6 +251,7 @@ impl Cache {
 
     /// Returns a key's entry at a revision without reading other keys.
     async fn get_exact(&self, key: &str, at: Revision) -> Result<Option<CacheEntry>, CacheError> {
+        self.check_retained(at)?;
         if let Some(past) = self.past(at) {
             return Ok(past.get(key).cloned());
         }
@@ -258,6 +259,13 @@ impl Cache {
         let found = self.store.range(range).await.map_err(|error| CacheError::of_past(error, Some(at)))?;
         // Other keys with this prefix sort after the key itself.
         Ok(found.items.into_iter().next().filter(|found| *found.key == *key).map(|found| self.entry_of(found)))
+    }
+
+    /// Rejects a revision that the store has compacted, even if the cache could still rebuild its state. A continue
+    /// token would otherwise stay valid for as long as it is used, or as its resource does not change.
+    fn check_retained(&self, asked: Revision) -> Result<(), CacheError> {
+        let oldest = self.store.known_compaction();
+        if asked < oldest { Err(CacheError::Expired { asked, oldest }) } else { Ok(()) }
     }
 
     /// Returns the revision that was current at a time; see [`Store::revision_at`].
@@ -289,6 +297,7 @@ impl Cache {
                 if revision < epoch.start() {
                     return Err(CacheError::Expired { asked: revision, oldest: epoch.start() });
                 }
+                self.check_retained(revision)?;
                 match self.wait_for(revision, deadline).await {
                     Ok(_) => self.exact(revision, epoch).await,
                     // The feed lags behind the server that the revision came from.

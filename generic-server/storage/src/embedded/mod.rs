@@ -81,7 +81,7 @@ pub struct EmbeddedOptions {
     /// Whether to acknowledge writes before they are durable, so a crash loses up to a tenth of a second of them. If
     /// off, acknowledged writes survive power loss.
     pub relaxed: bool,
-    /// How often history is compacted to the revision of one interval ago. Zero disables automatic compaction.
+    /// The age at which history is compacted, which is checked twice per interval. Zero disables automatic compaction.
     pub compaction_interval: Duration,
     /// The delay from a write to its checkpoint, unless the write volume triggers one sooner.
     pub checkpoint_after: Duration,
@@ -458,6 +458,10 @@ impl Store for Embedded {
         // The writes of any other commit are concurrent, so readers may see them in any order. Whoever has seen a part
         // of a restore must see the rest, although no revision that all sinks have is current.
         (!self.shared.restoring.load(Ordering::SeqCst)).then(|| self.shared.delivered())
+    }
+
+    fn known_compaction(&self) -> Revision {
+        self.shared.index().oldest
     }
 
     fn restore_gate(&self) -> Option<RestoreGate> {

@@ -4,6 +4,7 @@
 mod commit;
 
 use std::{
+    collections::VecDeque,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,6 +24,9 @@ const MAX_WRITES: usize = 1024;
 pub(crate) const MAX_BYTES: usize = 2 << 20;
 /// How often the expiry clock is checked, since thread sleeps do not count system suspend.
 const CLOCK_CHECK: Duration = Duration::from_secs(10);
+/// The number of compactions per interval. With one, a revision could stay readable for two full intervals, which is
+/// when clients stop waiting for it to expire.
+const COMPACTIONS: u32 = 2;
 
 /// The writer thread's state; see the module documentation.
 pub(crate) struct Writer {
@@ -30,8 +34,8 @@ pub(crate) struct Writer {
     pub(crate) journal: Journal,
     pub(crate) checkpoints: Checkpoints,
     watchers: Watchers,
-    /// The revision at the last compaction tick, which the next tick compacts to.
-    mark: Revision,
+    /// The revisions at the compaction ticks of the last interval, oldest first.
+    marks: VecDeque<Revision>,
     compact_at: Option<Instant>,
     /// The highest reserved revision (relaxed mode).
     pub(crate) floor: Revision,
@@ -61,8 +65,8 @@ impl Writer {
         let interval = shared.options.compaction_interval;
         let (mark, check) = (shared.index().revision, shared.options.copy_check);
         Writer {
-            mark,
-            compact_at: (!interval.is_zero()).then(|| Instant::now() + interval),
+            marks: VecDeque::from([mark]),
+            compact_at: (!interval.is_zero()).then(|| Instant::now() + interval / COMPACTIONS),
             floor,
             shared,
             journal,
@@ -186,7 +190,7 @@ impl Writer {
     fn tick(&mut self) {
         let now = Instant::now();
         if self.compact_at.is_some_and(|at| at <= now) {
-            self.compact_at = Some(now + self.shared.options.compaction_interval);
+            self.compact_at = Some(now + self.shared.options.compaction_interval / COMPACTIONS);
             // The mark is never in the future.
             let _ = self.compact_mark().map(|mark| self.compact(mark));
         }
@@ -199,9 +203,13 @@ impl Writer {
 
     /// Returns the revision to compact to, or `None` to keep everything.
     fn compact_mark(&mut self) -> Option<Revision> {
-        let history = self.shared.options.history;
+        self.marks.push_back(self.shared.index().revision);
+        if self.marks.len() <= COMPACTIONS as usize {
+            return None;
+        }
+        let (mark, history) = (self.marks.pop_front(), self.shared.options.history);
         if history.is_zero() {
-            return Some(std::mem::replace(&mut self.mark, self.shared.index().revision));
+            return mark;
         }
         let since = self.shared.clock.now().saturating_sub(history.as_millis() as u64);
         // An error means that less history is retained, or that the disk is currently unreadable.

@@ -3,13 +3,26 @@
 
 use std::time::Duration;
 
-use etcd_client::{Compare, CompareOp, Txn, TxnOp, TxnOpResponse};
+use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 
 use super::{Shared, convert::revision_of};
 use crate::{Error, Revision};
 
 /// The key holding the last compaction's revision. Its version is the logical time.
 const KEY: &str = "compact_rev_key";
+/// The longest time between two reads of the key (same as upstream's watch cache).
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(15);
+
+/// Learns of other servers' compactions, until it is dropped.
+pub(super) async fn follow(shared: &Shared, interval: Duration) {
+    loop {
+        tokio::time::sleep(interval.min(FOLLOW_INTERVAL)).await;
+        // The compactor reports failures.
+        let Ok((answer, current, link)) = shared.get(KEY.as_bytes(), &GetOptions::new()).await else { continue };
+        let compacted = answer.kvs().first().and_then(|kv| kv.value_str().ok()?.parse::<Revision>().ok());
+        link.history.saw_compaction(compacted.filter(|compacted| *compacted <= current).unwrap_or(0));
+    }
+}
 
 /// Compacts every `interval` to the previous interval's revision, until it is dropped.
 pub(super) async fn run(shared: &Shared, interval: Duration) {

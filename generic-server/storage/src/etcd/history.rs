@@ -18,6 +18,8 @@ pub(super) struct History {
     cluster: OnceLock<u64>,
     /// The highest revision in any response.
     revision: AtomicU64,
+    /// The highest revision that etcd is known to be compacted to.
+    compacted: AtomicU64,
     /// The newest put and the newest delete. A store that has both also has everything before them.
     newest: Mutex<[Option<Change>; 2]>,
 }
@@ -33,7 +35,18 @@ impl History {
     /// Starts a history that is known to hold from revision `start`.
     pub(super) fn new(start: Revision) -> Self {
         let epoch = Epoch::starting_at(start);
-        History { epoch, cluster: OnceLock::new(), revision: AtomicU64::new(0), newest: Mutex::default() }
+        let (revision, compacted) = Default::default();
+        History { epoch, cluster: OnceLock::new(), revision, compacted, newest: Mutex::default() }
+    }
+
+    /// Returns the newest compaction seen, or 0.
+    pub(super) fn compacted(&self) -> Revision {
+        self.compacted.load(Ordering::Relaxed)
+    }
+
+    /// Records a compaction.
+    pub(super) fn saw_compaction(&self, revision: Revision) {
+        self.compacted.fetch_max(revision, Ordering::Relaxed);
     }
 
     /// Returns the highest revision seen. A linearizable read that is sent after this call cannot report a lower one.

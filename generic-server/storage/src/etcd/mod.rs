@@ -131,7 +131,9 @@ impl Etcd {
         shared.spawn(async move { members.report_outages().await });
         let (compacting, interval) = (shared.clone(), shared.options.compaction_interval);
         if !interval.is_zero() {
-            shared.spawn(async move { compactor::run(&compacting, interval).await });
+            shared.spawn(async move {
+                tokio::join!(compactor::run(&compacting, interval), compactor::follow(&compacting, interval));
+            });
         }
         Ok(Arc::new(Etcd { shared }))
     }
@@ -213,9 +215,13 @@ impl Shared {
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Failure> {
+        let history = self.members.history();
         match self.call(|link| async move { link.kv.clone().compact(revision as i64, None).await }).await {
             // Another server may have compacted first.
-            Ok(_) | Err(Failure::Compacted) => Ok(()),
+            Ok(_) | Err(Failure::Compacted) => {
+                history.saw_compaction(revision);
+                Ok(())
+            }
             Err(failed) => Err(failed),
         }
     }
@@ -340,6 +346,10 @@ impl Store for Etcd {
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.shared.progress.ask(prefix);
         Ok(())
+    }
+
+    fn known_compaction(&self) -> Revision {
+        self.shared.members.history().compacted()
     }
 
     fn epoch(&self) -> Epoch {

@@ -146,9 +146,15 @@ async fn what_is_older_than_the_window_comes_from_the_store_until_it_is_compacte
     assert_eq!(show(&exact(1).await.unwrap()), "a/x=1");
     assert_eq!(cache.metrics().store_reads, 1, "kept for the next page");
     store.compact(revisions[3]).await.unwrap();
-    assert_eq!(show(&exact(1).await.unwrap()), "a/x=1");
-    let error = exact(0).await.unwrap_err();
-    assert!(matches!(error, CacheError::Expired { asked, oldest } if (asked, oldest) == (revisions[0], revisions[3])));
+    assert_eq!(show(&exact(3).await.unwrap()), "a/x=3");
+    store.compact(revisions[5]).await.unwrap();
+    // One is only in the store, one is kept for the next page, and one is in the window.
+    for i in [0, 1, 4] {
+        let error = exact(i).await.unwrap_err();
+        assert!(
+            matches!(error, CacheError::Expired { asked, oldest } if [asked, oldest] == [revisions[i], revisions[5]])
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]
