@@ -139,3 +139,32 @@ async fn what_differs_is_told_once_a_key_and_not_what_has_come_and_gone() {
     assert!(matches!(to_come, Err(Error::FutureRevision { .. })));
     store.close().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_clock_does_no_lasting_harm() {
+    let start = SystemTime::now();
+    let (day, minute) = (24 * HOUR, HOUR / 60);
+    for wrong in [start + 2 * HOUR, start + 400 * day, start + 3700 * day, start - 2 * HOUR, SystemTime::UNIX_EPOCH] {
+        let folder = scratch::folder();
+        let store = open(folder.path(), start, EmbeddedOptions::default());
+        put(&store, "/a", "0").await;
+        let before = put(&store, "/a", "1").await;
+        store.close().await;
+        let store = open(folder.path(), wrong, EmbeddedOptions::default());
+        store.put("/brief", Bytes::new(), Expect::Absent, Some(Duration::from_millis(300))).await.unwrap();
+        store.close().await;
+        let store = open(folder.path(), start + 10 * minute, EmbeddedOptions::default());
+        while store.get("/brief").await.unwrap().0.is_some() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        let after = put(&store, "/a", "2").await;
+        assert_eq!(store.revision_at(start + 5 * minute).await.unwrap(), before, "{wrong:?}");
+        assert_eq!(store.revision_at(start + 15 * minute).await.unwrap(), after, "{wrong:?}");
+        store.close().await;
+        // By now, the time of the clock that was two hours ahead has passed.
+        let store = open(folder.path(), start + 3 * HOUR, EmbeddedOptions::default());
+        assert_eq!(store.revision_at(start + 5 * minute).await.unwrap(), before, "{wrong:?}");
+        assert_eq!(store.revision_at(start + 150 * minute).await.unwrap(), after, "{wrong:?}");
+        store.close().await;
+    }
+}

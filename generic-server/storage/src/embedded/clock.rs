@@ -3,8 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 /// A monotonic millisecond clock: the wall clock at startup, advanced by the system's uptime, which includes suspend.
-/// Wall clock jumps have no effect while the store is open. Setting the wall clock back between runs neither keeps keys
-/// beyond their TTL nor freezes time, because this clock starts no earlier than the newest stored write.
+/// Wall clock jumps have no effect while the store is open. For jumps between runs, see [`super::skew`].
 #[derive(Debug)]
 pub(crate) struct Clock {
     start: u64,
@@ -13,14 +12,15 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Creates a clock that starts at `wall`, but not before `newest` (ms).
-    pub(crate) fn new(wall: SystemTime, newest: u64) -> Clock {
-        Clock::with(platform::uptime, wall, newest)
+    /// Creates a clock that starts at `wall`.
+    pub(crate) fn new(wall: SystemTime) -> Clock {
+        Clock::with(platform::uptime, wall)
     }
 
-    fn with(uptime: fn() -> Duration, wall: SystemTime, newest: u64) -> Clock {
+    fn with(uptime: fn() -> Duration, wall: SystemTime) -> Clock {
         let wall = wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO).as_millis() as u64;
-        Clock { start: wall.max(newest), started: uptime(), uptime }
+        // A write time of 0 means unknown.
+        Clock { start: wall.max(1), started: uptime(), uptime }
     }
 
     /// Returns the current time, in ms.
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn time_goes_on_while_the_machine_sleeps() {
         let uptime = || Duration::from_secs(SECONDS.load(Ordering::Relaxed));
-        let clock = Clock::with(uptime, SystemTime::UNIX_EPOCH + Duration::from_secs(50), 0);
+        let clock = Clock::with(uptime, SystemTime::UNIX_EPOCH + Duration::from_secs(50));
         let deadline = clock.now() + 3_600_000;
         assert_eq!((clock.now(), clock.until(deadline)), (50_000, Duration::from_secs(3600)));
         SECONDS.fetch_add(7200, Ordering::Relaxed);

@@ -65,6 +65,8 @@ pub(crate) struct Loaded {
     pub(crate) index: Index,
     /// The newest known write time, by the store's clock (ms).
     pub(crate) newest: u64,
+    /// Whether the write times never decrease.
+    pub(crate) is_ordered: bool,
     pub(crate) state: State,
 }
 
@@ -269,7 +271,7 @@ pub(crate) fn read_state(read: &ReadTransaction) -> Result<State, Error> {
 pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
     let read = database.begin_read().map_err(failed)?;
     let state = read_state(&read)?;
-    let mut loaded = Loaded { index: Index::new(FIRST, state.oldest), newest: 0, state };
+    let mut loaded = Loaded { index: Index::new(FIRST, state.oldest), newest: 0, is_ordered: true, state };
     let mut last = 0;
     sound("table log", || {
         let log = read.open_table(LOG).map_err(failed)?;
@@ -297,6 +299,7 @@ pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
 impl Loaded {
     /// Applies the next revision.
     pub(crate) fn take(&mut self, revision: Revision, record: &Record<'_>, key: Arc<str>) {
+        self.is_ordered &= record.written == 0 || record.written >= self.newest;
         self.newest = self.newest.max(record.written).max(record.lifetime.map_or(0, |lifetime| lifetime.written));
         self.index.apply(revision, record, key);
     }

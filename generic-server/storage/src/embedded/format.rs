@@ -54,6 +54,11 @@ impl Lifetime {
     pub(crate) fn deadline(&self) -> u64 {
         self.written.saturating_add(self.ttl)
     }
+
+    /// Returns the lifetime as of `now`. A write from a clock that was ahead counts as made now.
+    pub(crate) fn as_of(self, now: u64) -> Lifetime {
+        Lifetime { written: self.written.min(now), ..self }
+    }
 }
 
 /// The log record of one revision.

@@ -233,6 +233,11 @@ impl Index {
         expired
     }
 
+    /// Makes a key expire no later than `at`, unless it is written again.
+    pub(crate) fn expire_by(&mut self, found: IndexedKey, at: u64) {
+        self.deadlines.push(Reverse((at, found.revision, found.key)));
+    }
+
     /// Requeues expired keys that could not be deleted, for a retry at `at`.
     pub(crate) fn put_back(&mut self, expired: Vec<IndexedKey>, at: u64) {
         self.deadlines.extend(expired.into_iter().map(|found| Reverse((at, found.revision, found.key))));

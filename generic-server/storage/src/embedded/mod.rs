@@ -30,6 +30,7 @@ mod replay;
 mod request;
 mod restore;
 mod scan;
+mod skew;
 mod snapshot;
 mod times;
 mod trouble;
@@ -60,6 +61,7 @@ use self::{
     memtable::Memtable,
     queue::Queue,
     request::Request,
+    skew::Corrections,
     trouble::{Part, Troubles},
     writer::Writer,
 };
@@ -159,6 +161,7 @@ struct Shared {
     /// The number of times the database has been replaced.
     replaced: AtomicU64,
     clock: Clock,
+    corrections: Corrections,
     /// The current failures.
     troubles: Troubles,
     /// The fatal error that stopped the store.
@@ -191,8 +194,11 @@ impl Embedded {
         }
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
+        let clock = Clock::new(now);
+        let corrections = skew::correct(&mut loaded, &database, &memtable, clock.now())?;
         let shared = Arc::new(Shared {
-            clock: Clock::new(now, loaded.newest),
+            clock,
+            corrections,
             delivered: AtomicU64::new(revision),
             restoring: AtomicBool::new(false),
             restore_gate: RestoreGate::default(),

@@ -81,12 +81,12 @@ impl Writer {
         let now = self.shared.clock.now();
         let mut plan = Plan { batch: Batch::default(), revision, now, restored: Restored::default() };
         for (wanted, current) in pairs(wanted.into_iter().peekable(), current.into_iter().peekable()) {
-            let wanted = wanted.map(|found| wanted_values.read(found)).transpose()?;
+            let wanted = wanted.map(|found| wanted_values.read(found, now)).transpose()?;
             let wanted = wanted.filter(|(_, lifetime)| lifetime.is_none_or(|lifetime| lifetime.deadline() > now));
             match (wanted, current) {
                 (None, Some(current)) => plan.delete(current),
                 (Some((found, lifetime)), current) => {
-                    let current = current.map(|found| current_values.read(found)).transpose()?;
+                    let current = current.map(|found| current_values.read(found, now)).transpose()?;
                     let deadline = |lifetime: Option<Lifetime>| lifetime.map(|lifetime| lifetime.deadline());
                     let same = current.as_ref().is_some_and(|(current, current_lifetime)| {
                         current.value == found.value && deadline(*current_lifetime) == deadline(lifetime)
@@ -164,14 +164,14 @@ impl Side {
     }
 
     /// Reads a key's value and lifetime.
-    fn read(&self, found: IndexedKey) -> Result<(KeyValue, Option<Lifetime>), Error> {
+    fn read(&self, found: IndexedKey, now: u64) -> Result<(KeyValue, Option<Lifetime>), Error> {
         let revision = found.revision;
         let lifetime = sound("table log", || {
             let record = self.log.get(revision).map_err(|error| in_table("log", error))?;
             let missing = || Error::Corrupt(format!("table log: the record of revision {revision} is missing"));
             Ok(Record::decode(revision, record.ok_or_else(missing)?.value())?.lifetime)
         })?;
-        Ok((self.values.key_value(found)?, lifetime))
+        Ok((self.values.key_value(found)?, lifetime.map(|lifetime| lifetime.as_of(now))))
     }
 }
 

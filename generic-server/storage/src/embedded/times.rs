@@ -1,6 +1,6 @@
 //! Maps times to revisions and computes the differences between two revisions.
 //!
-//! Each record has a timestamp. The clock is monotonic ([`super::clock`]), so times increase with revisions. Every
+//! Each record has a timestamp. Times increase with revisions, once [`super::skew`] has corrected them. Every
 //! record since the oldest readable revision is retained, so a binary search of the log finds the state at a given
 //! time. None of this is kept in memory.
 
@@ -47,18 +47,22 @@ fn time_of(written: u64) -> Option<SystemTime> {
 }
 
 /// The records of a view, by revision: those in the database, and then those in memory.
-struct Records<'a> {
+pub(super) struct Records<'a> {
     view: &'a View,
     log: redb::ReadOnlyTable<u64, &'static [u8]>,
 }
 
 impl<'a> Records<'a> {
-    fn open(view: &'a View) -> Result<Records<'a>, Error> {
+    pub(super) fn open(view: &'a View) -> Result<Records<'a>, Error> {
         Ok(Records { view, log: view.read.open_table(LOG).map_err(failed)? })
     }
 
     /// Calls `each` with the records starting at a revision, until it signals to stop.
-    fn each(&self, from: Revision, mut each: impl FnMut(Revision, &Record<'_>) -> bool) -> Result<(), Error> {
+    pub(super) fn each(
+        &self,
+        from: Revision,
+        mut each: impl FnMut(Revision, &Record<'_>) -> bool,
+    ) -> Result<(), Error> {
         let mut next = from;
         let enough = sound("table log", || {
             for entry in self.log.range(from..).map_err(|error| in_table("log", error))? {
@@ -102,7 +106,9 @@ impl Shared {
             let (mut low, mut high, mut last) = (oldest, newest + 1, None);
             while low < high {
                 let middle = low + (high - low) / 2;
-                match records.first(middle)?.filter(|(revision, written)| *revision <= newest && *written <= time) {
+                let first = records.first(middle)?;
+                let first = first.map(|(revision, written)| (revision, self.corrections.time(revision, written)));
+                match first.filter(|(revision, written)| *revision <= newest && *written <= time) {
                     Some((revision, written)) => (low, last) = (revision + 1, Some(written)),
                     None => high = middle,
                 }
@@ -162,7 +168,7 @@ impl Shared {
         (before.is_some() || after.is_some()).then(|| Difference {
             key,
             revision,
-            written: time_of(record.written),
+            written: time_of(self.corrections.time(revision, record.written)),
             before,
             after,
         })
