@@ -49,6 +49,9 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
                 Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?
             }
         };
+        if storage.encryption.is_some() {
+            store.scrub_forks();
+        }
         return Ok(Stores {
             main: store.clone(),
             embedded: Some(store),

@@ -99,11 +99,24 @@ impl Frozen {
     /// Reads up to `most` more bytes (a multiple of 4096). Returns an empty buffer at the end.
     pub(crate) fn read(&self, most: usize) -> Result<Vec<u8>, Error> {
         let mut state = self.state();
+        let (start, end) = (state.read, self.len.min(state.read + most as u64));
+        let mut content = vec![0; (end - start) as usize];
+        self.fill(&state, start, &mut content)?;
+        state.read = end;
+        state.kept = state.kept.split_off(&(end / BLOCK));
+        Ok(content)
+    }
+
+    /// Reads whole blocks that [`Self::read`] has not reached yet.
+    pub(crate) fn peek(&self, start: u64, content: &mut [u8]) -> Result<(), Error> {
+        self.fill(&self.state(), start, content)
+    }
+
+    fn fill(&self, state: &State, start: u64, content: &mut [u8]) -> Result<(), Error> {
         if let Some(why) = &state.failed {
             return Err(Error::Unavailable(format!("snapshot aborted: cannot save overwritten pages: {why}")));
         }
-        let (start, end) = (state.read, self.len.min(state.read + most as u64));
-        let mut content = vec![0; (end - start) as usize];
+        let end = start + content.len() as u64;
         let told = |error: io::Error| super::disk::io_failed(&error, "cannot read the database for a snapshot");
         // Anything truncated in the meantime was preserved.
         let there = self.file.len().map_err(told)?.clamp(start, end) - start;
@@ -115,9 +128,7 @@ impl Frozen {
                 room.read(slot * BLOCK, &mut content[at..until]).map_err(told)?;
             }
         }
-        state.read = end;
-        state.kept = state.kept.split_off(&(end / BLOCK));
-        Ok(content)
+        Ok(())
     }
 }
 

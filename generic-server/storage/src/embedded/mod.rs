@@ -30,6 +30,7 @@ mod replay;
 mod request;
 mod restore;
 mod scan;
+mod scrub;
 mod skew;
 mod snapshot;
 mod times;
@@ -160,6 +161,8 @@ struct Shared {
     restore_gate: RestoreGate,
     /// The number of times the database has been replaced.
     replaced: AtomicU64,
+    /// Whether forks that share their blocks are scrubbed.
+    scrubs_forks: AtomicBool,
     clock: Clock,
     corrections: Corrections,
     /// The current failures.
@@ -197,6 +200,7 @@ impl Embedded {
         let clock = Clock::new(now);
         let corrections = skew::correct(&mut loaded, &database, &memtable, clock.now())?;
         let shared = Arc::new(Shared {
+            scrubs_forks: AtomicBool::new(false),
             clock,
             corrections,
             delivered: AtomicU64::new(revision),

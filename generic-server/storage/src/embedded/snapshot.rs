@@ -3,7 +3,7 @@
 //! A snapshot consists of the database pages, a trailer block describing them, and the SHA-256 of both. It is streamed
 //! from the live database file ([`super::frozen`]), so there is no second copy and a reader needs memory for only one
 //! piece. A truncated snapshot lacks the trailer, whatever the transport. Because it is the file itself, it includes
-//! history and lifetimes, and a new store can share its blocks.
+//! history and lifetimes, and a new store can share its blocks. Unused bytes are zeroed ([`super::scrub`]).
 //!
 //! The size is what etcd's clients expect of a file with a checksum: 32 bytes more than a multiple of 512.
 //!
@@ -13,7 +13,7 @@ use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::SystemTime,
 };
 
@@ -36,6 +36,7 @@ use super::{
     legacy_snapshot,
     overlay::Overlay,
     request::Request,
+    scrub::{self, Usage},
 };
 use crate::{Error, Revision};
 
@@ -135,6 +136,10 @@ pub struct Snapshot {
     end: End,
     /// The running checksum, or `None` once everything was read.
     sum: Option<Context>,
+    /// The bytes in use, found by the first read.
+    usage: Option<Usage>,
+    /// The offset of the next piece.
+    at: u64,
 }
 
 impl Snapshot {
@@ -152,12 +157,18 @@ impl Snapshot {
     /// error the output is unusable, and has no trailer to suggest otherwise.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let Some(mut sum) = self.sum.take() else { return Ok(None) };
-        let piece = self.frozen.read(PIECE)?;
+        let usage = match &self.usage {
+            Some(usage) => usage,
+            None => self.usage.insert(Usage::of(self.end.pages, &|at, page| self.frozen.peek(at, page))?),
+        };
+        let mut piece = self.frozen.read(PIECE)?;
         if piece.is_empty() {
             let block = self.end.encode();
             sum.update(&block);
             return Ok(Some([&block, sum.finish().as_ref()].concat().into()));
         }
+        usage.scrub(self.at, &mut piece);
+        self.at += piece.len() as u64;
         sum.update(&piece);
         self.sum = Some(sum);
         Ok(Some(piece.into()))
@@ -262,20 +273,31 @@ impl Embedded {
         blocking(write).await
     }
 
+    /// Makes later forks that share their blocks leave out deleted data, as all other snapshots do. They then take one
+    /// read of the file.
+    pub fn scrub_forks(&self) {
+        self.shared.scrubs_forks.store(true, Ordering::Relaxed);
+    }
+
     /// Creates a snapshot in a new file. If the file system can share blocks with the store, this takes no time or
     /// space; otherwise the data is copied. The file may not survive a power loss.
     pub async fn fork(&self, file: PathBuf) -> Result<Fork, Error> {
         self.check_room(&file)?;
         let partial = partial(&file);
         let frost = self.frost(Some(partial.clone())).await?;
-        let files = self.shared.folder.files.clone();
+        let (files, scrubs) = (self.shared.folder.files.clone(), self.shared.scrubs_forks.load(Ordering::Relaxed));
         let finish = move || {
             let fork = Fork { revision: frost.revision, size: frost.frozen.len() + END, shared: frost.shared };
             let tell = |error: io::Error| io_failed(&error, &file.display().to_string());
             let written = match frost.shared {
                 true => {
                     let end = [&frost.end().encode()[..], &UNSUMMED].concat();
-                    files.open(&partial).and_then(|made| made.write(frost.frozen.len(), &end)).map_err(tell)
+                    files.open(&partial).map_err(tell).and_then(|made| {
+                        if scrubs {
+                            scrub_file(&*made, &file)?;
+                        }
+                        made.write(frost.frozen.len(), &end).map_err(tell)
+                    })
                 }
                 false => frost.snapshot().write(&*files, &partial),
             };
@@ -301,8 +323,22 @@ impl Frost {
     }
 
     fn snapshot(self) -> Snapshot {
-        Snapshot { end: self.end(), frozen: self.frozen, sum: Some(Context::new(&SHA256)) }
+        Snapshot { end: self.end(), frozen: self.frozen, sum: Some(Context::new(&SHA256)), usage: None, at: 0 }
     }
+}
+
+/// Zeroes the unused bytes of a database file. Blocks that need no change are not written, and so stay shared.
+pub(crate) fn scrub_file(file: &dyn StorageBackend, path: &Path) -> Result<(), Error> {
+    let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
+    let len = file.len().map_err(tell)?;
+    let (usage, mut block) = (Usage::of(len, &|at, page| file.read(at, page).map_err(tell))?, [0; scrub::BLOCK]);
+    for at in (0..len).step_by(scrub::BLOCK) {
+        file.read(at, &mut block).map_err(tell)?;
+        if usage.scrub(at, &mut block) {
+            file.write(at, &block).map_err(tell)?;
+        }
+    }
+    Ok(())
 }
 
 fn partial(file: &Path) -> PathBuf {
