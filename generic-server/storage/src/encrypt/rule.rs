@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -17,6 +17,9 @@ use crate::{Error, KeyValue};
 
 /// The maximum number of undecryptable values to retry. One is enough to detect that a key is available again.
 const MAX_SAMPLES: usize = 64;
+/// The maximum number of failures that one resource logs in an interval. Metrics count all of them.
+const MAX_LOGGED: usize = 10;
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One resource's rule, in whatever configuration is current.
 pub(super) struct Rule {
@@ -31,9 +34,24 @@ pub(super) struct Rule {
 struct Failed {
     samples: Mutex<Vec<(Arc<str>, Bytes)>>,
     news: Notify,
+    /// The start of the current log interval, and the number of failures in it.
+    logged: Mutex<Option<(Instant, usize)>>,
 }
 
 impl Failed {
+    /// Counts a failure. If it may be logged, returns how many were not since the last one that was.
+    fn may_log(&self, now: Instant) -> Option<usize> {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let (start, count) = logged.get_or_insert((now, 0));
+        let mut suppressed = 0;
+        if now.saturating_duration_since(*start) >= LOG_INTERVAL {
+            suppressed = count.saturating_sub(MAX_LOGGED);
+            (*start, *count) = (now, 0);
+        }
+        *count += 1;
+        (*count <= MAX_LOGGED).then_some(suppressed)
+    }
+
     fn samples(&self) -> std::sync::MutexGuard<'_, Vec<(Arc<str>, Bytes)>> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -146,11 +164,9 @@ impl Rule {
             Ok(Some(value)) => value.into(),
             Err(error) => {
                 let error = advice::explain(&error, &stored);
-                tracing::error!(
-                    key,
-                    %error,
-                    "failed to decrypt a stored object; check that --encryption-provider-config has its key"
-                );
+                if let Some(suppressed) = self.failed.may_log(Instant::now()) {
+                    tracing::error!(key, %error, suppressed, "failed to decrypt a stored object; check that --encryption-provider-config has its key");
+                }
                 self.note_failure(key, &stored);
                 [BROKEN, error.as_bytes()].concat().into()
             }
@@ -216,5 +232,18 @@ impl Rule {
             }
             result => result,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_log_is_rate_limited() {
+        let (failed, now) = (Failed::default(), Instant::now());
+        assert_eq!((0..100).filter_map(|_| failed.may_log(now)).collect::<Vec<_>>(), [0; MAX_LOGGED]);
+        assert_eq!(failed.may_log(now + LOG_INTERVAL), Some(100 - MAX_LOGGED));
+        assert_eq!(failed.may_log(now + LOG_INTERVAL), Some(0));
     }
 }
