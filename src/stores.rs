@@ -1,8 +1,8 @@
 //! Opens the stores: the embedded store or etcd, plus per-resource etcd overrides.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use apimachinery::meta::GroupResource;
 use outbound::egress::{Egress, Network};
 use registry::Placement;
@@ -13,6 +13,15 @@ use storage::{
 };
 
 use crate::config::{self, Config};
+
+/// The embedded store's directory in the data directory.
+pub(crate) const EMBEDDED: &str = "store";
+/// The directory that a migration fills, and then renames to [`EMBEDDED`].
+pub(crate) const MIGRATING: &str = "store.migrating";
+/// The file that marks the embedded store as migrated to etcd.
+pub(crate) const MIGRATED: &str = "MIGRATED";
+/// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The open stores.
 pub(crate) struct Stores {
@@ -26,11 +35,57 @@ pub(crate) struct Stores {
     others: Vec<Arc<dyn Store>>,
 }
 
+/// Refuses an embedded store that a migration has not finished, and warns if the data directory suggests that the
+/// cluster is in the other store. Changes nothing.
+pub(crate) fn preflight(config: &Config) -> Result<()> {
+    let [dir, migrating, migrated] = [EMBEDDED, MIGRATING, MIGRATED].map(|name| config.data_dir.join(name));
+    if config.storage.etcd.is_some() {
+        if embedded::holds_store(&dir) && !migrated.exists() {
+            tracing::warn!(
+                "THE EMBEDDED STORE IN {} IS IGNORED because --etcd-servers is set: its objects are not served. To \
+                 copy them to etcd, stop this server and run `kube-apiserver migrate --to=etcd` with the same flags. \
+                 To serve them as they are, remove --etcd-servers. If they are obsolete, move that directory away",
+                dir.display()
+            );
+        }
+        return Ok(());
+    }
+    ensure!(
+        embedded::holds_store(&dir) || !migrating.exists(),
+        "{0} holds an unfinished migration; run `kube-apiserver migrate --to=embedded` again, or start with \
+         --etcd-servers to keep using etcd, or remove {0} to start with an empty store",
+        migrating.display()
+    );
+    if migrated.exists() {
+        tracing::warn!(
+            "THE EMBEDDED STORE IS STALE: the cluster was migrated to etcd, and later changes are not served. Set \
+             --etcd-servers, or bring the cluster back with `kube-apiserver migrate --to=embedded`. To keep using \
+             this store, remove {}",
+            migrated.display()
+        );
+    }
+    Ok(())
+}
+
+/// Refuses an etcd that a migration has not finished, and warns of an empty one where a migration has.
+async fn check_etcd(config: &Config, etcd: &Etcd) -> Result<()> {
+    etcd.check_migration().await?;
+    let namespaces = format!("{}/namespaces/", config.storage.prefix);
+    if config.data_dir.join(MIGRATED).exists() && etcd.count(&namespaces).await.is_ok_and(|count| count == 0) {
+        tracing::warn!(
+            "ETCD IS EMPTY, although `kube-apiserver migrate --to=etcd` has copied this data directory's cluster to an \
+             etcd. Check --etcd-servers and --etcd-prefix"
+        );
+    }
+    Ok(())
+}
+
 /// Opens or connects to the stores.
 pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
+    preflight(config)?;
     let storage = &config.storage;
     let Some(remote) = &storage.etcd else {
-        let dir = config.data_dir.join("store");
+        let dir = config.data_dir.join(EMBEDDED);
         let options = embedded::EmbeddedOptions {
             compaction_interval: storage.compaction_interval,
             history: storage.history,
@@ -60,6 +115,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
         });
     };
     let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
+    tokio::time::timeout(CHECK_TIMEOUT, check_etcd(config, &main)).await.unwrap_or(Ok(()))?;
     let mut others: HashMap<GroupResource, Arc<dyn Store>> = HashMap::new();
     let mut known: HashMap<Vec<String>, Arc<dyn Store>> = HashMap::new();
     let mut distinct = Vec::new();
@@ -70,7 +126,8 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
             Some(store) => store.clone(),
             None => {
                 let why = || format!("cannot reach the etcd of {}/{}", place.group, place.resource);
-                let store = connect(config, egress, remote, place.servers.clone()).await.with_context(why)?;
+                let store: Arc<dyn Store> =
+                    connect(config, egress, remote, place.servers.clone()).await.with_context(why)?;
                 distinct.push(store.clone());
                 store
             }
@@ -81,12 +138,17 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
     Ok(Stores { main, embedded: None, placement: Placement { protobuf: storage.protobuf, others }, others: distinct })
 }
 
-async fn connect(
+async fn connect(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<Arc<Etcd>> {
+    Ok(Etcd::connect(options(config, egress, remote, servers)?).await?)
+}
+
+/// Returns the settings for one etcd cluster.
+pub(crate) fn options(
     config: &Config,
     egress: &Egress,
     remote: &config::Etcd,
     servers: Vec<String>,
-) -> Result<Arc<dyn Store>> {
+) -> Result<EtcdOptions> {
     let storage = &config.storage;
     let options = EtcdOptions {
         dial: outbound::etcd_dialer(egress.to(Network::Etcd), &servers)?,
@@ -101,7 +163,7 @@ async fn connect(
         health_timeout: storage.health_timeout.max(storage.ready_timeout),
         traced: config.tracing.is_some(),
     };
-    Ok(Etcd::connect(options).await?)
+    Ok(options)
 }
 
 impl Stores {

@@ -39,6 +39,19 @@ pub struct StoreStatus {
     pub members: Vec<(String, bool)>,
 }
 
+/// A current key with what another store needs to take it over.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exported {
+    /// The key.
+    pub key: Arc<str>,
+    /// The value as it is stored.
+    pub value: Bytes,
+    /// The revision that last wrote it.
+    pub revision: Revision,
+    /// The remaining time to live, if the key expires.
+    pub ttl: Option<Duration>,
+}
+
 /// The precondition of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {

@@ -182,3 +182,17 @@ fn readers_of_everything_get_no_snapshot_without_its_own_verb() {
     let output = restore();
     assert!(output.status.success(), "{}", refusal(&output));
 }
+
+#[test]
+fn restart_needs_no_snapshot_file() {
+    let (source, mut server) = (Server::start(), Server::prepare());
+    source.made("/api/v1/namespaces", json!({"metadata": {"name": "saved"}}));
+    let file = server.dir().join("snapshot");
+    std::fs::write(&file, source.request("GET", "/debug/storage/snapshot", None).body).expect("written");
+    server.set_arguments(&[&format!("--from-snapshot={}", file.display())]);
+    server.run();
+    server.kill();
+    std::fs::remove_file(&file).expect("removed");
+    server.run();
+    assert_eq!(server.request("GET", "/api/v1/namespaces/saved", None).status, 200);
+}

@@ -34,6 +34,7 @@ mod scrub;
 mod skew;
 mod snapshot;
 mod times;
+mod transfer;
 mod trouble;
 mod writer;
 
@@ -73,6 +74,7 @@ pub use self::{
     scan::scan_snapshot,
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
     times::{Difference, Differences},
+    transfer::Import,
 };
 use crate::{
     Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch, limits,

@@ -13,6 +13,7 @@ mod dial;
 mod history;
 mod lease;
 mod members;
+mod migration;
 mod monitor;
 mod progress;
 mod tls;
@@ -28,7 +29,6 @@ use etcd_client::{GetOptions, GetResponse};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
-pub use self::address::{Address, AddressError};
 use self::{
     address::Security,
     convert::{Failure, key_value, prefix_end},
@@ -39,6 +39,10 @@ use self::{
     progress::Prompts,
     tls::Tls,
     write::Write,
+};
+pub use self::{
+    address::{Address, AddressError},
+    migration::Export,
 };
 use crate::{Epoch, Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, StoreStatus, Watch, limits};
 
@@ -378,6 +382,13 @@ impl Store for Etcd {
     fn status(&self) -> StoreStatus {
         let members = self.shared.members.health();
         StoreStatus { is_failing: !members.iter().any(|(_, is_up)| *is_up), free_bytes: None, members }
+    }
+
+    async fn failed(&self) -> Error {
+        match self.check_migration().await {
+            Err(error) => error,
+            Ok(()) => std::future::pending().await,
+        }
     }
 
     async fn size(&self) -> Result<u64, Error> {
