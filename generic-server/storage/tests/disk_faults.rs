@@ -486,16 +486,12 @@ async fn newer_formats_are_refused() {
 struct Mount(tempfile::TempDir);
 
 impl Mount {
-    fn new(size: &str) -> Option<Mount> {
-        if !rustix::process::geteuid().is_root() {
-            eprintln!("skipped: only root can mount a small file system");
-            return None;
-        }
+    fn new(size: &str) -> Mount {
         let folder = tempfile::tempdir().unwrap();
         let data = std::ffi::CString::new(format!("size={size}")).unwrap();
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount("tmpfs", folder.path(), "tmpfs", flags, data.as_c_str()).unwrap();
-        Some(Mount(folder))
+        Mount(folder)
     }
 }
 
@@ -506,8 +502,9 @@ impl Drop for Mount {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test` runs it in a user namespace"]
 async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
-    let Some(mount) = Mount::new("24m") else { return };
+    let mount = Mount::new("24m");
     let filler = mount.0.path().join("filler");
     fs::write(&filler, vec![1; 4 << 20]).unwrap();
     let store = Embedded::open(&mount.0.path().join("data"), EmbeddedOptions::default()).unwrap();
