@@ -23,10 +23,10 @@ use crate::{
 pub(super) const COMMAND: Command = Command {
     name: "migrate",
     summary: "Copy a cluster from the embedded store to etcd, or back",
-    description: "Stop every server first, and pass the server's flags with --data-dir and --etcd-servers. Objects keep \
-        their UIDs, remaining TTLs and encryption, and get new resource versions, so clients list again. History is not \
-        copied.\n\nThe target must be empty, and is verified against the source. The source is not changed. If the \
-        command is interrupted, run it again: no server starts on an unfinished target.",
+    description: "Stop every server first, and pass the server's flags with --data-dir and --etcd-servers. Objects \
+        keep their UIDs, remaining TTLs and encryption, and get new resource versions, so clients list again. History \
+        is not copied.\n\nThe target must be empty, and is verified against the source. The source is not changed. If \
+        the command is interrupted, run it again: no server starts on an unfinished target.",
     operands: &[],
     flags: &[Flag::own("to", ValueKind::String, "", "The store to copy to: etcd or embedded. Required.")],
     run,

@@ -90,8 +90,8 @@ async fn check_empty(source: &str, clusters: &Clusters) -> Result<Expect> {
         let count = etcd.count(prefix).await?;
         ensure!(
             count == 0 || is_ours && (index == 0 || text.lines().any(|line| line == name)),
-            "etcd at {name} is not empty: it has {count} keys under {prefix}. Use another --etcd-prefix or etcd, or, if \
-             those keys are obsolete, stop its servers and delete them with `etcdctl del --prefix {prefix}`"
+            "etcd at {name} is not empty: it has {count} keys under {prefix}. Use another --etcd-prefix or etcd, or, \
+             if those keys are obsolete, stop its servers and delete them with `etcdctl del --prefix {prefix}`"
         );
     }
     let servers = main.count(&format!("{prefix}{SERVER_LEASES}")).await?;

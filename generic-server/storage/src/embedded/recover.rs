@@ -57,8 +57,8 @@ pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> R
             // The first missing frame precedes the witness, in its segment or at the end of the previous one.
             let at = if offset >= ends[at] { at } else { 1 - at };
             Err(Error::Corrupt(format!(
-                "{}: the frame at byte {} is damaged: writes up to revision {} were acknowledged, and those after {last} \
-                 are missing",
+                "{}: the frame at byte {} is damaged: writes up to revision {} were acknowledged, and those after \
+                 {last} are missing",
                 SEGMENTS[at], ends[at], head.durable
             )))
         }

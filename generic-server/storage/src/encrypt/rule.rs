@@ -165,7 +165,12 @@ impl Rule {
             Err(error) => {
                 let error = advice::explain(&error, &stored);
                 if let Some(suppressed) = self.failed.may_log(Instant::now()) {
-                    tracing::error!(key, %error, suppressed, "failed to decrypt a stored object; check that --encryption-provider-config has its key");
+                    tracing::error!(
+                        key,
+                        %error,
+                        suppressed,
+                        "failed to decrypt a stored object; check that --encryption-provider-config has its key"
+                    );
                 }
                 self.note_failure(key, &stored);
                 [BROKEN, error.as_bytes()].concat().into()
