@@ -45,6 +45,7 @@ fn run(flags: &Parsed) -> Result<()> {
         config.data_dir == Path::new(&flags.text("data-dir")),
         "--data-dir is required with --cert-dir, because its default differs between the two stores"
     );
+    crate::backup::refuse_interrupted_restore(&config.data_dir)?;
     crate::run::runtime()?.block_on(async {
         let clusters = Clusters::connect(&config, remote).await?;
         let (count, next) = match is_to_etcd {
