@@ -21,7 +21,7 @@ pub(crate) const MIGRATING: &str = "store.migrating";
 /// The file that marks the embedded store as migrated to etcd.
 pub(crate) const MIGRATED: &str = "MIGRATED";
 /// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
-const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The open stores.
 pub(crate) struct Stores {
@@ -115,7 +115,11 @@ pub(crate) async fn open(config: &Config, egress: &Egress) -> Result<Stores> {
         });
     };
     let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
-    tokio::time::timeout(CHECK_TIMEOUT, check_etcd(config, &main)).await.unwrap_or(Ok(()))?;
+    tokio::select! {
+        checked = check_etcd(config, &main) => checked?,
+        () = main.unreachable() => {}
+        () = tokio::time::sleep(CHECK_TIMEOUT) => {}
+    }
     let mut others: HashMap<GroupResource, Arc<dyn Store>> = HashMap::new();
     let mut known: HashMap<Vec<String>, Arc<dyn Store>> = HashMap::new();
     let mut distinct = Vec::new();

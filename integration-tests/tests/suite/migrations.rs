@@ -3,7 +3,7 @@
 use std::{fs, path::Path, process::Command};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use integration_tests::{Etcd, Server, Watch, binary};
+use integration_tests::{Etcd, Server, binary};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -81,9 +81,9 @@ fn check_stale(server: &Server, old: &Value) {
     let path = format!("{MAPS}/{}", old["metadata"]["name"].as_str().expect("a name"));
     assert!(version(&server.request("GET", &path, None).json()) > version(old));
     assert_eq!(server.request("PUT", &path, Some(old)).status, 409);
-    let mut watch =
-        Watch::open(server.port(), &format!("{MAPS}?watch=1&resourceVersion={}", version(old))).expect("open");
-    assert_eq!(watch.next_event().expect("an event")["object"]["code"], 410);
+    let watch =
+        server.request("GET", &format!("{MAPS}?watch=1&timeoutSeconds=30&resourceVersion={}", version(old)), None);
+    assert_eq!(watch.json()["object"]["code"], 410);
 }
 
 #[test]

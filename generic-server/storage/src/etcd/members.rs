@@ -256,6 +256,12 @@ impl Members {
         Error::Unavailable(self.faults(&self.conditions.borrow()))
     }
 
+    /// Waits until the latest probe of every member has failed, rather than gone unanswered.
+    pub(super) async fn all_failing(&self) {
+        let fails = |condition: &Condition| matches!(condition, Condition::Failing(_) | Condition::Refusing(_));
+        self.until(|all| all.iter().all(fails).then_some(())).await;
+    }
+
     /// Logs each outage once, and declares the cluster cut off while it lasts.
     pub(super) async fn report_outages(&self) {
         let endpoints = self.addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");

@@ -141,6 +141,11 @@ impl Etcd {
         }
         Ok(Arc::new(Etcd { shared }))
     }
+
+    /// Waits until every member refuses connections or requests.
+    pub async fn unreachable(&self) {
+        self.shared.members.all_failing().await;
+    }
 }
 
 impl Drop for Etcd {
