@@ -47,6 +47,7 @@ pub(super) async fn check(config: &Config, report: &mut Report) -> Option<Opened
     let (pki, errors) = Pki::inspect(config);
     errors.iter().for_each(|error| steps.report.error(error));
     steps.note(backup::refuse_interrupted_restore(&config.data_dir));
+    steps.note(crate::stores::preflight(config));
     steps.directories(&pki);
     let egress = steps.note(remotes::egress(config, &Registry::new()));
     let routes = egress.clone().unwrap_or_default();
