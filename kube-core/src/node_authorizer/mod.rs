@@ -5,6 +5,7 @@
 //! request after its binding. A pod's references are parsed once per revision.
 
 mod related;
+mod volumes;
 
 use apimachinery::{Str, request::RequestInfo};
 use async_trait::async_trait;

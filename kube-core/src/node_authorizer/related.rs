@@ -9,6 +9,8 @@ use apimachinery::{Str, Value, meta::Status};
 use registry::{Lister, Listers};
 use storage::cache::{Object, Snapshot};
 
+use super::volumes::BoundVolumes;
+
 /// Kinds of objects that can be related to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -68,15 +70,6 @@ impl Names {
     }
 }
 
-/// Bound claims as (namespace, name), indexed by their volumes and secrets.
-#[derive(Default)]
-struct Bound {
-    by_volume: HashMap<Str, (Str, Str)>,
-    by_secret: HashMap<(Str, Str), Vec<(Str, Str)>>,
-    /// The error for the first volume that is unreadable, and so not indexed.
-    unreadable: Option<Status>,
-}
-
 /// Cached pod references, by pod key and revision.
 type Kept = HashMap<Arc<str>, (u64, Arc<Names>)>;
 
@@ -90,7 +83,7 @@ pub(super) struct Sources {
     slices: Option<Arc<Lister>>,
     certificate_requests: Option<Arc<Lister>>,
     kept: Mutex<Kept>,
-    bound: Mutex<Option<(Snapshot, Arc<Bound>)>>,
+    bound: Mutex<BoundVolumes>,
 }
 
 impl Sources {
@@ -146,16 +139,28 @@ impl Sources {
             return Ok(true);
         }
         if matches!(kind, Kind::Volume | Kind::Secret) {
-            let bound = self.bound(freshness.read(&self.volumes).await?);
-            let claims = match kind {
-                Kind::Volume => bound.by_volume.get(name).map(std::slice::from_ref),
-                _ => bound.by_secret.get(&(namespace.into(), name.into())).map(Vec::as_slice),
+            let volumes = freshness.read(&self.volumes).await?;
+            let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+            bound.update(&self.volumes, volumes);
+            let is_mounted = match kind {
+                Kind::Volume => bound
+                    .claim_of(&self.volumes.key("", name))
+                    .is_some_and(|(ns, claim)| self.any_pod(&pods, node, ns, |pod| pod.claims.contains(claim))),
+                // Many volumes may share a secret, so start from the node's claims.
+                _ => {
+                    bound.has_secrets()
+                        && pods.by_field(self.node_field, node, None).into_iter().flatten().any(|pod| {
+                            let claims = &self.names(&pods, pod).claims;
+                            claims.iter().any(|claim| {
+                                bound.needs_secret((pod.namespace().unwrap_or_default(), claim), (namespace, name))
+                            })
+                        })
+                }
             };
-            let mounts = |(ns, claim): &(Str, Str)| self.any_pod(&pods, node, ns, |pod| pod.claims.contains(claim));
-            if claims.unwrap_or_default().iter().any(mounts) {
+            if is_mounted {
                 return Ok(true);
             }
-            bound.unreadable.clone().map_or(Ok(()), Err)?;
+            bound.all_readable()?;
         }
         // An unreadable pod is in no index, and may be this node's.
         if !namespace.is_empty() {
@@ -172,92 +177,23 @@ impl Sources {
         let prefix = self.pods.namespace_prefix(namespace);
         let Some(pods) = snapshot.by_field(self.node_field, node, Some(&prefix)) else { return false };
         let mut pods = pods.take_while(|pod| pod.key().starts_with(&prefix));
-        pods.any(|pod| {
-            let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-            let names = match kept.get(pod.key()) {
-                Some((revision, names)) if *revision == pod.revision() => names.clone(),
-                _ => {
-                    let names = Arc::new(self.pods.decode(pod.bytes()).map(|pod| names_in(&pod)).unwrap_or_default());
-                    if kept.len() > 2 * snapshot.len() + 16 {
-                        kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
-                    }
-                    kept.insert(pod.key().clone(), (pod.revision(), names.clone()));
-                    names
-                }
-            };
-            drop(kept);
-            holds(&names)
-        })
+        pods.any(|pod| holds(&self.names(snapshot, pod)))
     }
 
-    /// Returns the bound claims in a snapshot of the volumes.
-    fn bound(&self, latest: Snapshot) -> Arc<Bound> {
-        let mut kept = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((snapshot, bound)) = &*kept
-            && is_same(snapshot, &latest)
-        {
-            return bound.clone();
+    /// Returns the references of a pod in the snapshot, parsed once per revision.
+    fn names(&self, snapshot: &Snapshot, pod: &Object) -> Arc<Names> {
+        let kept = || self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, names)) = kept().get(pod.key()).filter(|(revision, _)| *revision == pod.revision()) {
+            return names.clone();
         }
-        let mut bound = Bound::default();
-        for object in self.volumes.objects(&latest, "") {
-            match object.and_then(|object| Ok((self.volumes.decode(object.bytes())?, object.name()))) {
-                Ok((volume, name)) => bound.add(&volume, name),
-                Err(status) => drop(bound.unreadable.get_or_insert(status)),
-            }
+        let names = Arc::new(self.pods.decode(pod.bytes()).map(|pod| names_in(&pod)).unwrap_or_default());
+        let mut kept = kept();
+        if kept.len() > 2 * snapshot.len() + 16 {
+            kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
         }
-        let bound = Arc::new(bound);
-        *kept = Some((latest, bound.clone()));
-        bound
+        kept.insert(pod.key().clone(), (pod.revision(), names.clone()));
+        names
     }
-}
-
-/// Returns whether two snapshots have the same objects. Catching up with the store yields a new one even if so.
-fn is_same(old: &Snapshot, new: &Snapshot) -> bool {
-    let mut is_same = true;
-    if !old.shares(new) {
-        old.changes(new, |_, _| is_same = false);
-    }
-    is_same
-}
-
-impl Bound {
-    fn add(&mut self, volume: &Value, name: &str) {
-        let text = |member: &str| volume.str_at(&["spec", "claimRef", member]).map(Str::from);
-        let (Some(namespace), Some(claim)) = (text("namespace"), text("name")) else { return };
-        for secret in secrets_of(volume, &namespace) {
-            self.by_secret.entry(secret).or_default().push((namespace.clone(), claim.clone()));
-        }
-        self.by_volume.insert(name.into(), (namespace, claim));
-    }
-}
-
-/// Returns the secrets that a kubelet needs to mount a volume, as (namespace, name). The namespace defaults to the
-/// claim's.
-fn secrets_of(volume: &Value, namespace: &Str) -> Vec<(Str, Str)> {
-    const REFERENCES: [&[&str]; 9] = [
-        &["cephfs", "secretRef"],
-        &["cinder", "secretRef"],
-        &["flexVolume", "secretRef"],
-        &["rbd", "secretRef"],
-        &["scaleIO", "secretRef"],
-        &["iscsi", "secretRef"],
-        &["storageos", "secretRef"],
-        &["csi", "nodePublishSecretRef"],
-        &["csi", "nodeStageSecretRef"],
-    ];
-    let spec = volume.get("spec").unwrap_or(&Value::Null);
-    let text = |value: &Value, member: &str| value.str_at(&[member]).filter(|text| !text.is_empty()).map(Str::from);
-    let expand: &[&str] = &["csi", "nodeExpandSecretRef"];
-    let references = REFERENCES.iter().copied().chain([expand]).filter_map(|path| spec.at(path));
-    let mut found: Vec<(Str, Str)> = references
-        .filter_map(|r| Some((text(r, "namespace").unwrap_or_else(|| namespace.clone()), text(r, "name")?)))
-        .collect();
-    if let Some(file) = spec.get("azureFile")
-        && let Some(name) = text(file, "secretName")
-    {
-        found.push((text(file, "secretNamespace").unwrap_or_else(|| namespace.clone()), name));
-    }
-    found
 }
 
 /// Returns a pod's references. A mirror pod grants its kubelet no access.
@@ -363,25 +299,5 @@ mod tests {
         let mirror =
             r#"{"metadata":{"annotations":{"kubernetes.io/config.mirror":"x"}},"spec":{"serviceAccountName":"a"}}"#;
         assert_eq!(names_in(&value(mirror)).account, "");
-    }
-
-    #[test]
-    fn volumes_come_with_their_secrets() {
-        let check = |spec: &str, expect: &[(&str, &str)]| {
-            let volume = value(&format!(r#"{{"spec":{{{spec}}}}}"#));
-            let found = secrets_of(&volume, &"ns".into());
-            let found: Vec<(&str, &str)> = found.iter().map(|(ns, name)| (ns.as_str(), name.as_str())).collect();
-            assert_eq!(found, expect);
-        };
-        check(r#""rbd":{"secretRef":{"name":"a"}}"#, &[("ns", "a")]);
-        check(r#""csi":{"nodeStageSecretRef":{"name":"a","namespace":"b"}}"#, &[("b", "a")]);
-        check(r#""csi":{"controllerPublishSecretRef":{"name":"a","namespace":"b"}}"#, &[]);
-        check(r#""azureFile":{"secretName":"a","secretNamespace":"c"}"#, &[("c", "a")]);
-        let mut bound = Bound::default();
-        let claim = r#""claimRef":{"namespace":"ns","name":"claim"},"iscsi":{"secretRef":{"name":"s"}}"#;
-        bound.add(&value(&format!(r#"{{"spec":{{{claim}}}}}"#)), "pv");
-        bound.add(&value(r#"{"spec":{"rbd":{"secretRef":{"name":"t"}}}}"#), "unbound");
-        assert_eq!(bound.by_volume.get("pv"), Some(&("ns".into(), "claim".into())));
-        assert_eq!((bound.by_volume.len(), bound.by_secret.len()), (1, 1));
     }
 }
