@@ -2,11 +2,15 @@
 //! or between unauthenticated requests. Over the limit, the longest-stalled connections are evicted, starting with the
 //! networks that hold the most. A client never waits behind networks that hold more than its own.
 //!
+//! A cluster that reconnects all at once looks like a flood, and its clients answer slowly if they share a machine or a
+//! load balancer. It differs in that connections keep being authenticated. While they are, newcomers wait for their turn
+//! and evict nobody.
+//!
 //! Differs: upstream limits the duration of each connection, but not their number.
 
 use std::{
     cmp::Reverse,
-    collections::{HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
     net::{IpAddr, Ipv6Addr},
     pin::Pin,
     sync::{
@@ -30,11 +34,20 @@ use tokio::{
 const UNIT: usize = 16 << 10;
 /// The total budget in units, which amounts to a few MB.
 const ROOM: usize = 512;
-/// How long an admitted client has to respond before it can be evicted for a comparable one. Exceeds both a round trip
-/// and the time this server needs for all their handshakes when a whole cluster reconnects.
+/// The units beyond [`ROOM`] for networks that hold little, so that they need not evict a client that is making progress.
+const RESERVE: usize = 64;
+/// How long an admitted client has to respond before it can be evicted for a comparable one.
 const GRACE: Duration = Duration::from_secs(1);
-/// The maximum number of queued sockets, which are not read from. Matches the kernel's backlog.
-const LOBBY: usize = 4096;
+/// The same for its part of the TLS handshake, which takes computation.
+const HANDSHAKE_GRACE: Duration = Duration::from_secs(3);
+/// How long after a connection's authentication the server assumes that a cluster is reconnecting.
+const STORM: Duration = Duration::from_secs(2);
+/// How long a client has to respond at most during that time (client-go's handshake timeout).
+const STORM_GRACE: Duration = Duration::from_secs(10);
+/// The maximum number of queued sockets, which are not read from.
+const LOBBY: usize = 8192;
+/// The same while a cluster is reconnecting.
+const STORM_LOBBY: usize = 4 * LOBBY;
 
 /// The unauthenticated connections of one listener.
 #[derive(Debug, Default)]
@@ -50,10 +63,19 @@ struct Waiting {
     units: usize,
     last: u64,
     guests: HashMap<u64, Held>,
-    /// Units held per network, omitting networks that hold none.
-    by_network: HashMap<IpAddr, usize>,
-    lobby: HashMap<IpAddr, VecDeque<Queued>>,
+    /// The networks that hold units or have queued connections.
+    networks: HashMap<IpAddr, Network>,
+    /// The networks with queued connections in the order of admission: by units held, then by their first connection.
+    order: BTreeSet<(usize, u64, IpAddr)>,
     queued: usize,
+    /// When the last authentication stops counting as a sign of a reconnecting cluster.
+    storm_ends: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Network {
+    units: usize,
+    queue: VecDeque<Queued>,
 }
 
 #[derive(Debug)]
@@ -62,7 +84,15 @@ struct Held {
     units: usize,
     /// The time of the last activity.
     since: Instant,
+    /// Whether the server has answered the client's hello, and the handshake is not complete.
+    in_handshake: bool,
     leave: Arc<Notify>,
+}
+
+impl Held {
+    fn grace_ends(&self) -> Instant {
+        self.since + if self.in_handshake { HANDSHAKE_GRACE } else { GRACE }
+    }
 }
 
 /// A connection queued for admission.
@@ -153,61 +183,82 @@ impl UnauthenticatedConnections {
 
 impl Waiting {
     fn enter(&mut self, network: IpAddr, queued: Queued) {
-        self.lobby.entry(network).or_default().push_back(queued);
+        self.edit(network, |network| network.queue.push_back(queued));
         self.queued += 1;
         self.usher();
-        if self.queued > LOBBY
-            && let Some((network, _)) = self.lobby.iter().max_by_key(|(_, queue)| queue.len())
+        if self.queued > if self.is_storm() { STORM_LOBBY } else { LOBBY }
+            && let Some((network, _)) = self.networks.iter().max_by_key(|(_, network)| network.queue.len())
         {
             let network = *network;
             self.unqueue(network, VecDeque::pop_back);
         }
     }
 
-    fn unqueue(&mut self, network: IpAddr, pop: fn(&mut VecDeque<Queued>) -> Option<Queued>) -> Option<Queued> {
-        let queue = self.lobby.get_mut(&network)?;
-        let queued = pop(queue)?;
-        if queue.is_empty() {
-            self.lobby.remove(&network);
+    /// Changes a network, and keeps its place in `order` current.
+    fn edit<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut Network) -> T) -> T {
+        let place = |network: &Network| network.queue.front().map(|first| (network.units, first.id, address));
+        let network = self.networks.entry(address).or_default();
+        if let Some(place) = place(network) {
+            self.order.remove(&place);
         }
+        let result = change(network);
+        self.order.extend(place(network));
+        if network.units == 0 && network.queue.is_empty() {
+            self.networks.remove(&address);
+        }
+        result
+    }
+
+    fn unqueue(&mut self, network: IpAddr, pop: fn(&mut VecDeque<Queued>) -> Option<Queued>) -> Option<Queued> {
+        let queued = self.edit(network, |network| pop(&mut network.queue))?;
         self.queued -= 1;
         Some(queued)
+    }
+
+    fn is_storm(&self) -> bool {
+        self.storm_ends.is_some_and(|end| Instant::now() < end)
     }
 
     /// Admits queued connections while there is capacity, starting with the network that holds the least. If capacity
     /// runs out, returns when more may be available.
     fn usher(&mut self) -> Option<Instant> {
         loop {
-            let next = self.lobby.iter().filter_map(|(network, queue)| {
-                Some((self.by_network.get(network).copied().unwrap_or_default(), queue.front()?.id, *network))
-            });
-            let (holds, _, network) = next.min()?;
+            let (holds, _, network) = *self.order.first()?;
             if self.units >= ROOM {
                 let (victim, held) = self.worst()?;
-                let late = held.since + GRACE;
-                if self.by_network.get(&held.network).is_some_and(|most| *most > holds + 1) || late <= Instant::now() {
+                let storm = self.storm_ends.map(|end| end.min(held.since + STORM_GRACE));
+                let late = storm.map_or(held.grace_ends(), |storm| storm.max(held.grace_ends()));
+                let has_priority = self.units_of(held.network) > holds + 1;
+                if late <= Instant::now() || (has_priority && !held.in_handshake && !self.is_storm()) {
                     self.send_away(victim);
-                } else {
+                    continue;
+                }
+                if !has_priority || self.units >= ROOM + RESERVE {
                     return Some(late);
                 }
-            } else if let Some(Queued { id, leave, turn }) = self.unqueue(network, VecDeque::pop_front)
+            }
+            if let Some(Queued { id, leave, turn }) = self.unqueue(network, VecDeque::pop_front)
                 && turn.send(()).is_ok()
             {
-                self.insert(id, Held { network, units: 1, since: Instant::now(), leave });
+                self.insert(id, Held { network, units: 1, since: Instant::now(), in_handshake: false, leave });
             }
         }
     }
 
-    /// Returns the next connection to evict: the longest idle one in the network that holds the most.
+    fn units_of(&self, network: IpAddr) -> usize {
+        self.networks.get(&network).map_or(0, |network| network.units)
+    }
+
+    /// Returns the next connection to evict: the most overdue one in the network that holds the most.
     fn worst(&self) -> Option<(u64, &Held)> {
-        let of = |held: &Held| self.by_network.get(&held.network).copied();
-        let worst = self.guests.iter().max_by_key(|(_, held)| (of(held), Reverse(held.since)));
+        let worst =
+            self.guests.iter().max_by_key(|(_, held)| (self.units_of(held.network), Reverse(held.grace_ends())));
         worst.map(|(id, held)| (*id, held))
     }
 
     /// Evicts the largest connections until the total fits the budget.
     fn shrink(&mut self) {
-        while self.units > ROOM {
+        while self.units > ROOM + RESERVE {
             let largest = self.guests.iter().max_by_key(|(_, held)| (held.units, Reverse(held.since)));
             let Some((id, _)) = largest else { return };
             self.send_away(*id);
@@ -222,7 +273,7 @@ impl Waiting {
 
     fn insert(&mut self, id: u64, held: Held) {
         self.units += held.units;
-        *self.by_network.entry(held.network).or_default() += held.units;
+        self.edit(held.network, |network| network.units += held.units);
         self.guests.insert(id, held);
     }
 
@@ -231,19 +282,15 @@ impl Waiting {
         if let Some(held) = self.guests.get_mut(&id) {
             held.units += units;
             self.units += units;
-            *self.by_network.entry(held.network).or_default() += units;
+            let network = held.network;
+            self.edit(network, |network| network.units += units);
         }
     }
 
     fn remove(&mut self, id: u64) -> Option<Held> {
         let held = self.guests.remove(&id)?;
         self.units -= held.units;
-        if let Some(units) = self.by_network.get_mut(&held.network) {
-            *units -= held.units;
-            if *units == 0 {
-                self.by_network.remove(&held.network);
-            }
-        }
+        self.edit(held.network, |network| network.units -= held.units);
         Some(held)
     }
 }
@@ -252,7 +299,15 @@ impl Guest {
     /// Marks the connection as authenticated, so it lives as long as any other.
     pub(crate) fn is_known(&self) {
         if !self.0.is_known.load(Relaxed) && !self.0.is_known.swap(true, Relaxed) {
+            self.0.strangers.lock().storm_ends = Some(Instant::now() + STORM);
             self.away();
+        }
+    }
+
+    /// Records that the client's part of the TLS handshake has become due, or is complete.
+    pub(crate) fn set_in_handshake(&self, in_handshake: bool) {
+        if let Some(held) = self.0.strangers.lock().guests.get_mut(&self.0.id) {
+            (held.in_handshake, held.since) = (in_handshake, Instant::now());
         }
     }
 
@@ -270,7 +325,7 @@ impl Guest {
             return;
         }
         let units = 1 + read.load(Relaxed) / UNIT;
-        let held = Held { network: *network, units, since: Instant::now(), leave: leave.clone() };
+        let held = Held { network: *network, units, since: Instant::now(), in_handshake: false, leave: leave.clone() };
         let mut waiting = strangers.lock();
         waiting.remove(*id);
         waiting.insert(*id, held);
@@ -302,9 +357,12 @@ impl Guest {
         }
     }
 
-    /// Waits until the connection is evicted.
+    /// Waits until the connection is evicted. One whose credentials were already on their way stays.
     pub(crate) async fn told_to_leave(&self) {
         self.0.leave.notified().await;
+        if self.0.is_known.load(Relaxed) {
+            std::future::pending().await
+        }
     }
 
     fn away(&self) {
@@ -324,7 +382,10 @@ impl Visit {
 
 impl Drop for Visit {
     fn drop(&mut self) {
-        self.0.is_known();
+        // The handle outlives the connection, and must not register it again.
+        if !self.0.0.is_known.swap(true, Relaxed) {
+            self.0.away();
+        }
     }
 }
 
@@ -376,122 +437,4 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Counted<S> {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures_util::FutureExt as _;
-    use tokio::task::JoinHandle;
-
-    use super::*;
-
-    const FLOOD: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
-    const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
-
-    fn has_to_leave(visit: &Visit) -> bool {
-        visit.guest().told_to_leave().now_or_never().is_some()
-    }
-
-    fn leaving(visits: &[Visit]) -> usize {
-        visits.iter().filter(|visit| has_to_leave(visit)).count()
-    }
-
-    /// Opens a connection that is admitted immediately.
-    fn visit(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> Visit {
-        strangers.admit(address).now_or_never().expect("its turn").expect("is let in")
-    }
-
-    fn fill(strangers: &Arc<UnauthenticatedConnections>) -> Vec<Visit> {
-        (0..ROOM).map(|_| visit(strangers, FLOOD)).collect()
-    }
-
-    /// Spawns a connection attempt, along with the admission loop that it depends on.
-    fn come(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> JoinHandle<Option<Visit>> {
-        let strangers = strangers.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                visit = strangers.admit(address) => visit,
-                () = strangers.let_in() => None,
-            }
-        })
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn whoever_comes_from_elsewhere_does_not_wait_for_a_flood() {
-        let strangers = Arc::new(UnauthenticatedConnections::default());
-        let flood = fill(&strangers);
-        let late = come(&strangers, FLOOD);
-        tokio::task::yield_now().await;
-        let others: Vec<Visit> = (0..ROOM / 2).map(|_| visit(&strangers, OTHER)).collect();
-        assert_eq!(leaving(&flood), ROOM / 2);
-        assert!(strangers.admit(OTHER).now_or_never().is_none(), "they hold as much now");
-        assert_eq!(leaving(&others), 0);
-        assert!(!late.is_finished());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn whoever_is_silent_longest_makes_room_for_its_like_after_a_while() {
-        let strangers = Arc::new(UnauthenticatedConnections::default());
-        let flood = fill(&strangers);
-        tokio::time::sleep(GRACE / 2).await;
-        flood[0].guest().sent(10);
-        let since = Instant::now();
-        let late = come(&strangers, FLOOD).await.expect("no panic").expect("is let in");
-        assert_eq!(since.elapsed(), GRACE / 2, "a round trip is waited for");
-        assert!(!has_to_leave(&flood[0]) && !has_to_leave(&late));
-        assert_eq!(leaving(&flood), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn whoever_is_known_served_or_gone_makes_room_at_once() {
-        let strangers = Arc::new(UnauthenticatedConnections::default());
-        let mut flood = fill(&strangers);
-        let since = Instant::now();
-        let makes_room: [fn(&mut Vec<Visit>); 3] =
-            [|flood| flood[0].guest().is_known(), |flood| flood[1].guest().is_served(), |flood| drop(flood.pop())];
-        for step in makes_room {
-            let late = come(&strangers, FLOOD);
-            tokio::task::yield_now().await;
-            assert!(!late.is_finished());
-            step(&mut flood);
-            flood.push(late.await.expect("no panic").expect("is let in"));
-        }
-        assert_eq!((since.elapsed(), leaving(&flood)), (Duration::ZERO, 0));
-        flood[0].guest().waits();
-        assert_eq!(strangers.lock().guests.len(), ROOM, "it is no stranger");
-        drop(flood);
-        let waiting = strangers.lock();
-        assert_eq!((waiting.units, waiting.queued), (0, 0));
-        assert!(waiting.by_network.is_empty() && waiting.lobby.is_empty());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn of_those_that_wait_the_last_of_the_longest_queue_is_sent_away() {
-        let strangers = Arc::new(UnauthenticatedConnections::default());
-        let _flood = fill(&strangers);
-        let mut queue: Vec<_> = (0..LOBBY).map(|_| Box::pin(strangers.admit(FLOOD))).collect();
-        assert!(queue.iter_mut().all(|one| one.as_mut().now_or_never().is_none()));
-        assert!(strangers.admit(FLOOD).await.is_none());
-        drop(visit(&strangers, OTHER));
-        assert!(queue[0].as_mut().now_or_never().expect("its turn").is_some(), "there is room now");
-        assert!(queue[LOBBY - 1].as_mut().now_or_never().is_none());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn whoever_sends_much_before_it_is_known_goes_first() {
-        let strangers = Arc::new(UnauthenticatedConnections::default());
-        let quiet = visit(&strangers, OTHER);
-        let [large, larger] = [visit(&strangers, FLOOD), visit(&strangers, OTHER)];
-        large.guest().sent(UNIT * ROOM / 4);
-        larger.guest().sent(UNIT * ROOM / 2);
-        assert!(![&quiet, &large, &larger].into_iter().any(has_to_leave));
-        large.guest().sent(UNIT * ROOM / 4);
-        assert!(has_to_leave(&large) != has_to_leave(&larger) && !has_to_leave(&quiet));
-        assert!(strangers.lock().units <= ROOM);
-    }
-
-    #[test]
-    fn addresses_of_ipv6_side_by_side_are_one_network() {
-        let of = |address: &str| network(address.parse().expect("an address"));
-        assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:0:1"));
-        assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
-        assert_ne!(of("10.0.0.1"), of("10.0.0.2"));
-    }
-}
+mod tests;

@@ -18,6 +18,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus::IntCounter;
+use rustls::{ServerConfig, server::Acceptor};
 use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
@@ -26,7 +27,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, timeout},
 };
-use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use super::{
     Lifecycle, Listener, Tls,
@@ -178,7 +179,7 @@ pub async fn serve<S, F>(
     let stop = lifecycle.stopped_listening();
     while let Some(Some((stream, remote))) = stop.run_until_cancelled(accept()).await {
         let server = Arc::clone(&server);
-        let tls = TlsAcceptor::from(tls.config(stream.local_addr().ok().map(|local| local.ip().to_canonical())));
+        let tls = tls.config(stream.local_addr().ok().map(|local| local.ip().to_canonical()));
         let guard = lifecycle.track_connection();
         let strangers = Arc::clone(&strangers);
         tokio::spawn(async move {
@@ -196,6 +197,7 @@ pub async fn serve<S, F>(
             // Boxed because the future is large and many connections may be queued.
             let connection = Box::pin(handle(server, tls, stream, (remote, guest.clone())));
             tokio::select! {
+                biased;
                 ended = close.run_until_cancelled(connection) => {
                     if let Some(Err(error)) = ended {
                         tracing::debug!(%remote, %error, "connection closed with an error");
@@ -220,7 +222,7 @@ type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
 
 async fn handle<S, F>(
     server: Arc<Server<S>>,
-    tls: TlsAcceptor,
+    tls: Arc<ServerConfig>,
     stream: TcpStream,
     (remote, guest): (SocketAddr, Guest),
 ) -> Result<(), ConnectionError>
@@ -265,7 +267,7 @@ where
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
 async fn shake_hands(
-    tls: TlsAcceptor,
+    tls: Arc<ServerConfig>,
     mut stream: TcpStream,
     guest: Guest,
 ) -> io::Result<Option<TlsStream<Counted<TcpStream>>>> {
@@ -286,7 +288,11 @@ async fn shake_hands(
         }
         return Ok(None);
     }
-    tls.accept(Counted::new(stream, guest)).await.map(Some)
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone())).await?;
+    guest.set_in_handshake(true);
+    let stream = hello.into_stream(tls).await?;
+    guest.set_in_handshake(false);
+    Ok(Some(stream))
 }
 
 async fn speak_http2<S, F>(

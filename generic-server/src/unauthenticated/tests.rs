@@ -1,0 +1,176 @@
+//! Tests admission and eviction, on a paused clock.
+
+use futures_util::FutureExt as _;
+use tokio::task::JoinHandle;
+
+use super::*;
+
+const FLOOD: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
+const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
+
+fn has_to_leave(visit: &Visit) -> bool {
+    visit.guest().told_to_leave().now_or_never().is_some()
+}
+
+fn leaving(visits: &[Visit]) -> usize {
+    visits.iter().filter(|visit| has_to_leave(visit)).count()
+}
+
+/// Opens a connection that is admitted immediately.
+fn visit(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> Visit {
+    strangers.admit(address).now_or_never().expect("its turn").expect("is let in")
+}
+
+fn fill(strangers: &Arc<UnauthenticatedConnections>) -> Vec<Visit> {
+    (0..ROOM).map(|_| visit(strangers, FLOOD)).collect()
+}
+
+/// Spawns a connection attempt, along with the admission loop that it depends on.
+fn come(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> JoinHandle<Option<Visit>> {
+    let strangers = strangers.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            visit = strangers.admit(address) => visit,
+            () = strangers.let_in() => None,
+        }
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_comes_from_elsewhere_does_not_wait_for_a_flood() {
+    let strangers = Arc::new(UnauthenticatedConnections::default());
+    let flood = fill(&strangers);
+    let late = come(&strangers, FLOOD);
+    tokio::task::yield_now().await;
+    let others: Vec<Visit> = (0..ROOM / 2).map(|_| visit(&strangers, OTHER)).collect();
+    assert_eq!(leaving(&flood), ROOM / 2);
+    assert!(strangers.admit(OTHER).now_or_never().is_none(), "they hold as much now");
+    assert_eq!(leaving(&others), 0);
+    assert!(!late.is_finished());
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_is_silent_longest_makes_room_for_its_like_after_a_while() {
+    let strangers = Arc::new(UnauthenticatedConnections::default());
+    let flood = fill(&strangers);
+    tokio::time::sleep(GRACE / 2).await;
+    flood[0].guest().sent(10);
+    let since = Instant::now();
+    let late = come(&strangers, FLOOD).await.expect("no panic").expect("is let in");
+    assert_eq!(since.elapsed(), GRACE / 2, "a round trip is waited for");
+    assert!(!has_to_leave(&flood[0]) && !has_to_leave(&late));
+    assert_eq!(leaving(&flood), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_is_known_served_or_gone_makes_room_at_once() {
+    let strangers = Arc::new(UnauthenticatedConnections::default());
+    let mut flood = fill(&strangers);
+    let since = Instant::now();
+    let makes_room: [fn(&mut Vec<Visit>); 3] =
+        [|flood| flood[0].guest().is_known(), |flood| flood[1].guest().is_served(), |flood| drop(flood.pop())];
+    for step in makes_room {
+        let late = come(&strangers, FLOOD);
+        tokio::task::yield_now().await;
+        assert!(!late.is_finished());
+        step(&mut flood);
+        flood.push(late.await.expect("no panic").expect("is let in"));
+    }
+    assert_eq!((since.elapsed(), leaving(&flood)), (Duration::ZERO, 0));
+    flood[0].guest().waits();
+    assert_eq!(strangers.lock().guests.len(), ROOM, "it is no stranger");
+    drop(flood);
+    let waiting = strangers.lock();
+    assert_eq!((waiting.units, waiting.queued), (0, 0));
+    assert!(waiting.networks.is_empty() && waiting.order.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_those_that_wait_the_last_of_the_longest_queue_is_sent_away() {
+    let strangers = Arc::new(UnauthenticatedConnections::default());
+    let _flood = fill(&strangers);
+    let mut queue: Vec<_> = (0..LOBBY).map(|_| Box::pin(strangers.admit(FLOOD))).collect();
+    assert!(queue.iter_mut().all(|one| one.as_mut().now_or_never().is_none()));
+    assert!(strangers.admit(FLOOD).await.is_none());
+    drop(visit(&strangers, OTHER));
+    assert!(queue[0].as_mut().now_or_never().expect("its turn").is_some(), "there is room now");
+    assert!(queue[LOBBY - 1].as_mut().now_or_never().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn whoever_sends_much_before_it_is_known_goes_first() {
+    let strangers = Arc::new(UnauthenticatedConnections::default());
+    let quiet = visit(&strangers, OTHER);
+    let [large, larger] = [visit(&strangers, FLOOD), visit(&strangers, OTHER)];
+    large.guest().sent(UNIT * ROOM / 4);
+    larger.guest().sent(UNIT * (ROOM / 2 + RESERVE));
+    assert!(![&quiet, &large, &larger].into_iter().any(has_to_leave));
+    large.guest().sent(UNIT * ROOM / 4);
+    assert!(has_to_leave(&large) != has_to_leave(&larger) && !has_to_leave(&quiet));
+    assert!(strangers.lock().units <= ROOM);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reconnect_storm_evicts_nobody() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let admitting = connections.clone();
+    tokio::spawn(async move { admitting.let_in().await });
+    let mut clients = tokio::task::JoinSet::new();
+    for index in 0..5000 {
+        let connections = connections.clone();
+        clients.spawn(async move {
+            let visit = connections.admit(if index % 500 == 499 { OTHER } else { FLOOD }).await.expect("queued");
+            visit.guest().set_in_handshake(true);
+            tokio::time::sleep(Duration::from_millis(2000 + index % 500 * 10)).await;
+            visit.guest().set_in_handshake(false);
+            tokio::time::sleep(Duration::from_millis(index % 500 * 4)).await;
+            let evicted = has_to_leave(&visit);
+            visit.guest().is_known();
+            assert!(connections.lock().units <= ROOM + RESERVE);
+            evicted
+        });
+    }
+    assert_eq!(clients.join_all().await.into_iter().filter(|evicted| *evicted).count(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_handshakes_delay_only_their_network() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let flood = fill(&connections);
+    flood.iter().for_each(|visit| visit.guest().set_in_handshake(true));
+    drop(visit(&connections, OTHER));
+    let since = Instant::now();
+    let _late = come(&connections, FLOOD).await.expect("no panic").expect("is admitted");
+    assert_eq!((since.elapsed(), leaving(&flood)), (HANDSHAKE_GRACE, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn storm_protects_idle_connections_for_a_bounded_time() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    visit(&connections, OTHER).guest().is_known();
+    let (flood, since) = (fill(&connections), Instant::now());
+    let late = come(&connections, FLOOD);
+    while leaving(&flood) == 0 {
+        visit(&connections, OTHER).guest().is_known();
+        tokio::time::sleep(STORM / 2).await;
+    }
+    assert!((STORM_GRACE..=STORM_GRACE + STORM).contains(&since.elapsed()), "{:?}", since.elapsed());
+    assert!(late.await.expect("no panic").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn authentication_overtakes_eviction() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let flood = fill(&connections);
+    let _other = visit(&connections, OTHER);
+    flood.iter().for_each(|visit| visit.guest().is_known());
+    assert_eq!(leaving(&flood), 0);
+}
+
+#[test]
+fn addresses_of_ipv6_side_by_side_are_one_network() {
+    let of = |address: &str| network(address.parse().expect("an address"));
+    assert_eq!(of("2001:db8::1"), of("2001:db8::ffff:0:1"));
+    assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
+    assert_ne!(of("10.0.0.1"), of("10.0.0.2"));
+}
