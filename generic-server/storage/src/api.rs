@@ -113,6 +113,11 @@ pub trait Sink: Send + Sync + 'static {
 
     /// Signals that the watch has ended for good, with the reason ([`Error::Compacted`], [`Error::Unavailable`], …).
     fn closed(&self, error: Error);
+
+    /// Returns whether the sink wants no more changes, so that a store may stop reading past ones for it.
+    fn is_done(&self) -> bool {
+        false
+    }
 }
 
 /// Keeps a watch open; dropping it ends the watch.

@@ -8,13 +8,13 @@
 //! There is one writer for each resource, called by the store in revision order. A change is decoded once, goes into the
 //! map and the window, and then the new snapshot is published: whoever sees a snapshot finds all its changes in the
 //! window. Readers never block the writer beyond a few pointer copies, and the writer never waits for a reader: a watcher
-//! that falls out of the window ends.
+//! that falls out of the window ends. One that starts before the window reads the store's history first.
 #![allow(clippy::disallowed_methods, reason = "the cache knows its own phase")]
 
-mod backfill;
 mod change;
 mod encodings;
 mod follow;
+mod history;
 mod index;
 mod metrics;
 mod object;

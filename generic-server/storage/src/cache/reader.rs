@@ -15,8 +15,8 @@ use tokio::{
 
 use super::{
     CacheOptions, FoundBy, Metrics,
-    backfill::Backfill,
     encodings::FormId,
+    history::History,
     object::{CacheEntry, Decode, Object},
     progress_requests::ProgressRequests,
     reflector,
@@ -98,7 +98,7 @@ pub struct Cache {
     pub(super) shared: Arc<Shared>,
     store: Arc<dyn Store>,
     asking: ProgressRequests,
-    backfill: Backfill,
+    pub(super) history: Arc<History>,
     keeper: AbortHandle,
     past: Mutex<VecDeque<Past>>,
     /// A limit of one store read at a time, since each may hold a full second copy of the resource.
@@ -121,7 +121,7 @@ impl Cache {
             shared,
             store,
             asking: ProgressRequests::default(),
-            backfill: Backfill::default(),
+            history: History::new(),
             keeper,
             past: Mutex::default(),
             past_reads: Semaphore::new(1),
@@ -243,10 +243,24 @@ impl Cache {
             if after > current {
                 return Err(CacheError::Expired { asked: after, oldest: current });
             }
-        } else if after < self.shared.window.floor() {
-            self.backfill.extend(&*self.store, &self.shared, after).await.map_err(|_| CacheError::NotReady)?;
         }
         Ok(())
+    }
+
+    /// Loads the changes that follow a revision from before the window.
+    pub(super) async fn load_history(&self, after: Revision) -> Result<(), CacheError> {
+        let load = async {
+            if self.store.delivered_revision().is_some() {
+                // A loaded chunk may span revisions that this store never issued, such as those lost by a restore.
+                let prefix = format!("{}\0", self.prefix());
+                self.store.range(Range { prefix, start: None, limit: 1, at: Some(after) }).await?;
+            }
+            self.history.load(&*self.store, &self.shared, after).await
+        };
+        load.await.map_err(|error| match error {
+            Error::Compacted { oldest } => CacheError::Expired { asked: after, oldest },
+            _ => CacheError::NotReady,
+        })
     }
 
     /// Returns a key's entry at a revision without reading other keys.

@@ -13,6 +13,7 @@ use std::{
 use apimachinery::Str;
 use futures_util::Stream;
 use tokio::time::{Instant, Sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     change::{Change, EventType, Filter, WatchEvent},
@@ -109,8 +110,14 @@ pub struct Watcher {
     epoch: Epoch,
     /// The revision up to which changes are skipped.
     after: Revision,
-    /// The revision of the last change read. It may have more, as when a lease with many keys expires.
+    /// The revision up to which changes have been read.
     last: Revision,
+    /// Whether the watcher began with past state or changes, and has not reached the present. Until it has, it
+    /// continues from the store if the window moves past it.
+    is_catching_up: bool,
+    /// The read of the store's history that the watcher waits for. It is a task because other watchers share it, and a
+    /// stalled client would stop polling it.
+    loading: Option<AbortOnDropHandle<Result<(), CacheError>>>,
     initial: Option<Box<Initial>>,
     batch: VecDeque<Arc<Change>>,
     bookmarks: bool,
@@ -146,6 +153,8 @@ impl Cache {
             }
             Box::new(initial)
         });
+        let is_before_window = after < seat.from;
+        let is_catching_up = initial.is_some() || is_before_window;
         let mut watcher = Watcher {
             cache: self.clone(),
             filter: options.filter,
@@ -153,6 +162,8 @@ impl Cache {
             epoch,
             after,
             last: after,
+            is_catching_up,
+            loading: None,
             initial,
             batch: VecDeque::new(),
             bookmarks: options.bookmarks,
@@ -161,6 +172,9 @@ impl Cache {
             timer: None,
             ended: false,
         };
+        if is_before_window && matches!(start, Start::After(_)) {
+            Box::pin(self.load_history(after)).await?;
+        }
         watcher.set_timer();
         Ok(watcher)
     }
@@ -243,6 +257,11 @@ impl Watcher {
         self.epoch.is_over()
     }
 
+    #[cfg(all(test, not(feature = "shuttle")))]
+    pub(super) fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<WatchEvent, WatchEnd>>> {
         if self.ended {
             return Poll::Ready(None);
@@ -302,7 +321,7 @@ impl Watcher {
         if change.revision <= self.after {
             return None;
         }
-        self.last = change.revision;
+        self.last = self.last.max(change.revision);
         let (kind, object) = match &self.seat.log.scope {
             // The log includes changes both to and from the field value.
             window::Scope::Field(field, value) => change
@@ -313,10 +332,13 @@ impl Watcher {
     }
 
     fn read_more(&mut self, cx: &mut Context<'_>) -> More {
+        if self.last < self.seat.from {
+            return self.read_history(cx);
+        }
         // Read the revision first: if the log then has nothing more, everything up to it was delivered.
         let complete = self.bookmark_due.then(|| self.cache.revision());
         match self.seat.read(BATCH, &mut self.batch) {
-            Found::Read(0) => {}
+            Found::Read(0) => self.is_catching_up = false,
             found => return self.found(found),
         }
         if let Some(complete) = complete.filter(|complete| *complete >= self.after.max(self.last)) {
@@ -328,15 +350,51 @@ impl Watcher {
         self.found(found)
     }
 
-    fn found(&self, found: Found) -> More {
+    /// Reads changes from before the seat.
+    fn read_history(&mut self, cx: &mut Context<'_>) -> More {
+        if self.seat.has_ended() {
+            return self.found(Found::Ended);
+        }
+        if let Some(loading) = &mut self.loading {
+            let Poll::Ready(loaded) = Pin::new(loading).poll(cx) else { return More::Nothing };
+            self.loading = None;
+            if !matches!(loaded, Ok(Ok(()))) {
+                self.is_catching_up = false;
+                return self.found(Found::Behind);
+            }
+        }
+        match self.cache.history.read(&self.seat.log.scope, self.last, BATCH, &mut self.batch) {
+            Some(complete) => {
+                // A chunk that another watcher loaded later may reach into the seat's part of the log.
+                self.batch.retain(|change| change.revision <= self.seat.from);
+                self.last = complete.min(self.seat.from);
+            }
+            None => {
+                let (cache, after) = (self.cache.clone(), self.last);
+                let load = tokio::spawn(async move { cache.load_history(after).await });
+                self.loading = Some(AbortOnDropHandle::new(load));
+            }
+        }
+        More::Changes
+    }
+
+    fn found(&mut self, found: Found) -> More {
+        let window = &self.cache.shared.window;
         match found {
+            Found::Behind if self.is_catching_up && !self.epoch.is_over() => {
+                let Ok(seat) = window.join(self.seat.log.scope.clone(), self.last) else {
+                    return More::End(WatchEnd::Relisted);
+                };
+                window.leave(&std::mem::replace(&mut self.seat, seat));
+                More::Changes
+            }
             Found::Read(0) => More::Nothing,
             Found::Read(_) => More::Changes,
             Found::Behind => {
                 self.cache.shared.counters.lagged.add(1);
                 More::End(WatchEnd::Lagged)
             }
-            Found::Ended if self.cache.shared.window.floor() == Revision::MAX => More::End(WatchEnd::Stopped),
+            Found::Ended if window.floor() == Revision::MAX => More::End(WatchEnd::Stopped),
             Found::Ended => More::End(WatchEnd::Relisted),
         }
     }

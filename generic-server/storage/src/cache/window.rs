@@ -74,7 +74,8 @@ impl Scope {
         }
     }
 
-    fn admits_change(&self, change: &Change) -> bool {
+    /// Returns whether a change begins or ends in this scope.
+    pub(super) fn admits_change(&self, change: &Change) -> bool {
         self.admits(&change.key, change.current.as_ref()) || self.admits(&change.key, change.previous.as_ref())
     }
 }
@@ -122,7 +123,7 @@ impl Log {
         Log { scope, changes: RwLock::new(changes), waiters: WaitList::default(), users: AtomicUsize::new(0) }
     }
 
-    /// Reads up to `limit` changes from `position` and advances it.
+    /// Reads `limit` changes from `position`, and the rest of the last one's revision, and advances the position.
     fn read(&self, position: &mut u64, limit: usize, into: &mut VecDeque<Arc<Change>>) -> Found {
         let changes = self.changes.read();
         if *position < changes.first {
@@ -130,7 +131,10 @@ impl Log {
         }
         let from = (*position - changes.first) as usize;
         let before = into.len();
-        into.extend(changes.list.range(from.min(changes.list.len())..).take(limit).cloned());
+        let mut later = changes.list.range(from.min(changes.list.len())..);
+        into.extend(later.by_ref().take(limit).cloned());
+        let last = into.back().map(|change| change.revision);
+        into.extend(later.take_while(|change| Some(change.revision) == last).cloned());
         let read = into.len() - before;
         *position += read as u64;
         if read == 0 && changes.ended { Found::Ended } else { Found::Read(read) }
@@ -193,8 +197,9 @@ struct Logs {
     /// The number of recent changes that keep their frames, and the size of those frames.
     hot: usize,
     hot_bytes: usize,
-    /// Whether earlier changes may be added: the window began with the cache's first list and has evicted nothing.
-    is_extensible: bool,
+    /// The revision after which a watch may start, if the store has the history. Watchers from before a relist cannot
+    /// know what they were not told.
+    origin: Revision,
 }
 
 impl Logs {
@@ -208,7 +213,7 @@ impl Logs {
             weight: 0,
             hot: 0,
             hot_bytes: 0,
-            is_extensible: false,
+            origin: floor,
         }
     }
 
@@ -273,6 +278,11 @@ impl Logs {
 }
 
 impl Seat {
+    /// Returns whether a window reset has ended this seat's log.
+    pub(super) fn has_ended(&self) -> bool {
+        self.log.changes.read().ended
+    }
+
     /// Reads up to `limit` changes, without waiting.
     pub(super) fn read(&mut self, limit: usize, into: &mut VecDeque<Arc<Change>>) -> Found {
         self.log.read(&mut self.position, limit, into)
@@ -300,6 +310,8 @@ pub(super) struct Window {
 /// A reader's position in a log. Release it with [`Window::leave`].
 pub(super) struct Seat {
     pub(super) log: Arc<Log>,
+    /// The revision after which the log continues. The reader gets any changes up to it from the store.
+    pub(super) from: Revision,
     position: u64,
     slot: usize,
 }
@@ -380,7 +392,6 @@ impl Window {
                     }
                     dropped.push(change);
                 }
-                logs.is_extensible = false;
                 logs.floor = main.list.front().map_or(oldest, |next| next.revision - 1).max(logs.floor);
             }
         }
@@ -403,12 +414,14 @@ impl Window {
         (too_many && oldest.revision < newest.revision).then_some(oldest.revision)
     }
 
-    /// Returns a seat after `revision` in the log for `scope`. Fails with the floor if that history is gone.
+    /// Returns a seat in the log for `scope`, after `revision` or at the window's start. Fails with the oldest revision
+    /// that a watch may start from.
     pub(super) fn join(&self, scope: Scope, revision: Revision) -> Result<Seat, Revision> {
         let mut logs = self.logs.write();
-        if revision < logs.floor {
-            return Err(logs.floor);
+        if revision < logs.origin {
+            return Err(logs.origin);
         }
+        let revision = revision.max(logs.floor);
         let log = match logs.side_log(&scope) {
             Some(log) => log.clone(),
             None => {
@@ -422,7 +435,7 @@ impl Window {
         }
         log.users.fetch_add(1, Ordering::Relaxed);
         let (position, slot) = (log.position_after(revision), log.waiters.join());
-        Ok(Seat { log, position, slot })
+        Ok(Seat { log, from: revision, position, slot })
     }
 
     /// Releases a seat. A side log is removed when its last reader leaves.
@@ -455,16 +468,16 @@ impl Window {
         self.restart(|_| Logs::new(floor))
     }
 
-    /// Like [`Window::reset`] for the cache's first list, before which [`Window::prepend`] may add changes.
+    /// Like [`Window::reset`] for the cache's first list, before which watches may start.
     pub(super) fn begin(&self, floor: Revision) -> Vec<Arc<Log>> {
-        self.restart(|_| Logs { is_extensible: true, ..Logs::new(floor) })
+        self.restart(|_| Logs { origin: 0, ..Logs::new(floor) })
     }
 
     /// Ends all logs but keeps the changes, so that their watchers can resume. The caller must wake the returned logs.
     pub(super) fn interrupt(&self) -> Vec<Arc<Log>> {
         self.restart(|old| {
-            let Logs { floor, weight, hot, hot_bytes, is_extensible, .. } = *old;
-            let logs = Logs { weight, hot, hot_bytes, is_extensible, ..Logs::new(floor) };
+            let Logs { floor, weight, hot, hot_bytes, origin, .. } = *old;
+            let logs = Logs { weight, hot, hot_bytes, origin, ..Logs::new(floor) };
             let changes = old.main.changes.read().list.clone();
             logs.main.changes.write().list = changes;
             logs
@@ -477,32 +490,6 @@ impl Window {
         let old = std::mem::replace(&mut *logs, next);
         old.all().for_each(|log| log.end());
         old.all().cloned().collect()
-    }
-
-    /// Returns whether [`Window::prepend`] can succeed.
-    pub(super) fn is_extensible(&self) -> bool {
-        self.logs.read().is_extensible
-    }
-
-    /// Lowers the floor from `floor` to `after`, given the changes in between, oldest first. Returns false if they do
-    /// not fit or the floor has moved.
-    pub(super) fn prepend(&self, floor: Revision, after: Revision, changes: Vec<Arc<Change>>) -> bool {
-        let weight: usize = changes.iter().map(|change| change.weight()).sum();
-        let mut guard = self.logs.write();
-        let logs = &mut *guard;
-        let mut main = logs.main.changes.write();
-        let fits =
-            main.list.len() + changes.len() <= self.limits.max_changes && logs.weight + weight <= self.limits.max_bytes;
-        if !(fits && logs.is_extensible && logs.floor == floor) {
-            return false;
-        }
-        for change in changes.into_iter().rev() {
-            change.cool();
-            main.list.push_front(change);
-            main.first -= 1;
-        }
-        (logs.floor, logs.weight) = (after, logs.weight + weight);
-        true
     }
 
     /// Returns the revision after which all changes are in the window.

@@ -260,7 +260,7 @@ mod tests {
             if rounds == 1 {
                 adopt(shared);
             }
-            changes(&view, "/", 0, usize::MAX, |key| shared.key(key))
+            changes(&view, "/", 0, (usize::MAX, usize::MAX), |key| shared.key(key))
         });
         assert_eq!((rounds, found.expect("read").events.len()), (2, 1));
 

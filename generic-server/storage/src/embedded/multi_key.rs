@@ -77,7 +77,8 @@ impl Embedded {
         let shared = self.shared.clone();
         let read = move || {
             shared.open()?;
-            let found = shared.reading(|| changes(&shared.view()?, "", after, most, |key| shared.key(key)))?;
+            let found =
+                shared.reading(|| changes(&shared.view()?, "", after, (most, usize::MAX), |key| shared.key(key)))?;
             Ok(LogPart { events: found.events, last: found.last })
         };
         blocking(read).await

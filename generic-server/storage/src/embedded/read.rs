@@ -182,32 +182,45 @@ pub(crate) struct Changes {
     pub(crate) last: Option<Revision>,
 }
 
-/// Reads the changes after `after` to keys with `prefix`, examining up to `most` revisions.
+/// Reads the changes after `after` to keys with `prefix`, examining up to `most` revisions, and stopping
+/// once the values exceed `most_bytes`.
 pub(crate) fn changes(
     view: &View,
     prefix: &str,
     after: Revision,
-    most: usize,
+    (most, most_bytes): (usize, usize),
     shared_key: impl Fn(&str) -> Arc<str>,
 ) -> Result<Changes, Error> {
     let values = Values::open(view)?;
     let log = view.read.open_table(LOG).map_err(failed)?;
     let (mut changes, mut seen) = (Changes { events: Vec::new(), last: None }, 0);
+    let size = |event: &Event| {
+        event.value.as_ref().map_or(0, Bytes::len) + event.previous.as_ref().map_or(0, |previous| previous.value.len())
+    };
+    let mut total = 0;
     sound("table log", || {
         for entry in log.range(after + 1..).map_err(|error| in_table("log", error))?.take(most) {
+            if total > most_bytes {
+                break;
+            }
             let (revision, bytes) = entry.map_err(|error| in_table("log", error))?;
             let revision = revision.value();
             let record = Record::decode(revision, bytes.value())?;
             if record.key.starts_with(prefix) {
                 changes.events.push(values.event(revision, &record, shared_key(record.key))?);
+                total += changes.events.last().map_or(0, size);
             }
             (changes.last, seen) = (Some(revision), seen + 1);
         }
         Ok(())
     })?;
     for (revision, entry) in view.memtable.after(changes.last.unwrap_or(after)).take(most - seen) {
+        if total > most_bytes {
+            break;
+        }
         if entry.key.starts_with(prefix) {
             changes.events.push(values.event(revision, &entry.record(), entry.key.clone())?);
+            total += changes.events.last().map_or(0, size);
         }
         changes.last = Some(revision);
     }

@@ -13,6 +13,8 @@ use crate::{
 
 /// The number of revisions read at a time.
 const CHUNK: usize = 512;
+/// The size of values at which a read ends early.
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// Opens a watch.
 pub(crate) async fn watch(
@@ -26,6 +28,9 @@ pub(crate) async fn watch(
     if after < shared.delivered() {
         let (shared, prefix) = (shared.clone(), prefix.to_owned());
         watcher = blocking(move || catch_up(&shared, &prefix, watcher)).await?;
+    }
+    if watcher.sink.is_done() {
+        return Ok(watch);
     }
     let (answer, answered) = oneshot::channel();
     shared.queue.push(Request::Watch { prefix: prefix.into(), watcher, answer }).await?;
@@ -42,13 +47,13 @@ fn catch_up(shared: &Shared, prefix: &str, mut watcher: Watcher) -> Result<Watch
         let found = shared.reading(|| {
             let view = shared.view()?;
             shared.index().check_watchable(watcher.after)?;
-            changes(&view, prefix, watcher.after, CHUNK, |key| shared.key(key))
+            changes(&view, prefix, watcher.after, (CHUNK, CHUNK_BYTES), |key| shared.key(key))
         })?;
         // The writer sends changes that are committed but not yet delivered.
         watcher.feed_until(&found.events, delivered);
         let seen = found.last.unwrap_or(delivered).min(delivered);
         watcher.after = watcher.after.max(seen);
-        if !watcher.alive.get() || watcher.after + CHUNK as Revision > delivered {
+        if !watcher.alive.get() || watcher.sink.is_done() || watcher.after >= delivered {
             return Ok(watcher);
         }
     }

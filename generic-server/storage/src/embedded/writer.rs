@@ -235,7 +235,7 @@ impl Writer {
             self.shared.index().check_watchable(watcher.after)?;
             let missed = self.shared.reading(|| {
                 let view = self.shared.view()?;
-                changes(&view, &prefix, watcher.after, usize::MAX, |key| self.shared.key(key))
+                changes(&view, &prefix, watcher.after, (usize::MAX, usize::MAX), |key| self.shared.key(key))
             })?;
             watcher.feed(&missed.events);
             watcher.after = delivered;

@@ -43,6 +43,10 @@ impl Sink for Decrypting {
     fn closed(&self, error: Error) {
         self.sink.closed(error);
     }
+
+    fn is_done(&self) -> bool {
+        self.sink.is_done()
+    }
 }
 
 /// Ends a watch once an undecryptable value becomes readable (a KMS plugin recovers, or a key is restored to the file),

@@ -135,7 +135,6 @@ async fn what_is_too_old_leaves_the_window_though_no_new_changes_come() {
     assert_eq!(drain(&mut watcher), ["Lagged", "end"]);
     let mut watcher = cache.watch(Start::After(last - 2), all()).await.unwrap();
     assert_eq!(drain(&mut watcher), [format!("M a/x=8@{}", last - 1), format!("M a/x=9@{last}")]);
-    assert!(cache.watch(Start::After(last - 3), all()).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -197,19 +196,6 @@ async fn watch_precedes_the_first_list() {
     assert_eq!(drain(&mut whole), [format!("M a/x=2@{changed}"), gone, format!("M a/x=3@{live}")]);
     assert!(matches!(cache.watch(Start::After(compacted), all()).await, Err(CacheError::Expired { .. })));
     assert_eq!(show(&cache.read(ReadAt::Exact(second)).await.unwrap()), "a/x=1 b/y=1");
-}
-
-#[tokio::test(start_paused = true)]
-async fn backfill_keeps_window_limits() {
-    let remote = Remote::new();
-    let mut last = 0;
-    for n in 0..10 {
-        last = put(&*remote, "a/x", &format!("l f {n}")).await;
-    }
-    let window = WindowLimits { max_changes: 3, ..WindowLimits::default() };
-    let cache = cache_with(remote.clone(), CacheOptions { window, ..options() }).await;
-    assert!(matches!(cache.watch(Start::After(last - 4), all()).await, Err(CacheError::Expired { .. })));
-    assert_eq!(drain(&mut cache.watch(Start::After(last - 3), all()).await.unwrap()).len(), 3);
 }
 
 #[tokio::test]

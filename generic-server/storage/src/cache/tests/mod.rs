@@ -4,6 +4,7 @@
 
 mod embedded;
 mod feed;
+mod history;
 mod model;
 mod reads;
 mod remote;
@@ -132,6 +133,16 @@ fn drain(watcher: &mut Watcher) -> Vec<String> {
                 break;
             }
         }
+    }
+    told
+}
+
+/// Like [`drain`], but waits while the watcher reads the store's history.
+async fn catch_up(watcher: &mut Watcher) -> Vec<String> {
+    let mut told = drain(watcher);
+    while watcher.is_loading() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        told.extend(drain(watcher));
     }
     told
 }

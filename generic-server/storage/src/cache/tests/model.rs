@@ -139,10 +139,6 @@ async fn run(steps: Vec<Step>, window: usize) {
         Some(i) if i > 0 => history[i - 1].0,
         _ => start,
     };
-    let floor = |history: &History| match history.len().checked_sub(window) {
-        Some(i) if i > 0 => history[i - 1].0,
-        _ => start,
-    };
     for (n, step) in steps.into_iter().enumerate() {
         match step {
             Step::Put(key, v) => {
@@ -159,14 +155,8 @@ async fn run(steps: Vec<Step>, window: usize) {
                 let (options, selects) = selection(scope, label);
                 let after = if initial { cache.revision() } else { back(&history, n) };
                 let from = if initial { Start::Initial(ReadAt::Latest) } else { Start::After(after) };
-                match cache.watch(from, options).await {
-                    Ok(watcher) => watchers.push(Watching { watcher, selects, after, initial, told: Vec::new() }),
-                    Err(error) => {
-                        let expect = format!("too old resource version: {after} ({})", floor(&history));
-                        assert_eq!(error.to_string(), expect);
-                        assert!(after < floor(&history));
-                    }
-                }
+                let watcher = cache.watch(from, options).await.unwrap();
+                watchers.push(Watching { watcher, selects, after, initial, told: Vec::new() });
             }
             Step::Exact(n) => {
                 let revision = back(&history, n);
@@ -180,14 +170,14 @@ async fn run(steps: Vec<Step>, window: usize) {
             }
             Step::Drain(i) if !watchers.is_empty() => {
                 let i = usize::from(i) % watchers.len();
-                let told = drain(&mut watchers[i].watcher);
+                let told = catch_up(&mut watchers[i].watcher).await;
                 watchers[i].told.extend(told);
             }
             Step::Drain(_) => {}
         }
     }
     for watching in &mut watchers {
-        watching.told.extend(drain(&mut watching.watcher));
+        watching.told.extend(catch_up(&mut watching.watcher).await);
         let expected = expected(&history, watching);
         match watching.told.iter().position(|line| line == "Lagged") {
             None => assert_eq!(watching.told, expected),
@@ -205,7 +195,7 @@ proptest! {
 
     #[test]
     fn watchers_see_just_what_the_model_says(steps in proptest::collection::vec(step(), 1..60), window in 1..40usize) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(run(steps, window));
     }
 }

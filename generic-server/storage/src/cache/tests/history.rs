@@ -1,0 +1,72 @@
+//! Watches that start before the window.
+
+use super::{remote::Remote, *};
+
+/// Starts a cache whose window keeps four changes, and whose chunks of history have two.
+async fn small_cache(store: Arc<dyn Store>) -> Arc<Cache> {
+    let window = WindowLimits { min_changes: 4, max_changes: 4, ..WindowLimits::default() };
+    cache_with(store, CacheOptions { window, ..options() }).await
+}
+
+/// Updates `a/x` a number of times, and returns the events.
+async fn update(store: &dyn Store, values: std::ops::Range<usize>) -> Vec<String> {
+    let mut events = Vec::new();
+    for value in values {
+        events.push(format!("M a/x={value}@{}", put(store, "a/x", &format!("l f {value}")).await));
+    }
+    events
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_resumes_before_the_window() {
+    for store in [Memory::new() as Arc<dyn Store>, Remote::new()] {
+        let cache = small_cache(store.clone()).await;
+        let start = put(&*store, "a/x", "l f 0").await;
+        let mut expected = update(&*store, 1..20).await;
+        let mut watcher = cache.watch(Start::After(start), all()).await.unwrap();
+        // The window moves past the watcher's seat before it gets there.
+        expected.extend(update(&*store, 20..40).await);
+        assert_eq!(catch_up(&mut watcher).await, expected);
+        let live = update(&*store, 40..41).await;
+        assert_eq!(drain(&mut watcher), live);
+        assert_eq!((cache.metrics().window_changes, cache.metrics().lagged), (4, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_watch_list_misses_nothing() {
+    let store = Memory::new();
+    let cache = small_cache(store.clone()).await;
+    let start = put(&*store, "a/x", "l f 0").await;
+    let mut watcher = cache.watch(Start::Initial(ReadAt::Latest), all()).await.unwrap();
+    let expected = [vec![format!("A a/x=0@{start}")], update(&*store, 1..20).await].concat();
+    assert_eq!(catch_up(&mut watcher).await, expected);
+    update(&*store, 20..40).await;
+    assert_eq!(catch_up(&mut watcher).await, ["Lagged", "end"], "once it is current, it has to keep up");
+}
+
+#[tokio::test(start_paused = true)]
+async fn compaction_expires_history() {
+    let store = Memory::new();
+    let cache = small_cache(store.clone()).await;
+    let start = put(&*store, "a/x", "l f 0").await;
+    let expected = update(&*store, 1..20).await;
+    let mut watcher = cache.watch(Start::After(start), all()).await.unwrap();
+    store.compact(start + 10).await.unwrap();
+    assert_eq!(catch_up(&mut watcher).await, [&expected[0], &expected[1], "Lagged", "end"]);
+    assert!(matches!(cache.watch(Start::After(start + 2), all()).await, Err(CacheError::Expired { .. })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn history_respects_the_scope() {
+    let store = Memory::new();
+    let cache = small_cache(store.clone()).await;
+    let start = put(&*store, "a/x", "l f 0").await;
+    let added = put(&*store, "b/y", "l f 1").await;
+    update(&*store, 1..10).await;
+    let deleted = delete(&*store, "b/y").await;
+    update(&*store, 10..20).await;
+    let in_b = WatchOptions { scope: Scope::Namespace("b".into()), ..all() };
+    let mut watcher = cache.watch(Start::After(start), in_b).await.unwrap();
+    assert_eq!(catch_up(&mut watcher).await, [format!("A b/y=1@{added}"), format!("D b/y=1@{deleted}")]);
+}
