@@ -5,6 +5,7 @@
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
+#[cfg_attr(target_os = "linux", allow(unreachable_pub, reason = "only its tests use it here"))]
 mod portable;
 
 use std::{ffi::OsStr, io, os::unix::net::UnixDatagram};

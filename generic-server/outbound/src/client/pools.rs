@@ -35,6 +35,8 @@ const STREAM_WINDOW: u32 = 1 << 20;
 const MAX_HEAD: (u32, usize) = (1 << 20, 1000);
 
 type Pool = Client<Connector, OutboundBody>;
+/// A pool, and the time of its last request.
+type UsedPool = (Arc<Pool>, Instant);
 
 /// A request extension that bypasses forward proxies.
 #[derive(Clone)]
@@ -48,8 +50,8 @@ pub(super) struct Pools {
     http1: Pool,
     /// Pools that offer HTTP/2, unless it is disabled. Each has one connection per server, and a reference per
     /// response in progress. A request beyond a server's stream limit would wait for a watch to end, so a full pool is
-    /// followed by another. Each has the time of its last request.
-    http2: Option<Mutex<Vec<(Arc<Pool>, Instant)>>>,
+    /// followed by another.
+    http2: Option<Mutex<Vec<UsedPool>>>,
 }
 
 impl Pools {
