@@ -54,8 +54,8 @@ fn authorities_of_clients_and_proxies_are_followed() {
     let client = |authority: &Authority| status(authority, "carol", "");
     let proxy = |authority: &Authority| status(authority, "front-proxy", "X-Remote-User: erin\r\n");
     for (path, told, asks, old, new) in [
-        ("clients.pem", "the new client CA bundle", &client as &dyn Fn(&Authority) -> u16, &old, &new),
-        ("proxies.pem", "the new front proxy CA bundle", &proxy as &dyn Fn(&Authority) -> u16, &proxies, &other),
+        ("clients.pem", "failed to reload the client CA bundle", &client as &dyn Fn(&Authority) -> u16, &old, &new),
+        ("proxies.pem", "failed to reload the front proxy CA bundle", &proxy as &dyn Fn(&Authority) -> u16, &proxies, &other),
     ] {
         assert_eq!((asks(old), asks(new)), (200, 401), "{path}");
         replace(&file(path), "no certificate");
@@ -85,7 +85,7 @@ fn the_serving_certificate_and_the_token_file_are_followed() {
     let status = |token: &str| server.ask(token, "GET", "/version", None).status;
     assert_eq!((status("bobtoken"), status("zoetoken")), (200, 401));
     replace(&file("tokens.csv"), "zoetoken,zoe\n");
-    server.in_the_end("tokens", || server.log().contains("the new token file is not used"));
+    server.in_the_end("tokens", || server.log().contains("failed to reload the token file"));
     assert_eq!((status("bobtoken"), status("zoetoken")), (200, 401), "the old ones count");
     replace(&file("tokens.csv"), &tokens.replace("bobtoken,bob", "zoetoken,zoe"));
     server.in_the_end("tokens", || status("zoetoken") == 200);

@@ -116,7 +116,7 @@ fn webhooks_are_checked_in_full() {
     );
     check("matchConditions: [{expression: ''}]", "matchConditions[0].expression: Required value");
     let load = "failed to load AuthorizationConfiguration from file: ";
-    assert_eq!(wrong(&webhook(&file, "timeout: abc")), format!("{load}time: invalid duration \"abc\" (line 12)"));
+    assert_eq!(wrong(&webhook(&file, "timeout: abc")), format!("{load}time: invalid duration \"abc\""));
     assert_eq!(
         wrong(&webhook(&file, "timeout: 5")),
         format!(
