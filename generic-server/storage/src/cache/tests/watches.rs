@@ -132,7 +132,7 @@ async fn changes_while_the_initial_state_is_told_follow_it() {
 }
 
 #[tokio::test]
-async fn a_start_before_the_window_is_expired_and_tells_the_oldest() {
+async fn compacted_start_is_expired_and_tells_the_oldest() {
     let store = Memory::new();
     let mut options = options();
     (options.window.min_changes, options.window.max_changes) = (3, 3);
@@ -141,6 +141,7 @@ async fn a_start_before_the_window_is_expired_and_tells_the_oldest() {
     for i in 0..5 {
         revisions.push(put(&*store, "a/x", &format!("l f {i}")).await);
     }
+    store.compact(revisions[1]).await.unwrap();
     let error = cache.watch(Start::After(revisions[0]), all()).await.err().unwrap().to_string();
     assert_eq!(error, format!("too old resource version: {} ({})", revisions[0], revisions[1]));
     let mut watcher = cache.watch(Start::After(revisions[1]), all()).await.unwrap();
