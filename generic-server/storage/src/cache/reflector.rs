@@ -122,6 +122,11 @@ async fn round(store: &dyn Store, shared: &Arc<Shared>, epoch: &Epoch, listed: &
             Ok(snapshot) => shared.replace(snapshot),
             Err(error) => return error,
         }
+        // No other server can have listed a new resource, so earlier revisions are expired, as upstream's are. Nothing
+        // is lost by listing an empty one again. The cache has no watchers yet.
+        if store.delivered_revision().is_some() && shared.latest().is_empty() {
+            shared.window.reset(shared.revision());
+        }
         shared.set_epoch(epoch.clone());
         *listed = true;
     }

@@ -70,3 +70,13 @@ async fn history_respects_the_scope() {
     let mut watcher = cache.watch(Start::After(start), in_b).await.unwrap();
     assert_eq!(catch_up(&mut watcher).await, [format!("A b/y=1@{added}"), format!("D b/y=1@{deleted}")]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn start_before_a_new_resource_is_expired() {
+    let store = Memory::new();
+    let before = store.put("/other", "x".into(), crate::Expect::Absent, None).await.unwrap();
+    store.delete("/other", before).await.unwrap();
+    let cache = small_cache(store.clone()).await;
+    put(&*store, "a/x", "l f 0").await;
+    assert!(matches!(cache.watch(Start::After(before), all()).await, Err(CacheError::Expired { .. })));
+}
