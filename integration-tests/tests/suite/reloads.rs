@@ -55,7 +55,13 @@ fn authorities_of_clients_and_proxies_are_followed() {
     let proxy = |authority: &Authority| status(authority, "front-proxy", "X-Remote-User: erin\r\n");
     for (path, told, asks, old, new) in [
         ("clients.pem", "failed to reload the client CA bundle", &client as &dyn Fn(&Authority) -> u16, &old, &new),
-        ("proxies.pem", "failed to reload the front proxy CA bundle", &proxy as &dyn Fn(&Authority) -> u16, &proxies, &other),
+        (
+            "proxies.pem",
+            "failed to reload the front proxy CA bundle",
+            &proxy as &dyn Fn(&Authority) -> u16,
+            &proxies,
+            &other,
+        ),
     ] {
         assert_eq!((asks(old), asks(new)), (200, 401), "{path}");
         replace(&file(path), "no certificate");
