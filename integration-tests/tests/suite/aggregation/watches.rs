@@ -11,7 +11,7 @@ const SEATED: &str =
 
 fn reason(server: &Server) -> Value {
     server.request("GET", &format!("{API_SERVICES}/v1.boxes.test"), None).json()["status"]["conditions"][0]["reason"]
-        .take()
+        .clone()
 }
 
 #[test]
