@@ -26,7 +26,8 @@ fn a_watcher_that_does_not_read_is_ended_and_neither_delays_others_nor_fills_the
         }
         // The next write waits until all active readers have received this one.
         for watch in &mut others {
-            let event = watch.next_event().unwrap_or_else(|| panic!("event {n}\n{}", server.log()));
+            let event = std::iter::from_fn(|| watch.next_event()).find(|event| event["type"] != "BOOKMARK");
+            let event = event.unwrap_or_else(|| panic!("event {n}\n{}", server.log()));
             assert_eq!(event["object"]["data"]["n"], n.to_string());
         }
         most = most.max(server.resident_kib());
