@@ -9,17 +9,13 @@ use std::{
 };
 
 /// The server's sources; changes to them can make the tree dirty.
-const SOURCES: [&str; 13] = [
+const SOURCES: [&str; 9] = [
     "build.rs",
     "Cargo.toml",
     "Cargo.lock",
     "src",
     "generic-server/src",
-    "generic-server/registry",
-    "generic-server/apimachinery/src",
-    "generic-server/storage/src",
-    "generic-server/cel/src",
-    "generic-server/admission/src",
+    "generic-server/crates",
     "kube-core/src",
     "apiextensions/src",
     "aggregator/src",

@@ -31,7 +31,7 @@ pub mod server;
 pub mod table;
 pub mod tasks;
 #[cfg(test)]
-#[path = "../registry/tests/rows/mod.rs"]
+#[path = "../crates/registry/tests/rows/mod.rs"]
 mod testing;
 pub mod transport;
 mod unauthenticated;

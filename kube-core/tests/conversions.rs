@@ -1,6 +1,6 @@
 //! Tests that every kind served in several versions round-trips through the other version.
 
-#[path = "../../generic-server/apimachinery/tests/typed/mod.rs"]
+#[path = "../../generic-server/crates/apimachinery/tests/typed/mod.rs"]
 mod typed;
 
 use apimachinery::{

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes the table of members behind feature gates (apimachinery's schema/builtin/gated.tsv) of the facts table and of gates.txt.
 
-    tools/builtin-types/gated.py > generic-server/apimachinery/src/schema/builtin/gated.tsv
+    tools/builtin-types/gated.py > generic-server/crates/apimachinery/src/schema/builtin/gated.tsv
 
 A line is  type TAB gate TAB path path…  : where in an object of a kind, which the type is that of, the members of a gate are. A path's steps are
 members, with `[]` behind those whose items and `{}` behind those whose values are meant; what may be at the end: see gates.txt.
@@ -13,7 +13,7 @@ import os
 import re
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-TABLE = os.path.join(HERE, "../../generic-server/apimachinery/src/schema/builtin/types.tsv")
+TABLE = os.path.join(HERE, "../../generic-server/crates/apimachinery/src/schema/builtin/types.tsv")
 
 
 def parts(fields):

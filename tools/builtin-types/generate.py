@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes the facts table of the built-in types (apimachinery's schema/builtin/types.tsv).
 
-    tools/builtin-types/generate.py PROTOBUF.json TYPES.json MORE.json > generic-server/apimachinery/src/schema/builtin/types.tsv
+    tools/builtin-types/generate.py PROTOBUF.json TYPES.json MORE.json > generic-server/crates/apimachinery/src/schema/builtin/types.tsv
 
 TYPES.json holds the definitions and protobuf messages of v1.36, MORE.json those of alpha and beta versions; PROTOBUF.json objects as the real server sends them in both
 encodings: Go writes a scalar that it holds by value always into protobuf, one behind a pointer only when it is set, and zero
