@@ -53,6 +53,9 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError>
 
 /// Like [`decode`], and also reports what is lost.
 pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
+    if let Some(value) = super::json::decode(bytes) {
+        return Ok(Decoded { value, duplicates: None, warnings: Vec::new() });
+    }
     read(bytes, |source| {
         let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(source, false).document()?;
         let lines = if has_duplicates { Decoder::new(source, true).document()?.duplicates } else { Vec::new() };

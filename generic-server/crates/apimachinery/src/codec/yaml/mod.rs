@@ -7,6 +7,7 @@ mod error;
 mod flow;
 mod go_syntax;
 mod input;
+mod json;
 mod lines;
 mod order;
 mod reread;
