@@ -6,7 +6,13 @@ mod faults;
 mod metrics;
 mod run;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
 
 use apimachinery::{
     Str, Value,
@@ -23,7 +29,7 @@ pub(crate) use run::run;
 const CALL_LIMIT: u64 = 1_000_000;
 /// The cost budget of all rules for one object (upstream's RuntimeCELCostBudget).
 const OBJECT_LIMIT: u64 = 10_000_000;
-/// The estimated cost above which rules run off the reactor. A cost of one million takes about 40 ms.
+/// The cost above which rules run off the reactor. A cost of one million takes about 40 ms.
 const LONG: u64 = 100_000;
 /// The variable index of `oldSelf`; `self` comes first.
 const OLD_SELF: usize = 1;
@@ -43,6 +49,8 @@ pub(crate) struct RuleTree {
     list_type: ListType,
     /// The worst-case cost of all rules for an object handled on the reactor.
     cost: u64,
+    /// Whether the rules have been slow for some object. The worst case is rarely near what real objects cost.
+    has_been_slow: AtomicBool,
 }
 
 /// A rule.
@@ -160,8 +168,13 @@ impl RuleTree {
             .then(|| Box::new(RuleTree { rules, items, type_name, ..RuleTree::default() }))
     }
 
-    /// Returns whether evaluation may be slow even on a small object.
+    /// Returns whether evaluation is expected to be slow even on a small object.
     pub(crate) fn takes_long(&self) -> bool {
+        self.has_been_slow.load(Relaxed)
+    }
+
+    /// Returns whether it can be.
+    fn may_take_long(&self) -> bool {
         self.cost > LONG
     }
 
@@ -214,7 +227,8 @@ impl RuleTree {
         let below = fields.iter().map(|(_, tree)| tree).chain(values.as_deref()).chain(items.as_deref());
         let cost = below.map(|tree| tree.cost).fold(own, u64::saturating_add);
         let type_name = limits.map(|v| v.type_name.clone()).unwrap_or_default();
-        Some(RuleTree { rules, decl, type_name, fields, values, items, list_type: schema.list_type.clone(), cost })
+        let (list_type, has_been_slow) = (schema.list_type.clone(), AtomicBool::new(false));
+        Some(RuleTree { rules, decl, type_name, fields, values, items, list_type, cost, has_been_slow })
     }
 }
 
@@ -243,7 +257,7 @@ mod tests {
         };
         let check = |schema: Value, expect: Option<bool>| {
             let tree = RuleTree::of(&structural::parse(&schema), true);
-            assert_eq!(tree.map(|tree| tree.takes_long()), expect, "{schema:?}");
+            assert_eq!(tree.map(|tree| tree.may_take_long()), expect, "{schema:?}");
         };
         let none = || Value::from(Vec::<Value>::new());
         check(list(None, none(), none()), None);
@@ -253,5 +267,13 @@ mod tests {
         check(list(Some(500), rule(pairs), none()), Some(true));
         check(list(None, none(), rule("self > 1")), Some(true));
         check(list(Some(100), none(), rule("self > 1")), Some(false));
+
+        let tree = RuleTree::of(&structural::parse(&list(Some(500), rule(pairs), none())), true).expect("rules");
+        let errors = |count: i64| {
+            let object = object! { "list" => (0..count).map(Value::Int).collect::<Value>() };
+            run(&tree, &object, None, &apimachinery::value::Path::ROOT)
+        };
+        assert!(errors(10).is_empty() && !tree.takes_long());
+        assert!(errors(300).is_empty() && tree.takes_long());
     }
 }

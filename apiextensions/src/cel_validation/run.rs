@@ -1,6 +1,10 @@
 //! Evaluates CEL validation rules on an object.
 
-use std::{collections::HashMap, sync::Arc, time::Instant};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Instant,
+};
 
 use apimachinery::{
     Value,
@@ -13,8 +17,9 @@ use apimachinery::{
     value::{Path, Segment},
 };
 use cel::{Error, Program, Value as CelValue, from_json};
+use generic_server::offload;
 
-use super::{CALL_LIMIT, OBJECT_LIMIT, Rule, RuleTree, metrics};
+use super::{CALL_LIMIT, LONG, OBJECT_LIMIT, Rule, RuleTree, metrics};
 
 /// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
@@ -22,15 +27,30 @@ const MAX_MESSAGE: usize = 5 * 1024;
 /// Returns the rule violations of an object or part of one. `old` is the value being replaced; violations carried over
 /// from it are tolerated.
 pub(crate) fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
-    let mut run = Run { left: OBJECT_LIMIT, findings: Vec::new() };
+    let within = |left: u64, call_limit: u64| {
+        let mut run = Run { left, call_limit, findings: Vec::new() };
+        (run.node(tree, new, old, false, at), run.findings)
+    };
     // If the budget runs out, return the errors found so far.
-    let _ = run.node(tree, new, old, false, at);
-    run.findings
+    let fully = || within(OBJECT_LIMIT, CALL_LIMIT).1;
+    if !tree.may_take_long() {
+        return fully();
+    }
+    if !tree.takes_long()
+        && let (Ok(()), findings) = within(LONG / 2, LONG / 2)
+    {
+        return findings;
+    }
+    // From now on, writes queue for a turn off the reactor.
+    tree.has_been_slow.store(true, Relaxed);
+    offload::once(usize::MAX, fully)
 }
 
 struct Run {
     /// The remaining cost budget.
     left: u64,
+    /// The cost limit of one evaluation.
+    call_limit: u64,
     findings: Vec<FieldError>,
 }
 
@@ -194,7 +214,7 @@ impl Run {
         rule: &Rule,
         at: &Path<'_>,
     ) -> Result<cel::Result, Stop> {
-        let (result, cost) = program.evaluate(variables, CALL_LIMIT);
+        let (result, cost) = program.evaluate(variables, self.call_limit);
         let mut stop = |detail: String| {
             self.findings.push(FieldError::invalid(at, kind, detail));
             Err(Stop)
@@ -216,7 +236,7 @@ impl Run {
     /// exceeded.
     fn message(&mut self, rule: &Rule, variables: &[CelValue]) -> Result<Option<String>, String> {
         let Some(Ok(program)) = &rule.compiled.message else { return Ok(None) };
-        let (result, cost) = program.evaluate(variables, CALL_LIMIT);
+        let (result, cost) = program.evaluate(variables, self.call_limit);
         self.left = self.left.checked_sub(cost).ok_or(
             "messageExpression evaluation failed due to running out of cost budget, no further validation rules will \
              be run",
