@@ -116,8 +116,8 @@ fn refused(a: &Attributes<'_>, object: &Value, found: Result<(), String>) -> Res
     found.map_err(|why| a.forbidden(object, why))
 }
 
-fn holds(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
-    if holds { Ok(()) } else { Err(otherwise.into()) }
+fn holds(holds: bool, otherwise: impl std::fmt::Display) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.to_string()) }
 }
 
 /// Returns the name of the object being written.
@@ -210,11 +210,11 @@ fn pod_status(a: &Attributes<'_>, pod: &Value, node: &str) -> Result<(), String>
         let part = |pod: &'_ Value| pod.at(path).cloned().unwrap_or_default();
         part(pod).semantic_eq(&part(old))
     };
-    holds(same(&["metadata", "labels"]), format!("node {node:?} cannot update labels through pod status"))?;
+    holds(same(&["metadata", "labels"]), format_args!("node {node:?} cannot update labels through pod status"))?;
     let claims = same(&["status", "resourceClaimStatuses"]);
-    holds(claims, format!("node {node:?} cannot update resource claim statues"))?;
+    holds(claims, format_args!("node {node:?} cannot update resource claim statues"))?;
     let extended = same(&["status", "extendedResourceClaimStatus"]);
-    holds(extended, format!("node {node:?} cannot update extended resource claim status"))
+    holds(extended, format_args!("node {node:?} cannot update extended resource claim status"))
 }
 
 /// Checks a node's claim status update. With `recovers` (gate RecoverVolumeExpansionFailure), nodes may also report the
@@ -246,7 +246,7 @@ fn claim_status(a: &Attributes<'_>, claim: &Value, node: &str, recovers: bool) -
 }
 
 fn lease(a: &Attributes<'_>, lease: &Value, node: &str) -> Result<(), String> {
-    holds(a.namespace == LEASES, format!("can only access leases in the {LEASES:?} system namespace"))?;
+    holds(a.namespace == LEASES, format_args!("can only access leases in the {LEASES:?} system namespace"))?;
     let why = "can only access node lease with the same name as the requesting node";
     holds(named(a, lease) == node, why)
 }
@@ -275,5 +275,5 @@ fn signing_request(a: &Attributes<'_>, request: &Value, node: &str) -> Result<()
     let parsed =
         parse_request(&BASE64.decode(pem).unwrap_or_default()).map_err(|why| format!("unable to parse csr: {why}"))?;
     let wanted = format!("system:node:{node}");
-    holds(parsed.common_name() == wanted, format!("can only create a node CSR with CN={wanted}"))
+    holds(parsed.common_name() == wanted, format_args!("can only create a node CSR with CN={wanted}"))
 }

@@ -26,7 +26,7 @@ const OWN_LABELS: [&str; 11] = [
 /// Checks that a node may write this Node object.
 pub(super) fn check(a: &Attributes<'_>, object: &Value, node: &str) -> Result<(), String> {
     let name = named(a, object);
-    holds(name == node, format!("node {node:?} is not allowed to modify node {name:?}"))?;
+    holds(name == node, format_args!("node {node:?} is not allowed to modify node {name:?}"))?;
     match (a.operation, a.old) {
         (Operation::Create, _) => check_new(object, node),
         (Operation::Update, Some(old)) => check_change(object, old, node),
@@ -47,24 +47,27 @@ fn check_new(new: &Value, node: &str) -> Result<(), String> {
 }
 
 fn check_change(new: &Value, old: &Value, node: &str) -> Result<(), String> {
-    let not_allowed = |what: &str| format!("node {node:?} is not allowed to {what}");
+    let allowed = |is: bool, what: &str| holds(is, format_args!("node {node:?} is not allowed to {what}"));
     // Older kubelets drop unknown fields.
     let changed = config_source(new).is_some_and(|new| !config_source(old).is_some_and(|old| new.semantic_eq(old)));
-    holds(!changed, not_allowed("update configSource to a new non-nil configSource"))?;
+    allowed(!changed, "update configSource to a new non-nil configSource")?;
     let same = |path: &[&str]| {
         let part = |node: &Value| node.at(path).cloned().unwrap_or_default();
         part(new).semantic_eq(&part(old))
     };
-    holds(same(&["spec", "taints"]), not_allowed("modify taints"))?;
-    holds(same(&["metadata", "ownerReferences"]), not_allowed("modify ownerReferences"))?;
+    allowed(same(&["spec", "taints"]), "modify taints")?;
+    allowed(same(&["metadata", "ownerReferences"]), "modify ownerReferences")?;
     let labels = forbidden_labels(new, Some(old));
-    holds(labels.is_empty(), format!("is not allowed to modify labels: {labels}"))
+    holds(labels.is_empty(), format_args!("is not allowed to modify labels: {labels}"))
 }
 
 /// Lists the changed labels that the kubelet may not set.
 fn forbidden_labels(new: &Value, old: Option<&Value>) -> String {
     let labels = |node: &Value| Meta::of(node).labels().cloned().unwrap_or_default();
     let (new, old) = (labels(new), old.map(labels).unwrap_or_default());
+    if new == old {
+        return String::new();
+    }
     let keys: BTreeSet<&str> = new.keys().chain(old.keys()).map(|key| key.as_str()).collect();
     let changed = keys.into_iter().filter(|key| new.get(key) != old.get(key));
     changed.filter(|key| !is_kubelets(key)).collect::<Vec<_>>().join(", ")
