@@ -1,7 +1,7 @@
 //! Helpers for computed defaults. A field counts as unset if it has its Go zero value: strings when empty, numbers when
 //! zero, and pointers only when absent.
 
-use apimachinery::{Value, meta::Quantity, object, value::Size};
+use apimachinery::{Map, Value, meta::Quantity, object, value::Size};
 
 /// Defaults an absent or empty string.
 pub(crate) fn text(object: &mut Value, key: &str, default: &'static str) {
@@ -49,6 +49,19 @@ pub(crate) fn each(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Valu
                 return;
             }
         }
+    }
+}
+
+/// Like [`each`], for a rule that looks only at the item. Items that a write left alone have their defaults, and are not
+/// even parsed.
+pub(crate) fn each_written(object: &mut Value, key: &str, mut rule: impl FnMut(&mut Value)) {
+    let is_written = |item: &Value| !item.as_object().is_some_and(Map::is_stored);
+    if object.get(key).and_then(Value::as_array).is_some_and(|items| items.iter().any(is_written)) {
+        each(object, key, |item| {
+            if is_written(item) {
+                rule(item);
+            }
+        });
     }
 }
 

@@ -12,6 +12,7 @@ use apimachinery::{
         apply::{FieldSet, OneVersion, ResetFields, Write},
         json_patch, merge, strategic,
     },
+    schema,
     schema::{Schema, builtin},
 };
 use proptest::{
@@ -258,6 +259,48 @@ fn field_set() -> impl Strategy<Value = FieldSet> {
     fields.prop_map(|fields| FieldSet::from_value(&fields).expect("its elements are well formed"))
 }
 
+/// Patches a stored pod as the server does, and returns the JSON to store.
+fn patched(old: &Value, patch: impl FnOnce(&Value) -> Option<Value>) -> Option<(String, Vec<String>)> {
+    let (mut new, unknown) = schema::decode(schema(), patch(old)?).ok()?;
+    schema::apply_defaults(schema(), &mut new);
+    as_manager("patcher", |write| apply::track_update(Some(old), &mut new, schema(), write));
+    schema::settle(schema(), &mut new);
+    Some((json::encode_text(&new), unknown))
+}
+
+/// Generates operations that move parts of a pod to places of the same or another type.
+fn moves() -> impl Strategy<Value = Value> {
+    let place = select(vec![
+        "/metadata/labels",
+        "/metadata/managedFields/0",
+        "/spec",
+        "/spec/containers",
+        "/spec/containers/0",
+        "/spec/containers/0/env/0",
+        "/spec/containers/0/ports/0",
+        "/spec/initContainers",
+        "/spec/nodeSelector",
+        "/spec/overhead",
+        "/status",
+    ]);
+    (select(vec!["move", "copy"]), place.clone(), place)
+        .prop_map(|(op, from, path)| array![object! { "op" => op, "from" => from, "path" => path }])
+}
+
+/// Generates pods with a null or an empty value in place of a part.
+fn blanked() -> impl Strategy<Value = Value> {
+    let place = select(vec![["metadata", "finalizers"], ["metadata", "labels"], ["spec", "containers"]]);
+    (pod(), place, any::<bool>()).prop_map(|(mut pod, place, is_null)| {
+        let empty = if place[1] == "labels" {
+            object! {}
+        } else {
+            array![]
+        };
+        pod.set(&place, if is_null { Value::Null } else { empty });
+        pod
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -278,6 +321,38 @@ proptest! {
         as_manager("a", |write| apply::track_update(Some(&live), &mut new, schema(), write));
         as_manager("b", |write| apply::track_update(None, &mut new, schema(), write));
         apply::keep_times(&live, &mut new);
+    }
+
+    #[test]
+    fn lazy_parsing_changes_no_result(config in pod(), patch in document(), moves in moves()) {
+        let created = apply_pod(None, &config, "a", false).expect("it fits the type");
+        let (stored, _) = patched(&created, |pod| Some(pod.clone())).expect("it fits the type");
+        let eager = json::decode(stored.as_bytes()).expect("JSON");
+        let patches: [&dyn Fn(&Value) -> Option<Value>; 4] = [
+            &|old| strategic::apply(old, &patch, schema()).ok(),
+            &|old| merge::apply(old, &patch).ok(),
+            &|old| json_patch::apply(old, &moves).ok(),
+            &|old| apply_pod(Some(old), &patch, "b", true).ok(),
+        ];
+        for patch in patches {
+            let lazy = schema::decode_stored(schema(), stored.as_bytes()).expect("JSON");
+            prop_assert_eq!(patched(&lazy, patch), patched(&eager, patch));
+        }
+    }
+
+    #[test]
+    fn skipping_the_prune_changes_no_result(live in pod(), config in prop_oneof![pod(), blanked()], other in pod()) {
+        let first = apply_pod(Some(&live), &config, "a", true).expect("both fit the type, by force");
+        let mut live = strategic::apply(&first, &other, schema()).expect("both fit the type");
+        live.set(&["metadata", "managedFields"], first.at(&["metadata", "managedFields"]).cloned());
+        // Giving up a field forces a prune, although the object does not have that field.
+        let mut gives_up = live.clone();
+        let managers = gives_up.at_mut(&["metadata", "managedFields"]).as_array_mut().into_iter().flatten();
+        for entry in managers.filter(|entry| entry.str_at(&["manager"]) == Some("a")) {
+            entry.set(&["fieldsV1", "f:spec", "f:hostname"], object! {});
+        }
+        let applied = |live| apply_pod(Some(live), &config, "a", true).map(without_managers);
+        prop_assert_eq!(applied(&live), applied(&gives_up));
     }
 
     #[test]

@@ -47,6 +47,11 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Vec<String>), JsonError> {
     Ok((value, if parser.has_duplicates { duplicates(bytes)? } else { Vec::new() }))
 }
 
+/// Decodes a string literal.
+pub(crate) fn unquote(literal: &str) -> Option<Str> {
+    Lexer::new(literal.as_bytes()).string().ok()
+}
+
 fn duplicates(bytes: &[u8]) -> Result<Vec<String>, JsonError> {
     Ok(findings(bytes, Strict::new(None))?.iter().map(ToString::to_string).collect())
 }
@@ -145,7 +150,7 @@ impl<'a, 's> Parser<'a, 's> {
         self.lexer.bump();
         if self.lexer.peek() == Some(b'}') {
             self.lexer.bump();
-            return Ok(Some(Value::Object(Map::empty())));
+            return Ok(Some(Value::Object(Map::new())));
         }
         self.open(Open::Object(self.stacks.members.len()));
         self.key()?;

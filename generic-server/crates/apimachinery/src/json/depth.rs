@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use crate::Value;
+use crate::{Value, value::MAX_DEFERRED_DEPTH};
 
 /// The maximum nesting depth of objects and lists, unless [`allow_upstream_depth`] raises it. It fits any thread's
 /// stack. Handwritten objects stay below 50.
@@ -41,5 +41,15 @@ pub fn depth(value: &Value) -> usize {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
         Value::Object(members) => 1 + members.values().map(depth).max().unwrap_or(0),
         _ => 0,
+    }
+}
+
+/// Returns whether [`depth`] exceeds the limit, without parsing the unmodified parts of a stored object.
+pub fn is_deeper_than(value: &Value, limit: usize) -> bool {
+    match value {
+        Value::Array(items) => limit == 0 || items.iter().any(|item| is_deeper_than(item, limit - 1)),
+        Value::Object(members) if members.is_stored() && limit >= MAX_DEFERRED_DEPTH => false,
+        Value::Object(members) => limit == 0 || members.values().any(|value| is_deeper_than(value, limit - 1)),
+        _ => false,
     }
 }

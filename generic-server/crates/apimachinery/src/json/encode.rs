@@ -46,6 +46,9 @@ pub fn is_longer_than(value: &Value, limit: usize) -> bool {
 }
 
 fn encode_members(out: &mut Vec<u8>, members: &Map) {
+    if let Some(source) = members.source() {
+        return out.extend_from_slice(source.text().as_bytes());
+    }
     out.push(b'{');
     for (i, (name, value)) in members.iter().enumerate() {
         if i > 0 {
@@ -117,9 +120,21 @@ fn write_scalar(out: &mut Vec<u8>, value: &Value) {
 }
 
 /// Appends a quoted string. Escapes `<`, `>`, `&`, U+2028 and U+2029 for HTML safety, as Go does.
+#[inline]
 pub fn write_string(out: &mut Vec<u8>, s: &str) {
-    const HEX: &[u8; 16] = b"0123456789abcdef";
     let bytes = s.as_bytes();
+    // No branch for each byte: few strings need an escape.
+    if bytes.iter().fold(false, |any, byte| any | STOPS[usize::from(*byte)]) {
+        return write_escaped(out, bytes);
+    }
+    out.reserve(bytes.len() + 2);
+    out.push(b'"');
+    out.extend_from_slice(bytes);
+    out.push(b'"');
+}
+
+fn write_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
+    const HEX: &[u8; 16] = b"0123456789abcdef";
     out.push(b'"');
     let mut start = 0;
     for (i, &b) in bytes.iter().enumerate() {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{PatchError, budget::Budget};
-use crate::{Str, Value};
+use crate::{Str, Value, go_text::json_type_name};
 
 /// The maximum number of operations in a patch. Larger patches are rejected with 413.
 pub const MAX_OPERATIONS: usize = 10_000;
@@ -48,7 +48,7 @@ pub fn strict_errors(patch: &Value) -> Result<Vec<String>, PatchError> {
     let decoding = |found: &Value, place: &str| {
         PatchError::BadRequest(format!(
             "error decoding patch: json: cannot unmarshal {} into Go {place}",
-            go_json_type(found)
+            json_type_name(found)
         ))
     };
     let operations = match patch {
@@ -86,20 +86,8 @@ pub fn repeated(found: &[String]) -> impl Iterator<Item = String> {
     found.iter().filter(known).map(|text| format!("json patch {text}"))
 }
 
-/// Returns the name that Go's decoder uses for a value's type.
-pub(super) fn go_json_type(value: &Value) -> &'static str {
-    match value {
-        Value::Null => "null",
-        Value::Bool(_) => "bool",
-        Value::Int(_) | Value::Float(_) => "number",
-        Value::String(_) => "string",
-        Value::Array(_) => "array",
-        Value::Object(_) => "object",
-    }
-}
-
 fn undecodable(found: &Value, into: &str) -> PatchError {
-    PatchError::BadRequest(format!("json: cannot unmarshal {} into Go value of type {into}", go_json_type(found)))
+    PatchError::BadRequest(format!("json: cannot unmarshal {} into Go value of type {into}", json_type_name(found)))
 }
 
 fn refuse<T>(text: impl Into<String>) -> Result<T, PatchError> {

@@ -28,7 +28,7 @@ pub fn check_type(patch: &Value) -> Result<(), PatchError> {
         Value::Object(_) | Value::Null => Ok(()),
         other => Err(PatchError::BadRequest(format!(
             "error decoding patch: json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
-            super::json_patch::go_json_type(other)
+            crate::go_text::json_type_name(other)
         ))),
     }
 }

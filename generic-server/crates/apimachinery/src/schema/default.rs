@@ -1,6 +1,6 @@
 //! Applies static schema defaults to absent fields, with structural schema semantics.
 
-use super::{Field, Object, Schema, Shape};
+use super::{Field, Object, Schema, Shape, stored::is_normalized};
 use crate::{
     Value,
     value::{Size, TooLarge},
@@ -56,7 +56,7 @@ fn member_default<'a>(object: &Object, field: &'a Field) -> Option<&'a Value> {
 }
 
 fn lacks(schema: &Schema, value: &Value) -> bool {
-    if schema.plain {
+    if schema.plain || is_normalized(schema.resolve(), value) {
         return false;
     }
     match (&schema.resolve().shape, value) {
@@ -66,7 +66,7 @@ fn lacks(schema: &Schema, value: &Value) -> bool {
                     && members.get(&f.name).is_none_or(|v| v.is_null() && replaces(&f.schema))
             });
             missing
-                || object.join(members).filter(|(_, v, _)| is_open(v)).any(|(_, v, field)| match field {
+                || members.iter().filter(|(_, v)| is_open(v)).any(|(name, v)| match object.field(name) {
                     Some(field) => lacks(&field.schema, v),
                     None => object.additional.as_ref().is_some_and(|s| lacks_item(s, v)),
                 })
@@ -86,7 +86,7 @@ fn lacks_item(schema: &Schema, value: &Value) -> bool {
 type Added = Option<Size>;
 
 fn fill(schema: &Schema, value: &mut Value, added: &mut Added) -> Result<(), TooLarge> {
-    if schema.plain {
+    if schema.plain || is_normalized(schema.resolve(), value) {
         return Ok(());
     }
     match (&schema.resolve().shape, value) {
@@ -94,8 +94,9 @@ fn fill(schema: &Schema, value: &mut Value, added: &mut Added) -> Result<(), Too
             let missing: Vec<_> = object
                 .fields
                 .iter()
-                .filter(|f| members.get(&f.name).is_none_or(|v| v.is_null() && replaces(&f.schema)))
-                .filter_map(|f| Some((f.name.clone(), member_default(object, f)?.clone())))
+                .filter_map(|f| Some((f, member_default(object, f)?)))
+                .filter(|(f, _)| members.get(&f.name).is_none_or(|v| v.is_null() && replaces(&f.schema)))
+                .map(|(f, default)| (f.name.clone(), default.clone()))
                 .collect();
             if !missing.is_empty() {
                 if let Some(added) = added {

@@ -296,8 +296,9 @@ impl<'a> FieldsInOrder<'a> {
 
     /// Returns the member called `name`, which must sort after the previous name looked up.
     pub(crate) fn find(&mut self, name: &str) -> Option<&'a Field> {
-        if self.0.first().is_some_and(|next| next.name.as_str() < name) {
-            self.0 = &self.0[self.0.partition_point(|f| f.name.as_str() < name)..];
+        let is_before = |field: &Field| order(&field.name, name).is_lt();
+        if self.0.first().is_some_and(is_before) {
+            self.0 = &self.0[self.0.partition_point(is_before)..];
         }
         let field = self.0.first().filter(|f| f.name == name)?;
         self.0 = &self.0[1..];

@@ -1,8 +1,11 @@
 //! `Map`: the fields of an object, sorted by key and copied on write.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{cmp::Ordering, fmt, sync::Arc};
 
-use super::{Str, Value};
+use super::{
+    Str, Value,
+    deferred::{Deferred, Source},
+};
 
 /// The size up to which linear search beats binary search.
 const FEW: usize = 16;
@@ -16,62 +19,109 @@ pub(crate) fn order(a: &str, b: &str) -> Ordering {
 /// An object's fields, sorted by key. Lookups use binary search; clones share storage.
 ///
 /// Insertion is O(n); use [`Map::from_entries`] or [`Map::extend`] to build or merge many members.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Map(Arc<Vec<(Str, Value)>>);
+#[derive(Clone)]
+pub struct Map(Members);
+
+#[derive(Clone)]
+enum Members {
+    /// The members; `None` saves the allocation for an empty map.
+    Parsed(Option<Arc<Vec<(Str, Value)>>>),
+    /// An unmodified part of a stored object.
+    Deferred(Arc<Deferred>),
+}
 
 impl Map {
-    /// Creates an empty map, with negligible allocation.
+    /// Creates an empty map, which allocates nothing.
     pub fn new() -> Self {
-        Self::default()
+        Map(Members::Parsed(None))
     }
 
-    /// Returns this thread's shared empty map, so that `{}` in a document allocates nothing.
-    pub(crate) fn empty() -> Self {
-        thread_local!(static EMPTY: Map = Map::new());
-        EMPTY.try_with(Map::clone).unwrap_or_default()
+    /// Creates a map that is parsed when it is first read.
+    pub(crate) fn deferred(source: impl Source + 'static) -> Self {
+        Map(Members::Deferred(Arc::new(Deferred::new(source))))
     }
 
     /// Builds a map from unordered entries. The last duplicate key wins, as in Go's decoder.
-    pub fn from_entries(mut entries: Vec<(Str, Value)>) -> Self {
-        if !entries.is_sorted_by(|a, b| a.0 < b.0) {
-            entries.sort_by(|a, b| a.0.cmp(&b.0)); // stable: duplicate keys keep their order
-            let mut kept: Vec<(Str, Value)> = Vec::with_capacity(entries.len());
-            for entry in entries {
-                match kept.last_mut() {
-                    Some(last) if last.0 == entry.0 => *last = entry,
-                    _ => kept.push(entry),
+    pub fn from_entries(entries: Vec<(Str, Value)>) -> Self {
+        Map::from_sorted(Map::sorted(entries))
+    }
+
+    /// Sorts entries by key, and keeps the last of each key.
+    pub(crate) fn sorted(mut entries: Vec<(Str, Value)>) -> Vec<(Str, Value)> {
+        if !entries.is_sorted_by(|a, b| order(&a.0, &b.0).is_lt()) {
+            entries.sort_by(|a, b| order(&a.0, &b.0)); // stable: duplicate keys keep their order
+            entries.dedup_by(|later, kept| {
+                let is_duplicate = later.0 == kept.0;
+                if is_duplicate {
+                    kept.1 = later.1.take();
                 }
-            }
-            entries = kept;
+                is_duplicate
+            });
         }
-        if entries.is_empty() { Map::empty() } else { Map(Arc::new(entries)) }
+        entries
     }
 
     /// Builds a map from entries with sorted, unique keys.
     pub fn from_sorted(entries: Vec<(Str, Value)>) -> Self {
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "sorted by key");
-        if entries.is_empty() { Map::empty() } else { Map(Arc::new(entries)) }
+        Map(Members::Parsed((!entries.is_empty()).then(|| Arc::new(entries))))
+    }
+
+    #[inline]
+    fn entries(&self) -> &[(Str, Value)] {
+        match &self.0 {
+            Members::Parsed(Some(entries)) => entries,
+            Members::Parsed(None) => &[],
+            Members::Deferred(deferred) => deferred.members(),
+        }
+    }
+
+    /// Returns the entries for modification, unsharing them first.
+    fn entries_mut(&mut self) -> &mut Vec<(Str, Value)> {
+        if let Members::Deferred(deferred) = &self.0 {
+            *self = Map::from_sorted(deferred.members().to_vec());
+        }
+        match &mut self.0 {
+            Members::Parsed(entries) => Arc::make_mut(entries.get_or_insert_default()),
+            Members::Deferred(_) => unreachable!("parsed above"),
+        }
+    }
+
+    /// Returns the text of an unmodified part of a stored object.
+    #[inline]
+    pub(crate) fn source(&self) -> Option<&dyn Source> {
+        match &self.0 {
+            Members::Deferred(deferred) => Some(&deferred.source),
+            Members::Parsed(_) => None,
+        }
+    }
+
+    /// Returns whether this is an unmodified part of an object from [`decode_stored`](crate::schema::decode_stored),
+    /// and so has all its defaults.
+    pub fn is_stored(&self) -> bool {
+        self.source().is_some()
     }
 
     /// Returns the member's index, or its insertion point.
     fn find(&self, key: &str) -> Result<usize, usize> {
-        self.0.binary_search_by(|(k, _)| order(k, key))
+        self.entries().binary_search_by(|(k, _)| order(k, key))
     }
 
-    /// Returns the member's index. Most maps are small, and most keys differ in length.
+    /// Returns the member's index.
     fn position(&self, key: &str) -> Option<usize> {
-        if self.0.len() <= FEW { self.0.iter().position(|(k, _)| k.as_str() == key) } else { self.find(key).ok() }
+        search(self.entries(), key)
     }
 
     /// Returns the member `key`.
     pub fn get(&self, key: &str) -> Option<&Value> {
-        self.position(key).map(|i| &self.0[i].1)
+        let entries = self.entries();
+        search(entries, key).map(|i| &entries[i].1)
     }
 
     /// Returns the member `key` mutably. A miss does not unshare the map.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Value> {
         let i = self.position(key)?;
-        Some(&mut Arc::make_mut(&mut self.0)[i].1)
+        Some(&mut self.entries_mut()[i].1)
     }
 
     /// Returns whether the map contains `key`.
@@ -81,7 +131,7 @@ impl Map {
 
     /// Returns the member `key` mutably, inserting `null` if absent.
     pub fn entry(&mut self, key: &str) -> &mut Value {
-        let entries = Arc::make_mut(&mut self.0);
+        let entries = self.entries_mut();
         let i = match entries.binary_search_by(|(k, _)| order(k, key)) {
             Ok(i) => i,
             Err(i) => {
@@ -96,9 +146,9 @@ impl Map {
     pub fn insert(&mut self, key: impl Into<Str>, value: impl Into<Value>) -> Option<Value> {
         let (key, value) = (key.into(), value.into());
         match self.find(&key) {
-            Ok(i) => Some(std::mem::replace(&mut Arc::make_mut(&mut self.0)[i].1, value)),
+            Ok(i) => Some(std::mem::replace(&mut self.entries_mut()[i].1, value)),
             Err(i) => {
-                Arc::make_mut(&mut self.0).insert(i, (key, value));
+                self.entries_mut().insert(i, (key, value));
                 None
             }
         }
@@ -107,19 +157,19 @@ impl Map {
     /// Removes a member. A miss does not unshare the map.
     pub fn remove(&mut self, key: &str) -> Option<Value> {
         let i = self.position(key)?;
-        Some(Arc::make_mut(&mut self.0).remove(i).1)
+        Some(self.entries_mut().remove(i).1)
     }
 
     /// Retains the members for which `keep` holds. Copies nothing if none is removed.
     pub fn retain(&mut self, mut keep: impl FnMut(&str, &Value) -> bool) {
-        if self.0.iter().any(|(k, v)| !keep(k, v)) {
-            Arc::make_mut(&mut self.0).retain(|(k, v)| keep(k, v));
+        if self.entries().iter().any(|(k, v)| !keep(k, v)) {
+            self.entries_mut().retain(|(k, v)| keep(k, v));
         }
     }
 
     /// Sets many members in O(n log n).
     pub fn extend(&mut self, more: impl IntoIterator<Item = (Str, Value)>) {
-        let mut entries = std::mem::take(Arc::make_mut(&mut self.0));
+        let mut entries = std::mem::take(self.entries_mut());
         let more = more.into_iter();
         entries.reserve_exact(more.size_hint().0);
         entries.extend(more);
@@ -128,42 +178,78 @@ impl Map {
 
     /// Returns the number of members.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.entries().len()
     }
 
     /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        !self.is_stored() && self.entries().is_empty()
     }
 
     /// Iterates over the members in key order.
     pub fn iter(&self) -> std::slice::Iter<'_, (Str, Value)> {
-        self.0.iter()
+        self.entries().iter()
     }
 
     /// Iterates over the members, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&Str, &mut Value)> {
-        Arc::make_mut(&mut self.0).iter_mut().map(|(k, v)| (&*k, v))
+        self.entries_mut().iter_mut().map(|(k, v)| (&*k, v))
     }
 
     /// Iterates over the keys in order.
     pub fn keys(&self) -> impl Iterator<Item = &Str> {
-        self.0.iter().map(|(k, _)| k)
+        self.entries().iter().map(|(k, _)| k)
     }
 
     /// Iterates over the values in key order.
     pub fn values(&self) -> impl Iterator<Item = &Value> {
-        self.0.iter().map(|(_, v)| v)
+        self.entries().iter().map(|(_, v)| v)
     }
 
     /// Returns whether two maps share an allocation, which implies equality.
     pub fn shares(&self, other: &Map) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        match (&self.0, &other.0) {
+            (Members::Parsed(Some(a)), Members::Parsed(Some(b))) => Arc::ptr_eq(a, b),
+            (Members::Parsed(None), Members::Parsed(None)) => true,
+            (Members::Deferred(a), Members::Deferred(b)) => Arc::ptr_eq(a, b),
+            _ => false,
+        }
     }
 
     /// Returns the entries, copying only if the map is shared.
     pub fn into_entries(self) -> Vec<(Str, Value)> {
-        Arc::try_unwrap(self.0).unwrap_or_else(|shared| (*shared).clone())
+        match self.0 {
+            Members::Parsed(entries) => entries.map(Arc::unwrap_or_clone).unwrap_or_default(),
+            Members::Deferred(deferred) => deferred.members().to_vec(),
+        }
+    }
+}
+
+/// Returns a key's index. Most maps are small, and most keys differ in length or in their first byte.
+#[inline]
+fn search(entries: &[(Str, Value)], key: &str) -> Option<usize> {
+    if entries.len() > FEW {
+        return entries.binary_search_by(|(k, _)| order(k, key)).ok();
+    }
+    let first = key.as_bytes().first();
+    entries.iter().position(|(k, _)| k.len() == key.len() && k.as_bytes().first() == first && k == key)
+}
+
+impl Default for Map {
+    fn default() -> Self {
+        Map::new()
+    }
+}
+
+impl PartialEq for Map {
+    fn eq(&self, other: &Map) -> bool {
+        self.shares(other) || self.entries() == other.entries()
+    }
+}
+
+impl fmt::Debug for Map {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Map").field(&self.entries()).finish()
     }
 }
 
@@ -199,6 +285,11 @@ mod tests {
             }
             assert!(["", "k", "k100", "j0", "l0"].iter().all(|key| m.get(key).is_none() && !m.contains_key(key)));
         }
+    }
+
+    #[test]
+    fn a_value_takes_three_words() {
+        assert_eq!(size_of::<Value>(), size_of::<Str>());
     }
 
     #[test]

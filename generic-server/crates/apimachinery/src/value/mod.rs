@@ -1,5 +1,6 @@
 //! The JSON tree that represents every decoded object: cheap to clone, and copied only where modified.
 
+mod deferred;
 mod map;
 mod number;
 mod path;
@@ -7,6 +8,7 @@ mod seen;
 mod size;
 mod tree;
 
+pub(crate) use deferred::{MAX_DEFERRED_DEPTH, Source};
 pub use map::Map;
 pub(crate) use map::order;
 pub use number::write_float;

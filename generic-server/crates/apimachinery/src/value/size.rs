@@ -8,7 +8,8 @@ use super::{Str, Value};
 pub struct Size {
     /// The number of list items and object members.
     pub values: usize,
-    /// The length as compact JSON, without escapes and with one byte for a scalar other than a string.
+    /// The length as compact JSON, without escapes and with one byte for a scalar other than a string. An
+    /// unmodified part of a stored object counts as its text.
     pub bytes: usize,
 }
 
@@ -46,6 +47,9 @@ impl Size {
                 items.iter().try_for_each(|item| self.add(item))
             }
             Value::Object(members) => {
+                if let Some(source) = members.source() {
+                    return self.grow(source.values(), source.text().len());
+                }
                 self.add_members(members.iter().as_slice())?;
                 members.values().try_for_each(|value| self.add(value))
             }

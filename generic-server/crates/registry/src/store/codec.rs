@@ -19,6 +19,7 @@ use apimachinery::{
     meta::GroupVersion,
     schema,
     schema::LazySchema,
+    value::Size,
 };
 use bytes::{BufMut, Bytes, BytesMut};
 use storage::{
@@ -145,6 +146,30 @@ impl StoredForm {
         }
         seal.append(&mut json);
         json.into()
+    }
+
+    /// Decodes served bytes for a write that changes a part of them. A built-in object is parsed only as far as it is
+    /// read.
+    pub(super) fn decode_lazily(&self, served: &[u8]) -> Result<Value, json::JsonError> {
+        match self.normalizer.built_in_type() {
+            Some(schema) if self.seal.is_some() => schema::decode_stored(schema, served),
+            _ => json::decode(served),
+        }
+    }
+
+    /// Returns whether bytes that this form has encoded would be served as `served`, given the same revision.
+    pub(super) fn is_served_as(&self, stored: &[u8], served: &[u8], revision: Revision) -> bool {
+        let sent_head = self.sent_head(stored).map_or(&[][..], |head| head);
+        let (stored, Some(served)) = (&stored.trim_ascii_end()[sent_head.len()..], served.strip_prefix(sent_head))
+        else {
+            return false;
+        };
+        let splice = format!(",\"resourceVersion\":\"{revision}\"");
+        if served.len() != stored.len() + splice.len() {
+            return false;
+        }
+        let same = stored.iter().zip(served).take_while(|(a, b)| a == b).count();
+        served[same..].strip_prefix(splice.as_bytes()) == Some(&stored[same..])
     }
 
     /// Returns whether every object read so far is stored just as readers see it.
@@ -293,7 +318,8 @@ pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> 
 }
 
 fn json_after(head: &[u8], object: &Value, with_revision: bool) -> Vec<u8> {
-    let mut out = Vec::with_capacity(1024);
+    // Measuring is much cheaper than growing, and the store keeps the buffer.
+    let mut out = Vec::with_capacity(Size::of(object).map_or(0, |size| size.bytes + size.bytes / 16 + 128));
     out.extend_from_slice(head);
     let members = object.as_object().into_iter().flatten();
     for (key, value) in members.filter(|(k, _)| k != "kind" && k != "apiVersion") {

@@ -6,6 +6,7 @@
 //! it stands only if the store has the same state.
 
 use apimachinery::{Value, meta::status::Status};
+use bytes::Bytes;
 use storage::{
     KeyValue,
     cache::{CacheEntry, ReadAt},
@@ -41,6 +42,8 @@ impl State {
 pub(super) struct Current {
     /// The object in the storage version, including resourceVersion.
     pub(super) value: Value,
+    /// The same as JSON.
+    pub(super) bytes: Bytes,
     /// The revision that a write expects.
     pub(super) revision: u64,
     /// See [`State::is_latest`].
@@ -118,14 +121,16 @@ impl<'a> GuaranteedUpdate<'a> {
 }
 
 impl Registry {
-    /// Decodes a state's object; `None` if there is none.
+    /// Decodes a state's object; `None` if there is none. Parsing is deferred unless the write `reads_all` of it.
     ///
     /// # Errors
     /// The stored object cannot be decoded.
-    pub(super) fn current(&self, state: &State) -> Result<Option<Current>, Status> {
+    pub(super) fn current(&self, state: &State, reads_all: bool) -> Result<Option<Current>, Status> {
         let Some(entry) = &state.entry else { return Ok(None) };
         let object = entry.object().ok_or_else(|| self.unreadable_state(entry))?;
-        let value = self.decode(object.bytes())?;
-        Ok(Some(Current { value, revision: object.revision(), is_latest: state.is_latest }))
+        let bytes = object.bytes().clone();
+        let lazy = if reads_all { None } else { self.form.decode_lazily(&bytes).ok() };
+        let value = lazy.map_or_else(|| self.decode(&bytes), Ok)?;
+        Ok(Some(Current { value, bytes, revision: object.revision(), is_latest: state.is_latest }))
     }
 }

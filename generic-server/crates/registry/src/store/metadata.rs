@@ -1,7 +1,7 @@
 //! Maintains server-managed `metadata` fields on create and update.
 
 use apimachinery::{
-    Map, Value,
+    Map, Str, Value,
     meta::{TimeForm, Timestamp, go_text},
     value::{Content, Seen},
 };
@@ -109,12 +109,11 @@ pub(super) fn generation(object: &Value) -> i64 {
 
 /// Returns whether two objects are equal, ignoring the resourceVersion.
 pub(super) fn unchanged(new: &Value, old: &Value) -> bool {
-    let strip = |object: &Value| {
-        let mut object = object.clone();
-        object.remove_at(&["metadata", "resourceVersion"]);
-        object
-    };
-    strip(new) == strip(old)
+    fn all_but<'a>(object: Option<&'a Value>, name: &'a str) -> impl Iterator<Item = &'a (Str, Value)> {
+        object.and_then(Value::as_object).into_iter().flatten().filter(move |(key, _)| key != name)
+    }
+    all_but(Some(new), "metadata").eq(all_but(Some(old), "metadata"))
+        && all_but(new.get("metadata"), "resourceVersion").eq(all_but(old.get("metadata"), "resourceVersion"))
 }
 
 /// The phrase in the warning for duplicate owners found after admission or introduced by a patch.

@@ -78,7 +78,7 @@ impl Registry {
         dry_run: bool,
         change: &(impl Fn(&mut Value) -> Result<(), Status> + Send + Sync),
     ) -> Result<Attempt<Written>, Status> {
-        let Some(current) = self.current(state)? else { return Err(self.not_found(name)) };
+        let Some(current) = self.current(state, false)? else { return Err(self.not_found(name)) };
         // A dry run stops above the storage layer, which adds the prefix to all keys.
         let shown = if dry_run { self.below_root(key) } else { key };
         self.check_state(shown, name, &current.value, preconditions)?;

@@ -100,7 +100,7 @@ impl Registry {
         state: &State,
     ) -> Result<Attempt<Written>, Status> {
         let begun = write.audit.clock();
-        let current = self.current(state)?;
+        let current = self.current(state, update.change.replaces())?;
         write.audit.took_since(Layer::Decode, begun);
         match current {
             Some(current) => self.update_current(write, update, &current).await,
@@ -416,7 +416,7 @@ impl Registry {
 
     /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.
     fn same_as_stored(&self, new: &Value, current: &Current, stored: &Bytes) -> bool {
-        metadata::unchanged(new, &current.value) || self.form.encode(&current.value) == stored.trim_ascii_end()
+        metadata::unchanged(new, &current.value) || self.form.is_served_as(stored, &current.bytes, current.revision)
     }
 }
 

@@ -235,12 +235,12 @@ impl Lister {
     pub(super) async fn to_be_stored(&self, row: &Resource, object: Value) -> Result<(Bytes, Value), Status> {
         let (stored, mut read) = self.encode_for_store(row, object).await?;
         // Each level takes two bytes.
-        if stored.len() <= 2 * json::max_depth() || json::depth(&read) <= json::max_depth() {
+        if stored.len() <= 2 * json::max_depth() || !json::is_deeper_than(&read, json::max_depth()) {
             return Ok((stored, read));
         }
         // Field sets lie a few levels deeper than the fields they name.
         metadata::forget_managers(&mut read);
-        if json::depth(&read) > json::max_depth() {
+        if json::is_deeper_than(&read, json::max_depth()) {
             return Err(Status::bad_request(format!("the object exceeded max depth of {}", json::max_depth())));
         }
         Ok((self.form.encode_normalized(&mut read), read))

@@ -3,7 +3,7 @@
 use apimachinery::{Value, array, object};
 
 use super::{image, volumes};
-use crate::defaults::{each, fill, is_empty, number, part, pointer, round, text, within};
+use crate::defaults::{each, each_written, fill, is_empty, number, part, pointer, round, text, within};
 
 /// Applies defaults to a pod: those shared with templates and the pod-only ones.
 pub(crate) fn pod(pod: &mut Value) {
@@ -11,7 +11,7 @@ pub(crate) fn pod(pod: &mut Value) {
     let spec = part(pod, "spec");
     // Requests default to limits only on pods, so a template's limits can change independently of its requests.
     for list in ["containers", "initContainers"] {
-        each(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
+        each_written(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
     }
     super::resources::default_pod_requests(spec);
     pointer(spec, "enableServiceLinks", true);
@@ -71,9 +71,9 @@ fn pod_spec(spec: &mut Value) {
     text(spec, "schedulerName", "default-scheduler");
     service_account(spec);
     for list in ["containers", "initContainers", "ephemeralContainers"] {
-        each(spec, list, container);
+        each_written(spec, list, container);
     }
-    each(spec, "volumes", volumes::volume);
+    each_written(spec, "volumes", volumes::volume);
     round(spec, "overhead");
     within(spec, "resources", amounts);
 }

@@ -9,7 +9,7 @@ use super::{
     validation::scope::{list, name},
 };
 use crate::{
-    defaults::{each, is_empty, text, within},
+    defaults::{each, each_written, is_empty, text, within},
     strategy::FeatureRules,
 };
 
@@ -45,7 +45,7 @@ pub(crate) const OF_CRON_JOBS: FeatureRules = FeatureRules {
 
 /// Defaults the pull policies of image volumes.
 fn policies(spec: &mut Value) {
-    each(spec, "volumes", |volume| {
+    each_written(spec, "volumes", |volume| {
         within(volume, "image", |source| {
             if is_empty(source.get("pullPolicy")) {
                 let policy = image::pull_policy(source.str_at(&["reference"]).unwrap_or_default());

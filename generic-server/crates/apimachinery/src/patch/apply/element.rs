@@ -3,6 +3,8 @@
 
 use std::{cmp::Ordering, fmt};
 
+use smol_str::SmolStrBuilder;
+
 use super::field_set::FieldSetError;
 use crate::{Str, Value, json};
 
@@ -104,10 +106,10 @@ impl Element {
 
 /// `f:name`
 pub(super) fn field_key(name: &str) -> Str {
-    let mut text = String::with_capacity(name.len() + 2);
+    let mut text = SmolStrBuilder::new();
     text.push_str("f:");
     text.push_str(name);
-    text.into()
+    text.finish()
 }
 
 /// `v:"x"`
@@ -119,7 +121,8 @@ pub(super) fn value_key(value: &Value) -> Str {
 
 /// `k:{"name":"x"}`; the members must be sorted by name.
 pub(super) fn key_of<'v>(members: impl Iterator<Item = (&'v str, &'v Value)>) -> Str {
-    let mut out = b"k:{".to_vec();
+    let mut out = Vec::with_capacity(64);
+    out.extend_from_slice(b"k:{");
     for (i, (name, value)) in members.enumerate() {
         if i > 0 {
             out.push(b',');

@@ -4,7 +4,7 @@
 //! All operations preserve that form and share unchanged subtrees, so managers unaffected by an update cost nothing.
 
 use super::element::Element;
-use crate::{Map, Str, Value, json::JsonError};
+use crate::{Map, Str, Value, json::JsonError, value::order};
 
 const SELF: &str = ".";
 
@@ -158,10 +158,9 @@ impl FieldSet {
     }
 }
 
-/// Returns a shared `{}`, since most nodes are leaves.
+/// Returns a node without children.
 pub(super) fn leaf() -> Value {
-    static LEAF: std::sync::LazyLock<Map> = std::sync::LazyLock::new(Map::new);
-    Value::Object(LEAF.clone())
+    Value::object()
 }
 
 /// Returns whether a node's own field is in the set.
@@ -255,7 +254,7 @@ fn zip(a: &Map, b: &Map, combine: Combine<'_>) -> Option<Map> {
             out.push((key.clone(), value));
         }
     }
-    changed.then(|| Map::from_entries(out))
+    changed.then(|| Map::from_sorted(out))
 }
 
 type Entries<'m> = std::iter::Peekable<std::slice::Iter<'m, (Str, Value)>>;
@@ -267,7 +266,7 @@ pub(super) fn next_pair<'m>(
 ) -> Option<(&'m Str, Option<&'m Value>, Option<&'m Value>)> {
     match (a.peek(), b.peek()) {
         (None, None) => None,
-        (Some((ka, _)), Some((kb, _))) => match ka.cmp(kb) {
+        (Some((ka, _)), Some((kb, _))) => match order(ka, kb) {
             std::cmp::Ordering::Less => a.next().map(|(k, v)| (k, Some(v), None)),
             std::cmp::Ordering::Greater => b.next().map(|(k, v)| (k, None, Some(v))),
             std::cmp::Ordering::Equal => {
@@ -292,8 +291,11 @@ fn union(a: &Map, b: &Map) -> Option<Map> {
 }
 
 fn intersection(a: &Map, b: &Map) -> Option<Map> {
-    if a.shares(b) {
+    if a.is_empty() || a.shares(b) {
         return None;
+    }
+    if b.is_empty() {
+        return Some(Map::new());
     }
     zip_into(a, b, &|a, b| {
         let (a, b) = (a?, b?);
@@ -302,7 +304,7 @@ fn intersection(a: &Map, b: &Map) -> Option<Map> {
 }
 
 fn difference(a: &Map, b: &Map) -> Option<Map> {
-    if b.is_empty() {
+    if a.is_empty() || b.is_empty() {
         return None;
     }
     zip_into(a, b, &|a, b| {

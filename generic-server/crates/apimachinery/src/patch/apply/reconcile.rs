@@ -1,6 +1,8 @@
 //! Reconciles a manager's field set with the current schema: a subtree that has become atomic is owned as a whole. Also
 //! extends a set with the named parent fields that it owns implicitly.
 
+use std::sync::{Arc, LazyLock};
+
 use super::{
     element::{Element, field_key},
     field_set::{FieldSet, children, has_children, is_member, leaf, node},
@@ -8,21 +10,26 @@ use super::{
 };
 use crate::{Map, Str, Value, schema::ListType};
 
-/// Reconciles a set with its type.
-pub(super) fn reconcile(set: &FieldSet, ty: Type<'_>) -> FieldSet {
-    match reconcile_children(&set.0, ty) {
+/// Reconciles a set with its type. Parts of a stored set that do not lead to a `changed` field may be left for the write
+/// that changes one, which saves parsing them.
+pub(super) fn reconcile(set: &FieldSet, ty: Type<'_>, changed: Option<&FieldSet>) -> FieldSet {
+    match reconcile_children(&set.0, ty, changed.map(|changed| &changed.0)) {
         Some(children) => FieldSet(Map::from_entries(children)),
         None => set.clone(),
     }
 }
 
 /// Returns a node's reconciled children; `None` if unchanged.
-fn reconcile_children(set: &Map, ty: Type<'_>) -> Option<Vec<(Str, Value)>> {
+fn reconcile_children(set: &Map, ty: Type<'_>, written: Option<&Map>) -> Option<Vec<(Str, Value)>> {
     let mut changed: Vec<(Str, Value)> = Vec::new();
     for (key, below) in children(set) {
+        let written = match written.filter(|_| below.is_stored()).map(|written| written.get(key)) {
+            Some(None) => continue,
+            found => found.flatten().and_then(Value::as_object),
+        };
         if has_children(below)
             && let Some(inner) = child_type(ty, key)
-            && let Some(node) = reconcile_node(below, inner)
+            && let Some(node) = reconcile_node(below, inner, written)
         {
             changed.push((key.clone(), node));
         }
@@ -39,24 +46,25 @@ fn reconcile_children(set: &Map, ty: Type<'_>) -> Option<Vec<(Str, Value)>> {
     Some(all)
 }
 
-fn reconcile_node(set: &Map, ty: Type<'_>) -> Option<Value> {
+fn reconcile_node(set: &Map, ty: Type<'_>, written: Option<&Map>) -> Option<Value> {
     match ty.atom(None) {
         Atom::Scalar(_) => None,
         Atom::List(list) if *list.list_type == ListType::Atomic => Some(leaf()),
         Atom::Map(map) if map.is_deduced() => None,
         Atom::Map(map) if map.atomic => Some(leaf()),
-        _ => node(is_member(set), reconcile_children(set, ty)?),
+        _ => node(is_member(set), reconcile_children(set, ty, written)?),
     }
 }
 
 /// Returns the type of the child at a path element.
 fn child_type<'s>(ty: Type<'s>, key: &str) -> Option<Type<'s>> {
+    static LIST: LazyLock<Value> = LazyLock::new(|| Value::Array(Arc::default()));
     match key.strip_prefix("f:") {
         Some(name) => match ty.atom(None) {
             Atom::Map(map) => map.member(name).map(|(ty, _)| ty),
             _ => None,
         },
-        None => match ty.atom(Some(&Value::Array(Default::default()))) {
+        None => match ty.atom(Some(&LIST)) {
             Atom::List(list) => Some(list.items),
             _ => None,
         },

@@ -1,8 +1,10 @@
 //! The type model of server-side apply: scalars, lists and maps, and whether each is atomic or granular.
 
+use std::sync::LazyLock;
+
 use crate::{
     Str, Value,
-    schema::{Field, FieldsInOrder, ListType, Object, Schema, Shape, StringFormat, builtin},
+    schema::{Field, FieldsInOrder, ListType, Object, Schema, Shape, StringFormat, TypeId, builtin},
 };
 
 /// The type at a path.
@@ -221,8 +223,9 @@ impl<'s> InOrder<'s> {
 }
 
 fn object_meta<'s>() -> Option<Type<'s>> {
-    let id = builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")?;
-    Some(Type::plain(Kind::Schema(builtin::schema(id))))
+    static ID: LazyLock<Option<TypeId>> =
+        LazyLock::new(|| builtin::by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+    Some(Type::plain(Kind::Schema(builtin::schema((*ID)?))))
 }
 
 /// Returns the value of a missing key member: its default or, for built-ins, the zero value that Go writes.

@@ -108,32 +108,38 @@ impl<'a> Updater<'a> {
         Versioned { value: value.clone(), version: self.version.into() }
     }
 
-    /// Reconciles all sets with the current types, dropping entries of removed versions.
-    pub(super) fn reconcile(&self, managers: &mut Managers) {
+    /// Reconciles all sets with the current types, dropping entries of removed versions. `changed` holds the fields
+    /// that the write changes, if they are known already.
+    fn reconcile(&self, managers: &mut Managers, changed: Option<&FieldSet>) {
         managers.0.retain_mut(|entry| match self.at(&entry.version) {
             Some(ty) => {
-                entry.set = reconcile(&entry.set, ty);
+                entry.set = reconcile(&entry.set, ty, changed.filter(|_| entry.version == self.version));
                 true
             }
             None => false,
         });
     }
 
-    /// Removes changed fields from all managers except `workflow`. Without `force`, that is a conflict.
+    fn compare(&self, old: &Value, new: &Value) -> Result<Comparison, String> {
+        compare(old, new, self.ty()).map_err(|e| format!("failed to compare objects: {e}"))
+    }
+
+    /// Removes the fields `found` to be changed from all managers except `workflow`, and returns those that the writer
+    /// gains. Without `force`, that is a conflict.
     fn update(
         &self,
-        old: &Value,
-        new: &Value,
+        (old, new): (&Value, &Value),
+        found: &Comparison,
         managers: &mut Managers,
         workflow: Option<&Entry>,
         force: bool,
-    ) -> Result<Comparison, Failure> {
-        let found = compare(old, new, self.ty()).map_err(|e| format!("failed to compare objects: {e}"))?;
+    ) -> Result<FieldSet, Failure> {
         if found.is_same() {
             managers.0.retain(|e| workflow.is_some_and(|w| w.same_manager(e)) || !e.set.is_empty());
-            return Ok(found);
+            return Ok(FieldSet::new());
         }
         let own = Changes::of(found.map(|s| self.reset.filter(s)));
+        let gained = own.set.clone();
         let mut changes: HashMap<Str, Option<Changes>> = HashMap::from([(self.version.into(), Some(own))]);
         let mut room = MAX_CONFLICT_BYTES;
         let mut conflicts = Vec::new();
@@ -175,7 +181,7 @@ impl<'a> Updater<'a> {
             i += 1;
             !gone.contains(&(i - 1)) && !e.set.is_empty()
         });
-        Ok(found)
+        Ok(gained)
     }
 
     fn compare_in(&self, old: &Value, new: &Value, version: &str) -> Result<Option<Comparison>, String> {
@@ -195,9 +201,10 @@ impl<'a> Updater<'a> {
 
     /// Updates the managers after `new` replaces `old`, and returns the fields the writer gains.
     pub(super) fn replaced(&self, old: &Value, new: &Value, managers: &mut Managers) -> Result<FieldSet, Failure> {
-        self.reconcile(managers);
-        let found = self.update(old, new, managers, None, true)?;
-        Ok(self.reset.filter(&found.modified.union(&found.added)))
+        let found = self.compare(old, new)?;
+        let changed = found.modified.union(&found.added).union(&found.removed);
+        self.reconcile(managers, Some(&changed));
+        self.update((old, new), &found, managers, None, true)
     }
 
     /// Merges a configuration into the live object, prunes fields that no manager applies anymore, and updates the
@@ -210,7 +217,7 @@ impl<'a> Updater<'a> {
         mut applier: Entry,
         force: bool,
     ) -> Result<Option<Value>, Failure> {
-        self.reconcile(managers);
+        self.reconcile(managers, None);
         let merged = merge(live, config, self.ty()).map_err(|e| format!("failed to merge config: {e}"))?;
         applier.set = self.reset.filter(&field_set(config, self.ty()));
         let mut last = None;
@@ -218,8 +225,13 @@ impl<'a> Updater<'a> {
             Some(before) => last = Some(std::mem::replace(before, applier.clone())),
             None => managers.0.push(applier.clone()),
         }
+        // An applier usually sends the same fields as last time.
+        let keeps_all = managers.0.iter().chain(&last).all(|entry| entry.version == self.version)
+            && last.as_ref().is_some_and(|last| last.set.difference(&applier.set).is_empty())
+            && !clears_list(config, &merged);
+        let last = last.filter(|_| !keeps_all);
         let new = self.prune(&merged, managers, last.as_ref()).map_err(|e| format!("failed to prune fields: {e}"))?;
-        self.update(live, &new, managers, Some(&applier), force)?;
+        self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), force)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!super::compare::equal(live, &new)).then_some(new))
     }
@@ -282,6 +294,27 @@ impl<'a> Updater<'a> {
         let named = |value: &Value| with_named_members(&field_set(value, ty), ty);
         let gone = named(&merged.value).difference(&named(&pruned.value)).intersection(last);
         Ok(Versioned { value: remove(&merged.value, &gone, ty), version: merged.version.clone() })
+    }
+}
+
+/// Returns whether a configuration may have a null where the merged object has a list. Pruning removes such a list
+/// although the applier still names it.
+fn clears_list(config: &Value, merged: &Value) -> bool {
+    match config {
+        Value::Null => matches!(merged, Value::Array(_)),
+        Value::Object(members) => {
+            members.iter().any(|(name, value)| merged.get(name).is_some_and(|merged| clears_list(value, merged)))
+        }
+        Value::Array(items) => items.iter().any(has_null),
+        _ => false,
+    }
+}
+
+fn has_null(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => members.values().any(has_null),
+        Value::Array(items) => items.iter().any(has_null),
+        scalar => scalar.is_null(),
     }
 }
 

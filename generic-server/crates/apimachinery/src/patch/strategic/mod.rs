@@ -34,7 +34,7 @@ pub fn apply(original: &Value, patch: &Value, schema: &Schema) -> Result<Value, 
         other => {
             return Err(PatchError::BadRequest(format!(
                 "json: cannot unmarshal {} into Go value of type map[string]interface {{}}",
-                super::json_patch::go_json_type(other)
+                crate::go_text::json_type_name(other)
             )));
         }
     };

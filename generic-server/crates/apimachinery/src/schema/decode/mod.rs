@@ -10,12 +10,12 @@ use std::sync::Arc;
 pub(crate) use self::place::go_type;
 use self::place::{Place, Step};
 pub use self::settle::{omit_empty, settle};
-use super::{Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin};
+use super::{Field, IntFormat, Object, Schema, Shape, ShortForm, StringFormat, builtin, stored::is_normalized};
 use crate::{
     Map, Str, Value,
     json::scan,
     meta::{Quantity, TimeForm},
-    value::{Size, TooLarge},
+    value::{Size, TooLarge, order},
 };
 
 /// The maximum number of unknown members that upstream records.
@@ -77,10 +77,14 @@ impl Decoder<'_> {
     /// Decodes `value` as a list item, a map value or the root; `null` becomes the type's zero value.
     fn value(&mut self, schema: &Schema, value: Value, place: &Place<'_>) -> Result<Value, DecodeError> {
         let schema = schema.resolve();
+        if is_normalized(schema, &value) {
+            self.size.add(&value)?;
+            return Ok(value);
+        }
         match (&schema.shape, value) {
             (Shape::Any, value) => Ok(value),
             (Shape::Object(object), Value::Object(members)) => self.object(object, members, place),
-            (Shape::Object(object), Value::Null) => self.object(object, Map::empty(), place),
+            (Shape::Object(object), Value::Null) => self.object(object, Map::new(), place),
             (Shape::Map(values), Value::Object(members)) => self.map(values, members, place),
             (Shape::List(items), Value::Array(array)) => self.list(items, array, place),
             (Shape::Map(_) | Shape::List(_), Value::Null) => Ok(Value::Null),
@@ -149,7 +153,7 @@ impl Decoder<'_> {
         for i in 0..entries.len() {
             // Both are sorted by name, so one pass matches them.
             let name = entries[i].0.as_str();
-            let skipped = fields.partition_point(|f| f.name.as_str() < name);
+            let skipped = fields.iter().take_while(|f| order(&f.name, name).is_lt()).count();
             let (absent, rest) = fields.split_at(skipped);
             let field = rest.first().filter(|f| f.name == name);
             fields = &rest[usize::from(field.is_some())..];
@@ -171,11 +175,14 @@ impl Decoder<'_> {
         for field in fields {
             added.extend(self.absent(field, object, place)?);
         }
-        entries.reserve_exact(added.len());
-        entries.append(&mut added);
+        if !added.is_empty() {
+            entries.reserve_exact(added.len());
+            entries.append(&mut added);
+            entries = Map::sorted(entries);
+        }
         self.size.add_members(&entries)?;
         self.depth -= 1;
-        Ok(Value::Object(Map::from_entries(entries)))
+        Ok(Value::Object(Map::from_sorted(entries)))
     }
 
     fn unknown_member(&mut self, name: &str, object: &Object, place: &Place<'_>) {
@@ -237,7 +244,7 @@ impl Decoder<'_> {
         for (key, value) in &mut entries {
             *value = self.value(values, value.take(), &place.child(Step::Key(key)))?;
         }
-        Ok(Value::Object(Map::from_entries(entries)))
+        Ok(Value::Object(Map::from_sorted(entries)))
     }
 
     fn list(&mut self, items: &Schema, mut array: Arc<Vec<Value>>, place: &Place<'_>) -> Result<Value, DecodeError> {
@@ -245,6 +252,11 @@ impl Decoder<'_> {
         if let Shape::String(StringFormat::Plain) = items.shape
             && array.iter().all(|v| matches!(v, Value::String(_)))
         {
+            return Ok(Value::Array(array));
+        }
+        let items = items.resolve();
+        if array.iter().all(|item| is_normalized(items, item)) {
+            array.iter().try_for_each(|item| self.size.add(item))?;
             return Ok(Value::Array(array));
         }
         for (i, value) in Arc::make_mut(&mut array).iter_mut().enumerate() {

@@ -2,7 +2,7 @@
 
 use crate::{
     Value,
-    schema::{Field, Schema, Shape, decode::json_schema},
+    schema::{Field, Schema, Shape, decode::json_schema, stored::is_normalized},
 };
 
 /// Removes empty list and map fields of a built-in type, or sets them to `null` where Go always writes the field.
@@ -56,6 +56,7 @@ impl Settle {
 
     fn has_empty(self, schema: &Schema, value: &Value) -> bool {
         match (&schema.resolve().shape, value) {
+            _ if is_normalized(schema.resolve(), value) => false,
             (Shape::Object(object), Value::Object(members)) => {
                 members.iter().filter(|(_, v)| is_container(v)).any(|(name, v)| {
                     object.field(name).is_some_and(|f| self.changes(f, v) || self.has_empty(&f.schema, v))

@@ -8,7 +8,7 @@ use apimachinery::{
     codec::{cbor, json, protobuf},
     meta::GvkRef,
     schema,
-    schema::{LazySchema, Shape, TypeId, builtin, builtin::Scheme},
+    schema::{LazySchema, Schema, Shape, TypeId, builtin, builtin::Scheme},
 };
 use storage::cache::DecodeError;
 
@@ -55,6 +55,11 @@ impl Normalizer {
             stored: Version { api_version, schema: row.schema.clone(), conversion: None },
             others: versions.iter().filter_map(other).collect(),
         }
+    }
+
+    /// Returns the built-in type of the storage version.
+    pub(super) fn built_in_type(&self) -> Option<&'static Schema> {
+        Some(builtin::schema(self.stored.schema.as_object()?.definition?))
     }
 
     /// Applies the defaults that a reader would to an object in the storage version.

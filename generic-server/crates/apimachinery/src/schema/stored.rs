@@ -1,0 +1,325 @@
+//! Reads a stored built-in object lazily, so that a write costs little for the parts that it leaves alone.
+//!
+//! One pass finds where each nested object ends. An object is parsed, one level at a time, when something reads it. For
+//! as long as nothing modifies it, it is encoded by copying its text, and decoding and defaulting skip it.
+
+use std::{panic::AssertUnwindSafe, ptr, sync::Arc};
+
+use super::{Schema, Shape};
+use crate::{
+    Map, Str, Value,
+    json::{self, JsonError, plain_end},
+    value::{MAX_DEFERRED_DEPTH, Source},
+};
+
+/// The size of the largest document that is read lazily. Its text counts against [`crate::value::Size::LIMIT`] with its
+/// escapes, so it must be far below that.
+const MAX_LEN: usize = 1 << 20;
+
+/// Decodes an object of a built-in type, like [`json::decode`], but parses its parts only when they are read. Any part
+/// that is kept holds the whole text in memory.
+///
+/// The object must be normalized (decoded, defaulted and settled), and the text must be the encoder's, except for the
+/// order of the members of the object itself and of its metadata.
+///
+/// # Panics
+/// Reading a part panics if its text is not JSON.
+pub fn decode_stored(schema: &'static Schema, bytes: &[u8]) -> Result<Value, JsonError> {
+    let Some(document) = Document::index(bytes) else { return json::decode(bytes) };
+    let mut object = Map::from_sorted(Part::new(&Arc::new(document), 0, Some(schema.resolve())).parse());
+    if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
+        *metadata = Map::from_sorted(std::mem::take(metadata).into_entries());
+    }
+    Ok(Value::Object(object))
+}
+
+/// Returns whether a value is an unmodified part of a stored object, where it had this resolved schema. A patch may have
+/// moved it to a place of another type.
+#[inline]
+pub(super) fn is_normalized(schema: &Schema, value: &Value) -> bool {
+    matches!(value, Value::Object(members) if members.source().is_some_and(|it| it.schema() == address(schema)))
+}
+
+fn address(schema: &Schema) -> usize {
+    ptr::from_ref(schema).addr()
+}
+
+/// A text and its non-empty objects, in the order of their opening braces.
+struct Document {
+    text: Box<str>,
+    objects: Vec<Extent>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Extent {
+    start: u32,
+    end: u32,
+    /// The index of the first object after this one's end.
+    next: u32,
+    members: u32,
+    /// The number of members and list items at all levels.
+    values: u32,
+}
+
+/// An object or list whose end has not been reached.
+#[derive(Clone, Copy, Default)]
+struct Open {
+    /// The object's index; `None` for a list.
+    object: Option<u32>,
+    /// The number of values in the enclosing container before it.
+    siblings: u32,
+}
+
+impl Document {
+    /// Finds the objects. Returns `None` unless the text is one compact object of moderate size and depth.
+    fn index(bytes: &[u8]) -> Option<Document> {
+        if bytes.len() > MAX_LEN || !bytes.starts_with(b"{\"") {
+            return None;
+        }
+        let mut objects: Vec<Extent> = Vec::with_capacity(bytes.len() / 64);
+        let mut open = [Open::default(); MAX_DEFERRED_DEPTH];
+        let (mut pos, mut depth, mut here, mut all) = (0, 0, 0, 0);
+        loop {
+            match *bytes.get(pos)? {
+                b'"' => pos = string_end(bytes, pos)?,
+                b',' => (here, all) = (here + 1, all + 1),
+                b'{' | b'[' if matches!(bytes.get(pos + 1), Some(b'}' | b']')) && depth < open.len() => pos += 1,
+                opening @ (b'{' | b'[') => {
+                    let object = (opening == b'{').then_some(objects.len() as u32);
+                    if object.is_some() {
+                        objects.push(Extent { start: pos as u32, values: all, ..Extent::default() });
+                    }
+                    *open.get_mut(depth)? = Open { object, siblings: here };
+                    (depth, here, all) = (depth + 1, 1, all + 1);
+                }
+                closing @ (b'}' | b']') => {
+                    depth -= 1;
+                    let Open { object, siblings } = open[depth];
+                    if object.is_some() != (closing == b'}') {
+                        return None;
+                    }
+                    if let Some(index) = object {
+                        let next = objects.len() as u32;
+                        let it = &mut objects[index as usize];
+                        *it = Extent { end: pos as u32 + 1, next, members: here, values: all - it.values, ..*it };
+                    }
+                    if depth == 0 {
+                        let text = std::str::from_utf8(bytes).ok().filter(|_| pos + 1 == bytes.len())?;
+                        return Some(Document { text: text.into(), objects });
+                    }
+                    here = siblings;
+                }
+                ..=b' ' => return None,
+                _ => {}
+            }
+            pos += 1;
+        }
+    }
+}
+
+/// Returns the position of the quote that ends the string at `start`.
+#[inline]
+fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
+    let mut pos = plain_end(bytes, start + 1);
+    loop {
+        match *bytes.get(pos)? {
+            b'"' => return Some(pos),
+            b'\\' => pos = plain_end(bytes, pos + 2),
+            _ => return None,
+        }
+    }
+}
+
+/// One object of a document.
+struct Part {
+    document: Arc<Document>,
+    index: usize,
+    /// Its resolved schema, which is never modified.
+    schema: AssertUnwindSafe<Option<&'static Schema>>,
+}
+
+impl Part {
+    fn new(document: &Arc<Document>, index: usize, schema: Option<&'static Schema>) -> Self {
+        Part { document: document.clone(), index, schema: AssertUnwindSafe(schema) }
+    }
+
+    fn extent(&self) -> Extent {
+        self.document.objects[self.index]
+    }
+
+    fn schema_of(&self, member: &str) -> Option<&'static Schema> {
+        match &self.schema.0?.shape {
+            Shape::Object(object) => Some(object.field(member)?.schema.resolve()),
+            Shape::Map(values) => Some(values.resolve()),
+            _ => None,
+        }
+    }
+}
+
+impl Source for Part {
+    fn text(&self) -> &str {
+        let Extent { start, end, .. } = self.extent();
+        &self.document.text[start as usize..end as usize]
+    }
+
+    fn values(&self) -> usize {
+        self.extent().values as usize
+    }
+
+    fn schema(&self) -> usize {
+        self.schema.0.map_or(0, address)
+    }
+
+    fn parse(&self) -> Vec<(Str, Value)> {
+        let Extent { start, members: count, .. } = self.extent();
+        let mut cursor = Cursor { document: &self.document, pos: start as usize, object: self.index + 1 };
+        let mut members = Vec::with_capacity(count as usize);
+        for _ in 0..count {
+            cursor.pos += 1; // the brace or a comma
+            let name = cursor.string();
+            cursor.pos += 1; // the colon
+            let value = cursor.value(|| self.schema_of(&name));
+            members.push((name, value));
+        }
+        Map::sorted(members)
+    }
+}
+
+/// A position in a document.
+struct Cursor<'a> {
+    document: &'a Arc<Document>,
+    pos: usize,
+    /// The index of the next object.
+    object: usize,
+}
+
+impl Cursor<'_> {
+    #[inline]
+    fn value(&mut self, schema: impl FnOnce() -> Option<&'static Schema>) -> Value {
+        match &self.document.text.as_bytes()[self.pos..] {
+            [b'"', ..] => Value::String(self.string()),
+            [b'{', b'}', ..] => {
+                self.pos += 2;
+                Value::object()
+            }
+            [b'{', ..] => {
+                let part = Part::new(self.document, self.object, schema());
+                let Extent { end, next, .. } = part.extent();
+                (self.pos, self.object) = (end as usize, next as usize);
+                Value::Object(Map::deferred(part))
+            }
+            [b'[', ..] => self.list(schema()),
+            rest => {
+                let len = rest.iter().position(|byte| matches!(byte, b',' | b'}' | b']')).unwrap_or(rest.len());
+                let text = &self.document.text[self.pos..self.pos + len];
+                self.pos += len;
+                match text {
+                    "true" => Value::Bool(true),
+                    "false" => Value::Bool(false),
+                    "null" => Value::Null,
+                    number => number.parse().map_or_else(|_| scalar(number), Value::Int),
+                }
+            }
+        }
+    }
+
+    fn list(&mut self, schema: Option<&'static Schema>) -> Value {
+        let of_items = match schema.map(|schema| &schema.shape) {
+            Some(Shape::List(items)) => Some(items.resolve()),
+            _ => None,
+        };
+        let bytes = self.document.text.as_bytes();
+        let mut items = Vec::new();
+        self.pos += usize::from(bytes[self.pos + 1] == b']');
+        while bytes[self.pos] != b']' {
+            self.pos += 1; // the bracket or a comma
+            items.push(self.value(|| of_items));
+        }
+        self.pos += 1;
+        Value::Array(Arc::new(items))
+    }
+
+    #[inline]
+    fn string(&mut self) -> Str {
+        let (text, start) = (&*self.document.text, self.pos);
+        let end = plain_end(text.as_bytes(), start + 1);
+        if text.as_bytes()[end] == b'"' {
+            self.pos = end + 1;
+            return Str::new(&text[start + 1..end]);
+        }
+        self.pos = string_end(text.as_bytes(), start).expect(TRUSTED) + 1;
+        json::unquote(&text[start..self.pos]).expect(TRUSTED)
+    }
+}
+
+const TRUSTED: &str = "the encoder writes JSON";
+
+#[cold]
+fn scalar(text: &str) -> Value {
+    json::decode(text.as_bytes()).expect(TRUSTED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        meta::GvkRef,
+        schema::{builtin, decode},
+        value::Size,
+    };
+
+    fn pod() -> &'static Schema {
+        builtin::schema_of(GvkRef::new("", "v1", "Pod")).expect("a kind")
+    }
+
+    fn read(text: &str) -> Value {
+        decode_stored(pod(), text.as_bytes()).expect(text)
+    }
+
+    #[test]
+    fn equals_the_eager_parser() {
+        let deep = format!(r#"{{"a":{}1{}}}"#, "[".repeat(100), "]".repeat(100));
+        for text in [
+            r#"{"a":{"b":[[],[{"c":{}},{"d":[1,-2,0.5,1e+21]}],{}],"e\"":"\\\u003c}é"},"f":{"g":null},"h":[true,false]}"#,
+            r#"{"a": {"b": 1}}"#,
+            "{}",
+            &deep,
+        ] {
+            let (lazy, eager) = (read(text), json::decode(text.as_bytes()).expect(text));
+            assert_eq!(json::encode(&lazy), json::encode(&eager), "{text}");
+            assert_eq!(Size::of(&lazy).map(|size| size.values), Size::of(&eager).map(|size| size.values), "{text}");
+            assert_eq!(lazy, eager, "{text}");
+        }
+        for malformed in [r#"{"a":{"b":1}"#, r#"{"a":[1}}"#, r#"{"a":1}}"#, r#"{"a":"b}"#] {
+            assert!(decode_stored(pod(), malformed.as_bytes()).is_err(), "{malformed}");
+        }
+    }
+
+    #[test]
+    fn the_root_and_metadata_may_be_unsorted() {
+        let object = read(r#"{"kind":"Pod","apiVersion":"v1","metadata":{"uid":"u","resourceVersion":"1"}}"#);
+        let sorted = r#"{"apiVersion":"v1","kind":"Pod","metadata":{"resourceVersion":"1","uid":"u"}}"#;
+        assert_eq!(json::encode_text(&object), sorted);
+    }
+
+    #[test]
+    fn a_modified_part_is_encoded_anew() {
+        let old = read(r#"{"spec":{"os":{"name":"linux"},"securityContext":{"runAsUser":1}}}"#);
+        let mut new = old.clone();
+        new.set(&["spec", "securityContext", "runAsUser"], 2);
+        assert_eq!(json::encode_text(&new), r#"{"spec":{"os":{"name":"linux"},"securityContext":{"runAsUser":2}}}"#);
+        assert_eq!(old.at(&["spec", "securityContext", "runAsUser"]), Some(&Value::Int(1)));
+        let is_stored = |name| new.at(&["spec", name]).and_then(Value::as_object).is_some_and(Map::is_stored);
+        assert!(is_stored("os") && !is_stored("securityContext"));
+    }
+
+    #[test]
+    fn a_part_moved_to_another_type_is_decoded() {
+        let mut object = read(r#"{"spec":{"containers":null,"os":{"name":"linux"}}}"#);
+        let os = object.at(&["spec", "os"]).cloned();
+        object.set(&["spec", "securityContext"], os);
+        let (object, unknown) = decode(pod(), object).expect("a pod");
+        assert_eq!(unknown, ["spec.securityContext.name"]);
+        assert!(object.at(&["spec", "os"]).and_then(Value::as_object).is_some_and(Map::is_stored));
+    }
+}

@@ -1,0 +1,45 @@
+//! An object of a stored document, which is parsed when it is first read.
+
+use std::{
+    panic::{RefUnwindSafe, UnwindSafe},
+    sync::OnceLock,
+};
+
+use super::{Str, Value};
+
+/// The greatest nesting depth of a deferred object. Deeper documents are parsed at once.
+pub(crate) const MAX_DEFERRED_DEPTH: usize = 64;
+
+/// The text of a non-empty object.
+pub(crate) trait Source: Send + Sync + UnwindSafe + RefUnwindSafe {
+    /// Returns the object as the JSON encoder writes it.
+    fn text(&self) -> &str;
+
+    /// Returns the number of members and list items at all levels.
+    fn values(&self) -> usize;
+
+    /// Returns the address of the schema that the object was normalized by; 0 if it is untyped.
+    fn schema(&self) -> usize;
+
+    /// Parses the members, sorted by name. Objects among them are deferred in turn.
+    fn parse(&self) -> Vec<(Str, Value)>;
+}
+
+/// A source, and its members once they have been read.
+pub(crate) struct Deferred<S: ?Sized = dyn Source> {
+    members: OnceLock<Vec<(Str, Value)>>,
+    pub(super) source: S,
+}
+
+impl<S: Source> Deferred<S> {
+    pub(super) fn new(source: S) -> Self {
+        Deferred { members: OnceLock::new(), source }
+    }
+}
+
+impl Deferred {
+    #[inline(never)] // keeps the many inlined reads of ordinary maps small
+    pub(super) fn members(&self) -> &[(Str, Value)] {
+        self.members.get_or_init(|| self.source.parse())
+    }
+}
