@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{
-    Value,
-    meta::{Meta, status::Status},
-};
+use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use registry::{
     Lister,
@@ -37,9 +34,8 @@ impl Admission for TopologyLabels {
         };
         let Some(node) = node.filter(|name| !name.is_empty()) else { return Ok(()) };
         let Some(node) = self.nodes.find("", node).await? else { return Ok(()) };
-        let node = self.nodes.decode(node.bytes())?;
         for label in TOPOLOGY {
-            if let Some(value) = Meta::of(&node).label(label) {
+            if let Some(value) = node.labels().get(label) {
                 object.set(&["metadata", "labels", label], value);
             }
         }
