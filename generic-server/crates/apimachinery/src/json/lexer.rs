@@ -84,7 +84,8 @@ impl<'a> Lexer<'a> {
     /// Reads the rest of a string with escapes or invalid UTF-8, starting at the first backslash or the end.
     #[cold]
     fn escaped_string(&mut self, start: usize) -> Result<String, Fault> {
-        let mut out = String::from(self.slice(start, self.pos));
+        let mut out = String::with_capacity(self.pos - start + 64); // room for the usual key of a field set
+        out.push_str(&self.slice(start, self.pos));
         loop {
             match self.bytes.get(self.pos) {
                 Some(b'"') => {
