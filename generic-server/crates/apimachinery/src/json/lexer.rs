@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{JsonError, error::Context};
+use super::{JsonError, error::Context, simd::plain_end};
 use crate::{Str, Value};
 
 /// An error, boxed so that successful results are cheap to move.
@@ -221,50 +221,4 @@ pub(crate) fn mend_utf8(bytes: &[u8]) -> String {
         out.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
     }
     out
-}
-
-/// Returns the offset of the first quote, backslash or control character from `pos`, or the end of input. Scans eight
-/// bytes at a time.
-#[inline]
-pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
-    const ONES: u64 = 0x0101_0101_0101_0101;
-    const HIGHS: u64 = 0x8080_8080_8080_8080;
-    let zeros = |x: u64| x.wrapping_sub(ONES) & !x & HIGHS;
-    while let Some(chunk) = bytes.get(pos..).and_then(|rest| rest.first_chunk::<8>()) {
-        let word = u64::from_le_bytes(*chunk);
-        let control = word.wrapping_sub(ONES * 0x20) & !word & HIGHS;
-        let stops = control | zeros(word ^ (ONES * 0x22)) | zeros(word ^ (ONES * 0x5c));
-        if stops != 0 {
-            // Borrows corrupt only bytes above the first real match, so the lowest one is correct.
-            return pos + (stops.trailing_zeros() / 8) as usize;
-        }
-        pos += 8;
-    }
-    while let Some(&b) = bytes.get(pos) {
-        if b < 0x20 || b == b'"' || b == b'\\' {
-            break;
-        }
-        pos += 1;
-    }
-    pos
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn plain_runs_end_where_a_look_at_each_byte_says() {
-        for stop in [0x00u8, 0x1f, b'"', b'\\', b'\n'] {
-            for at in 0..20 {
-                for filler in [b' ', b'!', b'#', b'[', b']', 0x7f, 0x80, 0xff] {
-                    let mut bytes = vec![filler; 24];
-                    bytes[at] = stop;
-                    bytes[at + 2] = b'"';
-                    assert_eq!(plain_end(&bytes, 0), at, "stop {stop:#x} filler {filler:#x}");
-                }
-            }
-        }
-        assert_eq!(plain_end(b"abcdefghijk", 0), 11);
-    }
 }

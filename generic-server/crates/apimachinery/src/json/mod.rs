@@ -9,6 +9,7 @@ mod lexer;
 mod order;
 pub mod scan;
 mod serde_impl;
+pub(crate) mod simd;
 mod strict;
 
 pub(crate) use decode::unquote;

@@ -5,7 +5,10 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use super::lexer::{Lexer, plain_end};
+use super::{
+    lexer::Lexer,
+    simd::{container_end, plain_end},
+};
 
 /// An object's metadata, borrowed from its JSON.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -303,38 +306,16 @@ fn skip_string(bytes: &[u8], start: usize) -> Option<usize> {
 }
 
 /// Returns the end of the value that begins at `start`.
-fn skip_value(bytes: &[u8], start: usize) -> Option<usize> {
+pub(crate) fn skip_value(bytes: &[u8], start: usize) -> Option<usize> {
     match *bytes.get(start)? {
         b'"' => skip_string(bytes, start),
-        b'{' | b'[' => skip_container(bytes, start),
+        b'{' | b'[' => container_end(bytes, start),
         b'-' | b'0'..=b'9' | b't' | b'f' | b'n' => {
             let rest = &bytes[start..];
             let len = rest.iter().position(|b| matches!(b, b',' | b'}' | b']' | b' ' | b'\n' | b'\r' | b'\t'));
             Some(start + len.unwrap_or(rest.len()))
         }
         _ => None,
-    }
-}
-
-fn skip_container(bytes: &[u8], start: usize) -> Option<usize> {
-    let mut depth = 0usize;
-    let mut pos = start;
-    loop {
-        match *bytes.get(pos)? {
-            b'"' => {
-                pos = skip_string(bytes, pos)?;
-                continue;
-            }
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => {
-                depth -= 1;
-                if depth == 0 {
-                    return Some(pos + 1);
-                }
-            }
-            _ => {}
-        }
-        pos += 1;
     }
 }
 
