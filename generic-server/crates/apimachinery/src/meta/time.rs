@@ -72,7 +72,32 @@ impl Timestamp {
 
     /// Parses a string in the given form.
     pub fn parse(text: &str, form: TimeForm) -> Result<Self, TimeError> {
-        Reader { text, rest: text, form }.read()
+        Self::parse_canonical(text.as_bytes(), form).map_or_else(|| Reader { text, rest: text, form }.read(), Ok)
+    }
+
+    /// Parses what [`Timestamp::text`] writes, which is nearly every timestamp.
+    fn parse_canonical(text: &[u8], form: TimeForm) -> Option<Self> {
+        let number = |digits: &[u8]| {
+            digits
+                .iter()
+                .try_fold(0, |number, digit| digit.is_ascii_digit().then(|| number * 10 + u32::from(digit - b'0')))
+        };
+        let (text, rest) = text.split_first_chunk::<19>()?;
+        let nanos = match (form, rest) {
+            (TimeForm::Seconds, b"Z") => 0,
+            (TimeForm::Micros, [b'.', micros @ .., b'Z']) if micros.len() == 6 => number(micros)? * 1000,
+            _ => return None,
+        };
+        let part = |at: usize, len: usize| number(&text[at..at + len]).map(i64::from);
+        let (year, month, day) = (part(0, 4)?, part(5, 2)?, part(8, 2)?);
+        let (hour, minute, second) = (part(11, 2)?, part(14, 2)?, part(17, 2)?);
+        let is_valid = [text[4], text[7], text[10], text[13], text[16]] == *b"--T::"
+            && (1..=12).contains(&month)
+            && (1..=days_in(year, month)).contains(&day)
+            && hour < 24
+            && minute < 60
+            && second < 60;
+        is_valid.then(|| Self { seconds: days(year, month, day) * 86_400 + hour * 3600 + minute * 60 + second, nanos })
     }
 
     /// Formats the time in the given form.
@@ -313,6 +338,21 @@ fn digits(text: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortcut_agrees_with_the_parser() {
+        for (time, form) in
+            [("2024-02-29T23:59:59Z", TimeForm::Seconds), ("2023-12-30T10:00:09.123456Z", TimeForm::Micros)]
+        {
+            assert!(Timestamp::parse_canonical(time.as_bytes(), form).is_some());
+            for at in 0..time.len() {
+                for other in "0123456789-:.TZ/ ".chars() {
+                    let text = &format!("{}{other}{}", &time[..at], &time[at + 1..]);
+                    assert_eq!(Timestamp::parse(text, form), Reader { text, rest: text, form }.read(), "{text}");
+                }
+            }
+        }
+    }
 
     #[test]
     fn a_time_reads_and_writes_in_utc() {
