@@ -38,6 +38,8 @@ fn typed(c: &mut Criterion) {
     let mut group = c.benchmark_group("pod");
     group.throughput(Throughput::Bytes(message.len() as u64));
     group.bench_function("protobuf encode", |b| b.iter(|| protobuf::encode(black_box(&value))));
+    let compact = json::encode(&value);
+    group.bench_function("protobuf transcode", |b| b.iter(|| protobuf::transcode(black_box(&compact))));
     group.bench_function("protobuf decode", |b| b.iter_with_large_drop(|| protobuf::decode(black_box(&message))));
     group
         .bench_function("schema decode", |b| b.iter_with_large_drop(|| schema::decode(pod, black_box(&value).clone())));

@@ -52,6 +52,16 @@ pub fn encode_raw(id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), Pr
     Encoder::new().message(plan_of(id)?, value, out)
 }
 
+/// Appends what a message holds for an absent member: nothing, or its zero value.
+pub(super) fn put_absent(out: &mut Vec<u8>, key: u32, member: &'static Member) -> Result<(), ProtoError> {
+    Encoder::new().field(key, member, None, out)
+}
+
+/// Appends one value of a member, with its key.
+pub(super) fn put_value(out: &mut Vec<u8>, key: u32, member: &'static Member, value: &Value) -> Result<(), ProtoError> {
+    Encoder { found: Vec::new() }.value(key, member, value, out)
+}
+
 struct Encoder<'v> {
     /// The member values of all messages being encoded, innermost last.
     found: Vec<Option<&'v Value>>,
@@ -183,7 +193,7 @@ impl<'v> Encoder<'v> {
     }
 }
 
-const KEY_1: u32 = key(1, BYTES);
+pub(super) const KEY_1: u32 = key(1, BYTES);
 const KEY_2: u32 = key(2, BYTES);
 const KEY_3: u32 = key(3, BYTES);
 
@@ -213,23 +223,27 @@ fn special(kind: Kind, member: &Member, value: &Value, out: &mut Vec<u8>) -> Res
     Ok(())
 }
 
-fn put_int(out: &mut Vec<u8>, key: u32, i: i64) {
+#[inline]
+pub(super) fn put_int(out: &mut Vec<u8>, key: u32, i: i64) {
     put_varint(out, key.into());
     put_varint(out, i as u64);
 }
 
 fn put_time(out: &mut Vec<u8>, text: &str, form: TimeForm) -> Result<(), ProtoError> {
     let time = Timestamp::parse(text, form).map_err(|e| ProtoError::Value(e.to_string()))?;
-    if time == Timestamp::ZERO {
-        return Ok(());
-    }
-    let nanos = if form == TimeForm::Seconds { 0 } else { time.nanos() };
-    put_int(out, key(1, VARINT), time.seconds());
-    put_int(out, key(2, VARINT), nanos.into());
+    put_timestamp(out, time, form);
     Ok(())
 }
 
-fn put_int_or_string(out: &mut Vec<u8>, value: &Value) -> Option<()> {
+pub(super) fn put_timestamp(out: &mut Vec<u8>, time: Timestamp, form: TimeForm) {
+    if time != Timestamp::ZERO {
+        let nanos = if form == TimeForm::Seconds { 0 } else { time.nanos() };
+        put_int(out, key(1, VARINT), time.seconds());
+        put_int(out, key(2, VARINT), nanos.into());
+    }
+}
+
+pub(super) fn put_int_or_string(out: &mut Vec<u8>, value: &Value) -> Option<()> {
     let (kind, int, text) = match value {
         Value::Null => (0, 0, ""),
         Value::Int(i) => (0, *i, ""),

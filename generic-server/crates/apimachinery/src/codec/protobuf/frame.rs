@@ -3,7 +3,7 @@
 
 use super::{
     ProtoError,
-    wire::{BYTES, Reader, key, put_bytes, put_message},
+    wire::{BYTES, Reader, key, put_bytes, put_varint, varint_len},
 };
 
 /// Encodes a watch event as a frame. `object` must already be in its envelope.
@@ -11,11 +11,9 @@ pub fn watch_frame(event_type: &str, object: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(object.len() + event_type.len() + 24);
     out.extend_from_slice(&[0; 4]);
     put_bytes(&mut out, key(1, BYTES), event_type.as_bytes());
-    let written: Result<(), ProtoError> = put_message(&mut out, key(2, BYTES), |out| {
-        put_bytes(out, key(1, BYTES), object);
-        Ok(())
-    });
-    written.expect("bytes are always written");
+    put_varint(&mut out, key(2, BYTES).into());
+    put_varint(&mut out, (1 + varint_len(object.len()) + object.len()) as u64);
+    put_bytes(&mut out, key(1, BYTES), object);
     let len = u32::try_from(out.len() - 4).expect("objects are far below 4 GiB");
     out[..4].copy_from_slice(&len.to_be_bytes());
     out

@@ -4,7 +4,7 @@ use super::{
     ProtoError,
     encode::message_of,
     envelope::MAGIC,
-    wire::{BYTES, key, put_bytes, put_message, put_varint},
+    wire::{BYTES, key, put_bytes, put_message, put_varint, varint_len},
 };
 use crate::Value;
 
@@ -37,8 +37,7 @@ pub fn put_item(out: &mut Vec<u8>, message: &[u8]) {
 
 /// Returns the number of bytes that [`put_item`] appends for a message of the given length.
 pub fn item_len(message: usize) -> usize {
-    let bits = usize::BITS - (message | 1).leading_zeros();
-    1 + bits.div_ceil(7) as usize + message
+    1 + varint_len(message) + message
 }
 
 #[cfg(test)]

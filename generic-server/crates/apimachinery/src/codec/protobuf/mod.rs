@@ -2,11 +2,14 @@
 //!
 //! The output matches upstream's generated code: fields are in numeric order, values that are not pointers in Go are
 //! always written, and maps are sorted by key. Unknown fields are skipped, as upstream does.
+//!
+//! [`encode()`] takes a parsed object. [`transcode()`] writes the same bytes straight from stored JSON.
 
 mod decode;
 mod encode;
 mod envelope;
 mod frame;
+mod layout;
 mod list;
 mod names;
 mod plan;
@@ -14,6 +17,7 @@ mod scalar;
 mod special;
 #[cfg(test)]
 mod tests;
+mod transcode;
 mod unknown;
 pub mod wire;
 
@@ -23,6 +27,7 @@ pub use envelope::{Envelope, MAGIC, envelope, wrap};
 pub use frame::{read_frame, watch_event, watch_frame};
 pub use list::{item_len, list_frame, put_item};
 pub use plan::has_message;
+pub use transcode::{transcode, transcode_message, transcode_raw};
 pub use unknown::unknown_fields;
 
 /// A protobuf decoding or encoding error, with upstream's message where one exists.

@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     ProtoError,
+    layout::Layout,
     wire::{self, BYTES, FIXED64, VARINT},
 };
 use crate::{
@@ -23,6 +24,8 @@ pub(super) struct Plan {
     pub(super) members: Vec<Member>,
     /// A bitset, by index, of the members written to JSON even when zero.
     pub(super) kept: u64,
+    /// The transcoder's tables, built on first use.
+    pub(super) layout: OnceLock<Option<Box<Layout>>>,
 }
 
 /// The maximum number of members in a message, one bit each.
@@ -282,7 +285,7 @@ fn finish(message: &'static str, fields: Vec<Named>, mut members: Vec<Member>) -
     members.sort_by(|a, b| a.name.cmp(&b.name));
     assert!(members.len() <= MAX_MEMBERS, "{message} has more members than bits");
     let kept = members.iter().enumerate().filter(|(_, m)| m.keep).map(|(i, _)| 1 << i).sum();
-    Plan { message, fields: number(fields, &members), members, kept }
+    Plan { message, fields: number(fields, &members), members, kept, layout: OnceLock::new() }
 }
 
 /// Returns a static name that objects share without reference counting; plans live as long as the process.

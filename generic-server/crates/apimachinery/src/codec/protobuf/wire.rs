@@ -175,11 +175,25 @@ pub fn put_message<E>(out: &mut Vec<u8>, key: u32, write: impl FnOnce(&mut Vec<u
     if len < 0x80 {
         out[start - 1] = len as u8;
     } else {
-        let mut prefix = Vec::with_capacity(5);
-        put_varint(&mut prefix, len as u64);
-        out.splice(start - 1..start, prefix);
+        widen(out, start);
     }
     Ok(())
+}
+
+/// Replaces the byte before `start` with the length of what follows, which needs more than one.
+fn widen(out: &mut Vec<u8>, start: usize) {
+    let (end, len) = (out.len(), out.len() - start);
+    let more = varint_len(len) - 1;
+    out.resize(end + more, 0);
+    out.copy_within(start..end, start + more);
+    for (i, byte) in out[start - 1..start + more].iter_mut().enumerate() {
+        *byte = (len >> (7 * i)) as u8 & 0x7f | u8::from(i < more) << 7;
+    }
+}
+
+/// Returns the number of bytes in a length's varint.
+pub(super) fn varint_len(len: usize) -> usize {
+    (usize::BITS - (len | 1).leading_zeros()).div_ceil(7) as usize
 }
 
 /// Returns the key for a field number and wire type.
