@@ -1,6 +1,7 @@
 //! Renders stored objects for responses: unchanged, in another version or encoding, as metadata only, or as a table.
 
 mod list_body;
+mod messages;
 mod posted;
 
 use std::sync::Arc;
@@ -190,7 +191,7 @@ impl View {
         let form = self.form_id().filter(|_| !matches!(self.accepted.form, Form::MetadataList { .. }));
         let shown = match form {
             _ if self.is_raw() => bytes.clone(),
-            Some(form) => lister.cache().form(object, form, |_| self.encode_one(&bytes, true))?,
+            Some(form) => lister.cache().form(object, form, |object| self.encode_cached(object, &bytes, true))?,
             None => return self.one(code, &bytes),
         };
         Ok(self.recorded(self.respond(code, self.whole(shown)), &bytes))
@@ -214,6 +215,7 @@ impl View {
     }
 
     async fn shown_bytes(&self, code: StatusCode, lister: &Lister, bytes: &Bytes) -> Result<Response, Status> {
+        let object = self.shared_object(lister, bytes);
         let bytes = match &self.version {
             Some(version) => lister.bytes_in_version(version, bytes).await?,
             None => bytes.clone(),
@@ -221,7 +223,9 @@ impl View {
         if self.is_raw() {
             return Ok(self.recorded(self.respond(code, self.whole(bytes.clone())), &bytes));
         }
-        self.one(code, &bytes)
+        let Some(object) = object else { return self.one(code, &bytes) };
+        let shown = self.encode_changed(lister, &object, &bytes, true)?;
+        Ok(self.recorded(self.respond(code, self.whole(shown)), &bytes))
     }
 
     fn one(&self, code: StatusCode, bytes: &Bytes) -> Result<Response, Status> {
@@ -247,7 +251,16 @@ impl View {
         Ok(match self.accepted.form {
             Form::Table { .. } => self.encode_table(&decode(bytes)?, columns),
             Form::Metadata { .. } | Form::MetadataList { .. } => self.encode_metadata(bytes)?,
-            Form::Whole | Form::Aggregated { .. } => encode(&decode(bytes)?, self.accepted).into(),
+            Form::Whole | Form::Aggregated { .. } => self.encode_json(bytes)?,
+        })
+    }
+
+    /// Re-encodes a document in the requested encoding.
+    fn encode_json(&self, json: &Bytes) -> Result<Bytes, Status> {
+        let transcoded = (self.media() == Media::Protobuf).then(|| protobuf::transcode(json)).flatten();
+        Ok(match transcoded {
+            Some(transcoded) => transcoded.into(),
+            None => encode(&decode(json)?, self.accepted).into(),
         })
     }
 
@@ -268,8 +281,7 @@ impl View {
         if self.accepted.media == Media::Json && !self.accepted.pretty {
             return Ok(metadata);
         }
-        let value = json::decode(&metadata).map_err(Status::internal_error)?;
-        Ok(encode(&value, self.accepted).into())
+        self.encode_json(&metadata)
     }
 
     /// Builds a PartialObjectMetadata from an object's bytes.

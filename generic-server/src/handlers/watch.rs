@@ -280,8 +280,17 @@ impl Frames {
             WatchEvent::Object { object, .. } => self.view.fetch(&self.lister, object).await?,
             WatchEvent::Bookmark { .. } => Bytes::new(),
         };
-        let encode = |kind: EventType, _: &Arc<storage::cache::Object>| {
-            let bytes = if self.view.is_raw() { json.clone() } else { self.view.encode_one(&json, columns)? };
+        let encode = |kind: EventType, object: &Arc<storage::cache::Object>| {
+            let bytes = match event {
+                _ if self.view.is_raw() => json.clone(),
+                WatchEvent::Object { change: Some(_), .. } => {
+                    self.view.encode_changed(&self.lister, object, &json, columns)?
+                }
+                _ => match self.view.form_id().and_then(|form| self.lister.cache().kept_form(object, form)) {
+                    Some(kept) => kept,
+                    None => self.view.encode_cached(object, &json, columns)?,
+                },
+            };
             Ok(self.view.watch_frame(kind.as_str(), &bytes))
         };
         let frame = match (self.view.form_id(), event) {

@@ -232,6 +232,51 @@ fn objects_are_written_read_and_watched() {
 }
 
 #[test]
+fn watch_resumes_from_the_stores_history() {
+    let mut client = Client(Server::start());
+    let path = format!("{CONFIG_MAPS}/c");
+    let created = client.call("POST", CONFIG_MAPS, &config_map("c", "0"), 201, "ConfigMap");
+    let updated = ["1", "\"2\"\n"].map(|value| client.call("PUT", &path, &config_map("c", value), 200, "ConfigMap"));
+    client.call("DELETE", &path, b"", 200, "Status");
+    // After a restart, no change is in the cache.
+    client.0.kill();
+    client.0.run();
+    let version = text(&created, &[1, 6]);
+    let since =
+        format!("{CONFIG_MAPS}?watch=1&resourceVersion={version}&timeoutSeconds=1&fieldSelector=metadata.name%3Dc");
+    let events = client.watch(&since, ACCEPT);
+    let types: Vec<&str> = events.iter().map(|(event, _, _)| event.as_str()).collect();
+    assert_eq!(types, ["MODIFIED", "MODIFIED", "DELETED"]);
+    assert_eq!([&events[0].2, &events[1].2], updated.each_ref());
+    assert_eq!(text(&events[2].2, &[2, 2]), "\"2\"\n");
+    let version_of = |event: usize| text(&events[event].2, &[1, 6]).parse::<u64>().expect("a number");
+    assert!(version_of(2) > version_of(1));
+}
+
+#[test]
+fn large_list_holds_what_writes_and_watches_were_sent() {
+    let client = Client(Server::start());
+    // Together they are too large for their encodings to be cached.
+    let value = "line\n".repeat(10) + &"x".repeat(600_000);
+    let mut written = Vec::new();
+    for name in ["a", "b", "c", "d"] {
+        written.push(client.call("POST", CONFIG_MAPS, &config_map(name, &value), 201, "ConfigMap"));
+    }
+    // The length of these is unknown until they are listed.
+    for name in ["e", "f", "g", "h"] {
+        client.0.made(CONFIG_MAPS, serde_json::json!({"metadata": {"name": name}, "data": {"k": value}}));
+    }
+    let ours = "fieldSelector=metadata.name!%3Dkube-root-ca.crt";
+    let list = || all(&client.call("GET", &format!("{CONFIG_MAPS}?{ours}"), b"", 200, "ConfigMapList"), 2);
+    let items = list();
+    assert!(items.len() == 8 && items[..4] == written);
+    assert!(items.iter().all(|item| text(item, &[2, 2]) == value));
+    let events = client.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1&{ours}"), ACCEPT);
+    assert!(events.iter().map(|(_, _, object)| object).eq(&items));
+    assert!(list() == items);
+}
+
+#[test]
 fn leases_events_and_nodes_are_kept_as_controllers_and_kubelets_keep_them() {
     let client = Client(Server::start());
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";

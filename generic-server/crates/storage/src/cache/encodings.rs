@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{object::Object, sync::Mutex};
+use super::{object::Object, reader::Cache, sync::Mutex};
 
 /// An encoding identifier. The server assigns one to each combination of version, media type, and transformation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -53,6 +53,23 @@ impl Forms {
 pub(super) struct FormBudget {
     limit: usize,
     kept: Mutex<Kept>,
+    /// The forms that are needed only for a moment. They would otherwise fill the budget, and evict the others.
+    recent: Mutex<Kept>,
+}
+
+/// The size of the recent forms, as a fraction of the budget.
+const RECENT_SHARE: usize = 32;
+
+impl Cache {
+    /// Like [`Cache::form`], but the form is kept only briefly: for a write's response and its watch events.
+    pub fn recent_form<E>(
+        &self,
+        object: &Arc<Object>,
+        id: FormId,
+        make: impl FnOnce(&Object) -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        self.shared.forms.recent_form(object, id, make)
+    }
 }
 
 #[derive(Default)]
@@ -63,7 +80,7 @@ struct Kept {
 
 impl FormBudget {
     pub(super) fn new(limit: usize) -> Self {
-        FormBudget { limit, kept: Mutex::default() }
+        FormBudget { limit, kept: Mutex::default(), recent: Mutex::default() }
     }
 
     /// Returns form `id` of `object`, calling `make` on a cache miss. Errors are not cached.
@@ -73,30 +90,49 @@ impl FormBudget {
         id: FormId,
         make: impl FnOnce(&Object) -> Result<Bytes, E>,
     ) -> Result<Bytes, E> {
+        Self::form_in(&self.kept, self.limit, object, id, make)
+    }
+
+    fn recent_form<E>(
+        &self,
+        object: &Arc<Object>,
+        id: FormId,
+        make: impl FnOnce(&Object) -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
+        Self::form_in(&self.recent, self.limit / RECENT_SHARE, object, id, make)
+    }
+
+    fn form_in<E>(
+        kept: &Mutex<Kept>,
+        limit: usize,
+        object: &Arc<Object>,
+        id: FormId,
+        make: impl FnOnce(&Object) -> Result<Bytes, E>,
+    ) -> Result<Bytes, E> {
         if let Some(bytes) = object.forms.get(id) {
             return Ok(bytes);
         }
         let bytes = make(object)?;
         // A single form must not evict all the others.
-        if bytes.len() > self.limit / 4 {
+        if bytes.len() > limit / 4 {
             return Ok(bytes);
         }
         match object.forms.keep(id, bytes) {
             Ok(bytes) => {
-                self.count(object, id, bytes.len());
+                Self::count(kept, limit, object, id, bytes.len());
                 Ok(bytes)
             }
             Err(theirs) => Ok(theirs),
         }
     }
 
-    fn count(&self, object: &Arc<Object>, id: FormId, size: usize) {
+    fn count(kept: &Mutex<Kept>, limit: usize, object: &Arc<Object>, id: FormId, size: usize) {
         let mut dropped = Vec::new();
         {
-            let mut kept = self.kept.lock();
+            let mut kept = kept.lock();
             kept.bytes += size;
             kept.oldest_first.push_back((Arc::downgrade(object), id, size));
-            while kept.bytes > self.limit {
+            while kept.bytes > limit {
                 let Some((object, id, size)) = kept.oldest_first.pop_front() else { break };
                 kept.bytes -= size;
                 dropped.push((object, id));
@@ -111,7 +147,8 @@ impl FormBudget {
 
     /// Returns the size of the cached forms in bytes. Forms of dropped objects count until they are evicted.
     pub(super) fn bytes(&self) -> usize {
-        self.kept.lock().bytes
+        let kept = self.kept.lock().bytes;
+        kept + self.recent.lock().bytes
     }
 }
 
@@ -151,6 +188,21 @@ mod tests {
         assert_eq!(made, 6, "still kept");
         form(&budget, &objects[0], 1, 200, &mut made);
         assert_eq!(made, 7, "had made room");
+    }
+
+    #[test]
+    fn recent_forms_are_shared_and_evict_only_each_other() {
+        let budget = FormBudget::new(1000 * RECENT_SHARE);
+        let (read, mut made) = (object(0), 0);
+        form(&budget, &read, 1, 200, &mut made);
+        let written: Vec<_> = (1..1000).map(object).collect();
+        for o in &written {
+            budget.recent_form(o, FormId(1), |_| Ok::<_, Infallible>(Bytes::from(vec![0; 200]))).unwrap();
+            form(&budget, o, 1, 200, &mut made);
+        }
+        form(&budget, &read, 1, 200, &mut made);
+        assert_eq!((made, budget.bytes()), (1, 1200));
+        assert_eq!(written[0].forms.get(FormId(1)), None);
     }
 
     #[test]

@@ -5,10 +5,13 @@ use bytes::Bytes;
 use futures_util::stream;
 
 use super::{
-    super::decode,
+    super::{
+        decode,
+        messages::{NOTE_WHOLE, SOUND},
+    },
     items::Source,
     layout::Layout,
-    writer::{NOTE_WHOLE, SOUND, Writer},
+    writer::Writer,
 };
 use crate::{body::BodyError, offload};
 
@@ -34,15 +37,19 @@ pub(super) struct Pieces {
 }
 
 impl Pieces {
-    /// Prepares a protobuf list, which starts with its length. Each object is measured once in its lifetime.
+    /// Prepares a protobuf list, which starts with its length. Only objects that were never encoded are measured.
     pub(super) async fn of_messages(writer: Writer, source: Source, layout: &Layout) -> Result<Self, Status> {
         let (mut size, source) = (0, source);
         let source = match source {
             Source::Cached(objects) => {
                 let mut pace = Pace::default();
                 for object in objects.as_slice() {
+                    if let Some(message) = writer.view.noted_len(object) {
+                        size += protobuf::item_len(message);
+                        continue;
+                    }
                     let held = object.bytes().len();
-                    let message = offload::sized(offload::SHOWN, held, || writer.message_len(object)).await??;
+                    let message = offload::sized(offload::SHOWN, held, || writer.measure(object)).await??;
                     size += protobuf::item_len(message);
                     pace.after(held).await;
                 }
@@ -54,7 +61,7 @@ impl Pieces {
                 let mut messages = Vec::new();
                 let mut pace = Pace::default();
                 while let Some(item) = converted.next().await? {
-                    let message = writer.message(&item)?;
+                    let message = writer.message(&item, Bytes::copy_from_slice)?;
                     size += protobuf::item_len(message.len());
                     pace.after(message.len()).await;
                     messages.push(message);

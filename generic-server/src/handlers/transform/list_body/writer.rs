@@ -17,12 +17,6 @@ use super::{
 };
 use crate::negotiate::Form;
 
-/// The object note that holds 1 if its bytes are known to be valid JSON, or the size of its protobuf message.
-pub(super) const NOTE_WHOLE: usize = 0;
-pub(super) const SOUND: u32 = 1;
-/// The object note that holds the size of its metadata's protobuf message.
-const NOTE_METADATA: usize = 1;
-
 /// A writer of items in the negotiated form.
 pub(super) struct Writer {
     pub(super) view: View,
@@ -38,8 +32,7 @@ impl Writer {
     pub(super) fn write(&self, item: &Item, first: bool, out: &mut Vec<u8>) -> Result<(), Status> {
         let (accepted, built_in) = (self.view.accepted, self.view.entry.row.built_in);
         if accepted.media == Media::Protobuf {
-            protobuf::put_item(out, &self.message(item)?);
-            return Ok(());
+            return self.message(item, |message| protobuf::put_item(out, message));
         }
         let json = self.json(item)?;
         if accepted.media == Media::Yaml {
@@ -109,45 +102,40 @@ impl Writer {
         }
     }
 
-    /// Returns an item's protobuf message, either cached with the object or newly encoded.
-    pub(super) fn message(&self, item: &Item) -> Result<Bytes, Status> {
-        let object = match item {
-            Item::Message(message) => return Ok(message.clone()),
-            Item::Json(json) => return self.make_message(json).map(Bytes::from),
-            Item::Cached(object) => object,
+    /// Lends an item's protobuf message to `take`, either cached with the object or newly encoded.
+    pub(super) fn message<T>(&self, item: &Item, mut take: impl FnMut(&[u8]) -> T) -> Result<T, Status> {
+        if let Item::Message(message) = item {
+            return Ok(take(message));
+        }
+        if let Some(kept) = self.kept(item)? {
+            return Ok(take(protobuf::envelope(&kept).map_err(Status::internal_error)?.raw));
+        }
+        let json = match self.view.accepted.form {
+            Form::MetadataList { beta } | Form::Metadata { beta } => {
+                self.view.metadata_document(&self.json(item)?, beta)?
+            }
+            _ => self.json(item)?,
         };
-        let Some(form) = self.view.item_form() else { return self.make_message(&self.json(item)?).map(Bytes::from) };
+        match protobuf::transcode_message(&json, &mut take) {
+            Some(taken) => Ok(taken),
+            None => Ok(take(&protobuf::message_of(&decode(&json)?).map_err(Status::internal_error)?)),
+        }
+    }
+
+    /// Returns an item's envelope if it is cached, or if this list caches it.
+    fn kept(&self, item: &Item) -> Result<Option<Bytes>, Status> {
+        let (Item::Cached(object), Some(form)) = (item, self.view.item_form()) else { return Ok(None) };
         let cache = self.lister.cache();
-        let kept = match cache.kept_form(object, form) {
-            Some(kept) => kept,
-            None if self.keep => cache.form(object, form, |_| self.view.encode_one(&self.json(item)?, true))?,
-            None => return self.make_message(&self.json(item)?).map(Bytes::from),
-        };
-        let message = protobuf::envelope(&kept).map_err(Status::internal_error)?.raw;
-        Ok(kept.slice_ref(message))
+        match self.keep {
+            true => cache.form(object, form, |_| self.view.encode_one(&self.json(item)?, true)).map(Some),
+            false => Ok(cache.kept_form(object, form)),
+        }
     }
 
-    fn make_message(&self, json: &Bytes) -> Result<Vec<u8>, Status> {
-        let value = match self.view.accepted.form {
-            Form::MetadataList { beta } | Form::Metadata { beta } => decode(&self.view.metadata_document(json, beta)?)?,
-            _ => decode(json)?,
-        };
-        protobuf::message_of(&value).map_err(Status::internal_error)
-    }
-
-    /// Returns the size of a cached object's protobuf message, memoized because it never changes.
-    pub(super) fn message_len(&self, object: &Arc<Object>) -> Result<usize, Status> {
-        let whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated { .. });
-        let which = if whole { NOTE_WHOLE } else { NOTE_METADATA };
-        let stored = self.view.is_stored();
-        match object.note(which) {
-            len if stored && len > SOUND => return Ok(len as usize),
-            _ => {}
-        }
-        let len = self.message(&Item::Cached(object.clone()))?.len();
-        if stored && let Ok(len) = u32::try_from(len) {
-            object.set_note(which, len);
-        }
+    /// Encodes a cached object for the size of its protobuf message, which is memoized because it never changes.
+    pub(super) fn measure(&self, object: &Arc<Object>) -> Result<usize, Status> {
+        let len = self.message(&Item::Cached(object.clone()), <[u8]>::len)?;
+        self.view.note_len(object, len);
         Ok(len)
     }
 }
