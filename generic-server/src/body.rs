@@ -27,6 +27,8 @@ pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 /// The size up to which small pieces are joined, so a list of a thousand small objects takes only a few frames and TLS
 /// records.
 const JOIN_UP_TO: usize = 32 * 1024;
+/// The initial buffer size for joining small items of a stream, of which few are usually ready.
+const FEW: usize = 4096;
 /// The minimum size at which a piece is sent as is, because copying it would cost more than a separate frame.
 const SEND_ALONE: usize = 8 * 1024;
 
@@ -443,8 +445,9 @@ impl Joined {
             match self.next_piece(cx) {
                 Poll::Ready(Some(Ok(piece))) if piece.len() < SEND_ALONE && piece.len() <= room => {
                     if joined.is_empty() {
-                        let likely = if matches!(self.source, Source::Chunks(_)) { JOIN_UP_TO } else { 4096 };
-                        joined.reserve(likely.max(single.len() + piece.len()));
+                        // Growing the buffer would copy a burst of large events several times.
+                        let is_long = matches!(self.source, Source::Chunks(_)) || single.len() + piece.len() > FEW;
+                        joined.reserve(if is_long { JOIN_UP_TO } else { FEW });
                         joined.extend_from_slice(&std::mem::take(&mut single));
                     }
                     joined.extend_from_slice(&piece);
