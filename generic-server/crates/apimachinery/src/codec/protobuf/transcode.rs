@@ -208,7 +208,10 @@ impl<'a> Input<'a> {
     fn value(&mut self, key: u32, member: &'static Member, out: &mut Vec<u8>, open: &mut [Open]) -> Option<()> {
         match (&member.kind, self.peek()?) {
             (Kind::Text, b'"') => self.string(key, out),
-            (Kind::Message(target), b'{') => self.message(target.plan()?, Some(key), out, open),
+            (Kind::Message(target), b'{') => match target.plan() {
+                Some(plan) => self.message(plan, Some(key), out, open),
+                None => self.other(key, member, b'{', out),
+            },
             (_, first) => self.other(key, member, first, out),
         }
     }
