@@ -4,9 +4,14 @@
 use std::{net::IpAddr, sync::Arc};
 
 use rustls::{SignatureScheme, sign::SigningKey};
+use time::OffsetDateTime;
+use yasna::{
+    DERWriter, Tag, construct_der,
+    models::{GeneralizedTime, ObjectIdentifier, UTCTime},
+};
 
 use super::{
-    Certificate, CertificateRequest, X509Error, der,
+    Certificate, CertificateRequest, X509Error,
     pem::{Pem, PemError},
 };
 
@@ -75,7 +80,8 @@ impl Issuer {
     /// Issues a certificate for a request. The caller must decide whether the request is allowed.
     ///
     /// # Errors
-    /// The requester does not hold the request's key, or the CA key cannot sign.
+    /// The requester does not hold the request's key, the CA key cannot sign, or a time is outside the
+    /// years 0 to 9999.
     pub fn issue(&self, request: &CertificateRequest, terms: &Terms) -> Result<Vec<u8>, X509Error> {
         let check = request.check_signature();
         check.map_err(|error| X509Error(format!("unable to verify certificate request signature: {error}")))?;
@@ -83,81 +89,111 @@ impl Issuer {
         let signer = self.key.choose_scheme(&schemes).ok_or_else(|| X509Error::new("unsupported public key type"))?;
         let scheme = SCHEMES.iter().find(|(scheme, _)| *scheme == signer.scheme());
         let (scheme, algorithm) = scheme.ok_or_else(|| X509Error::new("unsupported signature scheme"))?;
-        let mut algorithm = vec![der::oid(algorithm)];
-        if *scheme == SignatureScheme::RSA_PKCS1_SHA256 {
-            algorithm.push(der::value(der::NULL, &[]));
-        }
-        let algorithm = der::sequence(&algorithm);
+        let algorithm = construct_der(|der| {
+            der.write_sequence(|parts| {
+                parts.next().write_oid(&ObjectIdentifier::from_slice(algorithm));
+                if *scheme == SignatureScheme::RSA_PKCS1_SHA256 {
+                    parts.next().write_null();
+                }
+            });
+        });
+        let validity = [time(terms.not_before)?, time(terms.not_after)?];
         let subject = request.subject().to_der();
-        let extensions = self.extensions(request, &subject, terms)?;
+        let extensions = self.extensions(request, &subject, terms);
         let mut serial = [0; 16];
         aws_lc_rs::rand::fill(&mut serial).map_err(|_| X509Error::new("the random number generator failed"))?;
-        let signed = der::sequence(&[
-            der::value(0xa0, &der::unsigned(&[2])), // version 3
-            der::unsigned(&serial),
-            algorithm.clone(),
-            self.certificate.raw_subject.clone(),
-            der::sequence(&[der::time(terms.not_before), der::time(terms.not_after)]),
-            subject,
-            request.raw_key().to_vec(),
-            der::value(0xa3, &der::sequence(&extensions)),
-        ]);
+        let signed = construct_der(|der| {
+            der.write_sequence(|parts| {
+                parts.next().write_tagged(Tag::context(0), |version| version.write_u8(2)); // version 3
+                parts.next().write_bigint_bytes(&serial, true);
+                parts.next().write_der(&algorithm);
+                parts.next().write_der(&self.certificate.raw_subject);
+                write_sequence(parts.next(), &validity);
+                parts.next().write_der(&subject);
+                parts.next().write_der(request.raw_key());
+                parts.next().write_tagged(Tag::context(3), |der| write_sequence(der, &extensions));
+            });
+        });
         let signature = signer.sign(&signed).map_err(X509Error::new)?;
-        Ok(der::sequence(&[signed, algorithm, der::bits(&signature)]))
+        let signature = construct_der(|der| der.write_bitvec_bytes(&signature, 8 * signature.len()));
+        Ok(construct_der(|der| write_sequence(der, &[signed, algorithm, signature])))
     }
 
     /// Encodes the extensions in the same order as Go.
-    fn extensions(
-        &self,
-        request: &CertificateRequest,
-        subject: &[u8],
-        terms: &Terms,
-    ) -> Result<Vec<Vec<u8>>, X509Error> {
+    fn extensions(&self, request: &CertificateRequest, subject: &[u8], terms: &Terms) -> Vec<Vec<u8>> {
         let mut extensions = Vec::new();
         if terms.key_usage != 0 {
-            extensions.push(extension(15, true, &der::flags(terms.key_usage)));
+            extensions.push(extension(15, true, |der| write_key_usage(der, terms.key_usage)));
         }
         if !terms.extended.is_empty() {
-            let usages: Vec<Vec<u8>> = terms.extended.iter().map(|usage| der::oid(usage)).collect();
-            extensions.push(extension(37, false, &der::sequence(&usages)));
+            let usages = terms.extended.iter().map(|usage| ObjectIdentifier::from_slice(usage));
+            let write = |der: DERWriter| der.write_sequence(|all| usages.for_each(|oid| all.next().write_oid(&oid)));
+            extensions.push(extension(37, false, write));
         }
-        extensions.push(extension(19, true, &der::sequence(&[]))); // not a CA
+        extensions.push(extension(19, true, |der| write_sequence(der, &[]))); // not a CA
         let issuer = &self.certificate;
-        if *subject != *issuer.raw_subject && !issuer.extensions.subject_key_id.is_empty() {
-            let id = der::value(0x80, &issuer.extensions.subject_key_id);
-            extensions.push(extension(35, false, &der::sequence(&[id])));
+        let key_id = &issuer.extensions.subject_key_id;
+        if *subject != *issuer.raw_subject && !key_id.is_empty() {
+            extensions.push(extension(35, false, |der| der.write_sequence(|id| write_implicit(id.next(), 0, key_id))));
         }
         if !request.names().is_empty() {
-            let is_nobody = subject == der::sequence(&[]);
-            extensions.push(extension(17, is_nobody, &alternative_names(request)));
+            let has_no_subject = subject == construct_der(|der| write_sequence(der, &[]));
+            extensions.push(extension(17, has_no_subject, |der| write_alternative_names(der, request)));
         }
-        Ok(extensions)
+        extensions
     }
 }
 
 /// Encodes a standard X.509 extension (2.5.29).
-fn extension(number: u64, is_critical: bool, content: &[u8]) -> Vec<u8> {
-    let mut parts = vec![der::oid(&[2, 5, 29, number])];
-    if is_critical {
-        parts.push(der::value(der::BOOLEAN, &[0xff]));
-    }
-    parts.push(der::value(der::OCTET_STRING, content));
-    der::sequence(&parts)
+fn extension(number: u64, is_critical: bool, content: impl FnOnce(DERWriter)) -> Vec<u8> {
+    construct_der(|der| {
+        der.write_sequence(|parts| {
+            parts.next().write_oid(&ObjectIdentifier::from_slice(&[2, 5, 29, number]));
+            if is_critical {
+                parts.next().write_bool(true);
+            }
+            parts.next().write_bytes(&construct_der(content));
+        });
+    })
 }
 
-fn alternative_names(request: &CertificateRequest) -> Vec<u8> {
+/// Encodes Unix seconds as RFC 5280 asks: as UTCTime from 1950 to 2049, and otherwise as GeneralizedTime.
+fn time(seconds: i64) -> Result<Vec<u8>, X509Error> {
+    let out_of_range = || X509Error::new("the validity period is out of range");
+    let time = OffsetDateTime::from_unix_timestamp(seconds).map_err(|_| out_of_range())?;
+    if let Some(time) = UTCTime::from_datetime_opt(time) {
+        return Ok(construct_der(|der| der.write_utctime(&time)));
+    }
+    let time = GeneralizedTime::from_datetime_opt(time).ok_or_else(out_of_range)?;
+    Ok(construct_der(|der| der.write_generalized_time(&time)))
+}
+
+fn write_sequence(der: DERWriter, encoded: &[Vec<u8>]) {
+    der.write_sequence(|items| encoded.iter().for_each(|item| items.next().write_der(item)));
+}
+
+fn write_implicit(der: DERWriter, tag: u64, content: &[u8]) {
+    der.write_tagged_implicit(Tag::context(tag), |der| der.write_bytes(content));
+}
+
+/// Writes the bits lowest first, without trailing zeros.
+fn write_key_usage(der: DERWriter, bits: u16) {
+    let length = (u16::BITS - bits.leading_zeros()) as usize;
+    der.write_bitvec_bytes(&bits.reverse_bits().to_be_bytes()[..length.div_ceil(8)], length);
+}
+
+fn write_alternative_names(der: DERWriter, request: &CertificateRequest) {
     let names = request.names();
     let address = |ip: &IpAddr| match ip.to_canonical() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let texts =
-        |tag: u8, texts: &[String]| texts.iter().map(|text| der::value(tag, text.as_bytes())).collect::<Vec<_>>();
-    let mut all = texts(0x82, &names.dns);
-    all.extend(texts(0x81, &names.emails));
-    all.extend(names.ips.iter().map(|ip| der::value(0x87, &address(ip))));
-    all.extend(texts(0x86, &names.uris));
-    der::sequence(&all)
+    der.write_sequence(|all| {
+        names.dns.iter().for_each(|name| write_implicit(all.next(), 2, name.as_bytes()));
+        names.emails.iter().for_each(|email| write_implicit(all.next(), 1, email.as_bytes()));
+        names.ips.iter().for_each(|ip| write_implicit(all.next(), 7, &address(ip)));
+        names.uris.iter().for_each(|uri| write_implicit(all.next(), 6, uri.as_bytes()));
+    });
 }
 
 #[cfg(test)]
@@ -239,6 +275,20 @@ mod tests {
         let all: Vec<String> = read.iter_attributes().filter_map(|a| a.as_str().ok().map(str::to_owned)).collect();
         assert_eq!(all, ["Town", "dev", "ops", "qa&x", "jane"], "places come first");
         assert_eq!(read.iter_rdn().count(), 3, "all organizations are one set, as Go writes them");
+    }
+
+    #[test]
+    fn values_are_encoded_as_in_go() {
+        let key_usage = |bits| construct_der(|der| write_key_usage(der, bits));
+        assert_eq!(key_usage(0b101), [3, 2, 5, 0xa0]);
+        assert_eq!(key_usage(1 << 8), [3, 3, 7, 0, 0x80]);
+        assert_eq!(time(0).expect("a time"), b"\x17\x0d700101000000Z");
+        assert_eq!(time(2_524_608_000).expect("a time"), b"\x18\x0f20500101000000Z");
+        assert!(time(i64::MAX).is_err());
+        for (name, tag) in [("a b", 0x13), ("a?b", 0x13), ("a*b", 0x0c)] {
+            let subject = crate::request::Name { common_name: name.to_owned(), ..Default::default() };
+            assert!(subject.to_der().ends_with(&[&[tag, 3], name.as_bytes()].concat()), "{name}");
+        }
     }
 
     #[test]

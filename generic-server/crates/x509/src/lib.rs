@@ -22,7 +22,6 @@
 mod certificate;
 mod chain;
 mod constraints;
-mod der;
 mod flaws;
 mod handshake;
 mod issue;

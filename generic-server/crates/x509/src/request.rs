@@ -6,9 +6,14 @@ use x509_parser::{
     extensions::ParsedExtension,
     prelude::FromDer,
 };
+use yasna::{
+    DERWriter,
+    models::ObjectIdentifier,
+    tags::{TAG_PRINTABLESTRING, TAG_UTF8STRING},
+};
 
 use super::{
-    X509Error, der,
+    X509Error,
     names::{AlternativeNames, directory_string},
     signature::{self, PublicKey, SignatureAlgorithm},
 };
@@ -71,12 +76,27 @@ impl Name {
             (5, one(&self.serial_number)),
         ];
         let given = attributes.into_iter().filter(|(_, values)| !values.is_empty());
-        let set = |(attribute, values): (u64, Vec<String>)| {
-            let value = |text: &String| der::sequence(&[der::oid(&[2, 5, 4, attribute]), der::text(text)]);
-            der::set(values.iter().map(value).collect())
-        };
-        der::sequence(&given.map(set).collect::<Vec<_>>())
+        yasna::construct_der(|der| {
+            der.write_sequence(|sets| {
+                for (attribute, values) in given {
+                    sets.next().write_set_of(|set| {
+                        values.iter().for_each(|value| write_attribute(set.next(), attribute, value));
+                    });
+                }
+            });
+        })
     }
+}
+
+/// Writes a standard attribute (2.5.4), with its value in the simplest string type that can hold it.
+fn write_attribute(der: DERWriter, attribute: u64, value: &str) {
+    let is_printable = |byte: u8| byte.is_ascii_alphanumeric() || b" '()+,-./:=?".contains(&byte);
+    let tag = if value.bytes().all(is_printable) { TAG_PRINTABLESTRING } else { TAG_UTF8STRING };
+    der.write_sequence(|parts| {
+        parts.next().write_oid(&ObjectIdentifier::from_slice(&[2, 5, 4, attribute]));
+        // `write_printable_string` panics on a question mark, which the type allows.
+        parts.next().write_tagged_implicit(tag, |der| der.write_bytes(value.as_bytes()));
+    });
 }
 
 impl CertificateRequest {

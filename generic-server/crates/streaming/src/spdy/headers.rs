@@ -105,15 +105,20 @@ impl BlockWriter {
             out.extend(PRELUDE);
             out.extend(DICTIONARY_ID.to_be_bytes());
         }
-        for stored in headers.encode().chunks(usize::from(u16::MAX)) {
-            let length = u16::try_from(stored.len()).expect("chunks are that long at most");
-            out.push(0);
-            out.extend(length.to_le_bytes());
-            out.extend((!length).to_le_bytes());
-            out.extend_from_slice(stored);
-        }
+        write_stored(&headers.encode(), &mut out);
         out.extend(FLUSH);
         out
+    }
+}
+
+/// Appends data as uncompressed deflate blocks.
+pub(super) fn write_stored(data: &[u8], out: &mut Vec<u8>) {
+    for stored in data.chunks(usize::from(u16::MAX)) {
+        let length = u16::try_from(stored.len()).expect("chunks are that long at most");
+        out.push(0);
+        out.extend(length.to_le_bytes());
+        out.extend((!length).to_le_bytes());
+        out.extend_from_slice(stored);
     }
 }
 

@@ -1,33 +1,22 @@
 //! Decompresses the peer's headers. All blocks on a connection share one zlib stream, primed with the dictionary.
 
-use miniz_oxide::inflate::{
-    TINFLStatus,
-    core::{DecompressorOxide, decompress, inflate_flags::TINFL_FLAG_HAS_MORE_INPUT},
-};
+use flate2::{Decompress, FlushDecompress, Status};
 
 use super::{
     SpdyError,
-    headers::{DICTIONARY, DICTIONARY_ID, MAX_BLOCK},
+    headers::{DICTIONARY, DICTIONARY_ID, MAX_BLOCK, write_stored},
 };
-
-/// Maximum back-reference distance, in bytes.
-const WINDOW: usize = 32 * 1024;
-
-const CORRUPT: SpdyError = SpdyError::Protocol("zlib: invalid header");
 
 /// Inflates blocks.
 pub(super) struct Inflater {
-    state: Box<DecompressorOxide>,
-    window: Box<[u8]>,
-    /// The write position in the window.
-    at: usize,
+    deflate: Decompress,
     /// The part of the two- or six-byte zlib header received so far, or `None` once it is complete.
     prelude: Option<Vec<u8>>,
 }
 
 impl Inflater {
     pub(super) fn new() -> Self {
-        Self { state: Box::default(), window: vec![0; WINDOW].into_boxed_slice(), at: 0, prelude: Some(Vec::new()) }
+        Self { deflate: Decompress::new(false), prelude: Some(Vec::new()) }
     }
 
     /// Inflates the input and appends it to `block`, enforcing the block size limit.
@@ -37,31 +26,34 @@ impl Inflater {
             input = rest;
             self.begin(*first)?;
         }
+        let mut output = [0; 4096];
         loop {
-            let (status, read, written) =
-                decompress(&mut self.state, input, &mut self.window, self.at, TINFL_FLAG_HAS_MORE_INPUT);
-            input = &input[read..];
+            let before = (self.deflate.total_in(), self.deflate.total_out());
+            // A finished zlib stream cannot carry another block. Go's reader also fails there.
+            let Ok(Status::Ok | Status::BufError) = self.deflate.decompress(input, &mut output, FlushDecompress::None)
+            else {
+                return Err(SpdyError::Protocol("flate: corrupt input"));
+            };
+            let read = (self.deflate.total_in() - before.0) as usize;
+            let written = (self.deflate.total_out() - before.1) as usize;
+            if read == 0 && written == 0 {
+                return Ok(());
+            }
             if block.len() + written > MAX_BLOCK {
                 return Err(SpdyError::Protocol("invalid control frame"));
             }
-            block.extend_from_slice(&self.window[self.at..self.at + written]);
-            self.at = (self.at + written) % WINDOW;
-            match status {
-                TINFLStatus::HasMoreOutput => {}
-                TINFLStatus::NeedsMoreInput => return Ok(()),
-                // A finished zlib stream cannot carry another block. Go's reader also fails there.
-                _ => return Err(SpdyError::Protocol("flate: corrupt input")),
-            }
+            input = &input[read..];
+            block.extend_from_slice(&output[..written]);
         }
     }
 
-    /// Consumes one byte of the zlib header.
+    /// Consumes one byte of the zlib header, which flate2's default backend rejects if it names a dictionary.
     fn begin(&mut self, byte: u8) -> Result<(), SpdyError> {
         let Some(prelude) = &mut self.prelude else { return Ok(()) };
         prelude.push(byte);
         let [format, flags, id @ ..] = prelude.as_slice() else { return Ok(()) };
         if format & 0x0f != 8 || format >> 4 > 7 || u16::from_be_bytes([*format, *flags]) % 31 != 0 {
-            return Err(CORRUPT);
+            return Err(SpdyError::Protocol("zlib: invalid header"));
         }
         if flags & 0x20 == 0 {
             self.prelude = None;
@@ -71,10 +63,11 @@ impl Inflater {
         if u32::from_be_bytes(id) != DICTIONARY_ID {
             return Err(SpdyError::Protocol("zlib: invalid dictionary"));
         }
-        self.window[..DICTIONARY.len()].copy_from_slice(&DICTIONARY);
-        self.at = DICTIONARY.len();
         self.prelude = None;
-        Ok(())
+        // A preset dictionary is the same as earlier output that is discarded.
+        let mut dictionary = Vec::new();
+        write_stored(&DICTIONARY, &mut dictionary);
+        self.inflate(&dictionary, &mut Vec::new())
     }
 }
 
@@ -130,10 +123,9 @@ mod tests {
         check(&[0x79, 0x20], "zlib: invalid header");
         check(&[0x78, 0x20, 1, 2, 3, 4], "zlib: invalid dictionary");
         check(&[0x78, 0x9c, 0x07], "flate: corrupt input");
-        let mut bomb = vec![0x78, 0x9c];
-        let mut compressed = miniz_oxide::deflate::compress_to_vec(&vec![0; 4 << 20], 9);
-        compressed.truncate(compressed.len() - 2);
-        bomb.extend(compressed);
+        let mut bomb = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::best());
+        std::io::Write::write_all(&mut bomb, &vec![0; 4 << 20]).expect("compressed");
+        let bomb = bomb.finish().expect("compressed");
         assert!(bomb.len() < 5000);
         check(&bomb, "invalid control frame");
     }

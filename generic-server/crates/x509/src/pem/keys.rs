@@ -9,9 +9,10 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::{prelude::FromDer as _, public_key::RSAPublicKey};
+use yasna::models::ObjectIdentifier;
 
 use super::{Pem, PemError, scan::Block};
-use crate::{Certificate, KeyKind, SubjectKey, der};
+use crate::{Certificate, KeyKind, SubjectKey};
 
 const UNSUPPORTED: &str = "the key is malformed or unsupported (supported are RSA with 2048 to 8192 bits, ECDSA on \
                            P-256, P-384 or P-521, and Ed25519)";
@@ -134,8 +135,15 @@ fn public_key(block: &Block, provider: &CryptoProvider) -> Result<Vec<u8>, Optio
     match (private_key(block, provider), block.label.as_str()) {
         (Ok(key), _) => key.signing.public_key().map(|public| public.to_vec()).ok_or(Some(UNSUPPORTED.to_owned())),
         (Err(None), "RSA PUBLIC KEY") if RSAPublicKey::from_der(&block.der).is_ok() => {
-            let algorithm = der::sequence(&[der::oid(&[1, 2, 840, 113_549, 1, 1, 1]), der::value(der::NULL, &[])]);
-            Ok(der::sequence(&[algorithm, der::bits(&block.der)]))
+            Ok(yasna::construct_der(|der| {
+                der.write_sequence(|info| {
+                    info.next().write_sequence(|algorithm| {
+                        algorithm.next().write_oid(&ObjectIdentifier::from_slice(&[1, 2, 840, 113_549, 1, 1, 1]));
+                        algorithm.next().write_null();
+                    });
+                    info.next().write_bitvec_bytes(&block.der, 8 * block.der.len());
+                });
+            }))
         }
         (Err(None), "CERTIFICATE") => Err(Some(certificate.to_string())),
         (Err(None), label) if label.ends_with("PUBLIC KEY") => Err(Some(UNSUPPORTED.to_owned())),
