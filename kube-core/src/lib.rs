@@ -19,6 +19,7 @@ pub mod kubelet_csr;
 #[path = "../tests/late/mod.rs"]
 #[allow(dead_code, reason = "other tests tell caches of changes one by one")]
 mod late;
+pub mod leader_election;
 mod namespaces;
 pub mod node_authorizer;
 mod printer;

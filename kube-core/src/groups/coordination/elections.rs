@@ -4,14 +4,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, meta::Status};
-use generic_server::tasks::{Task, TaskContext, TaskResult};
+use generic_server::tasks::{Task, TaskContext};
 use registry::{Registry, options::DeleteOptions};
 use storage::cache::{Everything, Scope};
+use tokio::sync::watch;
 
-use super::{
-    election::{self, Candidate, Step},
-    leadership::{Leadership, Timers},
-};
+use super::election::{self, Candidate, Step};
+use crate::leader_election::{self, NAMESPACE, Outcome, Timers};
 
 /// The name used for the controller's writes and for its own leader lease.
 const NAME: &str = "leader-election-controller";
@@ -37,19 +36,21 @@ pub(crate) fn task(leases: &Arc<Registry>, candidates: &Arc<Registry>, host: &St
             elections.leases.cache().ready().await?;
             elections.candidates.cache().ready().await?;
             cx.ready();
-            let mut leadership = Leadership::new(elections.leases.clone(), NAME, identity, timers);
-            loop {
-                if leadership.holds().await {
-                    elections.lead(&cx, &mut leadership).await?;
-                }
-                tokio::select! {
-                    () = cx.cancelled() => {
-                        leadership.release().await;
-                        return Ok(());
-                    }
-                    () = tokio::time::sleep(leadership.timers.retry) => {}
-                }
+            let candidate = leader_election::Candidate::new(NAME, identity.clone(), timers);
+            let leads = watch::Sender::new(false);
+            let report = |outcome| {
+                let now = outcome != Outcome::Follower;
+                leads.send_if_modified(|before| std::mem::replace(before, now) != now);
+            };
+            tokio::select! {
+                ended = candidate.run(&elections.leases, |lease| elections.write(lease), report) => return ended,
+                () = elections.while_leader(leads.subscribe()) => return Err("a watch cache has stopped".into()),
+                () = cx.cancelled() => {}
             }
+            if *leads.borrow() {
+                elections.release(&identity).await;
+            }
+            Ok(())
         }
     };
     let task = Task::new("start-kube-apiserver-coordinated-leader-election-controller", run);
@@ -57,33 +58,55 @@ pub(crate) fn task(leases: &Arc<Registry>, candidates: &Arc<Registry>, host: &St
 }
 
 impl Elections {
-    /// Reconciles leases until this server loses leadership.
-    async fn lead(&self, cx: &TaskContext, leadership: &mut Leadership) -> TaskResult {
-        let follow = |registry: &Registry| registry.cache().follow(Scope::All, Arc::new(Everything));
-        let (mut of_leases, mut of_candidates) = (follow(&self.leases), follow(&self.candidates));
-        let mut renewals = tokio::time::interval(leadership.timers.retry);
+    /// Creates the task's own lease, or updates the version of it that was read.
+    async fn write(&self, lease: Value) -> Result<(), Status> {
+        match lease.at(&["metadata", "resourceVersion"]) {
+            Some(_) => self.leases.edit_as(NAME, (NAMESPACE, NAME, ""), |_| Ok(lease.clone())).await.map(drop),
+            None => self.leases.create_as(NAME, lease).await.map(drop),
+        }
+    }
+
+    /// Releases the task's own lease so that other servers need not wait.
+    async fn release(&self, identity: &str) {
+        let edit = |lease: &Value| {
+            let mut lease = lease.clone();
+            if lease.str_at(&["spec", "holderIdentity"]) == Some(identity) {
+                lease.set(&["spec", "holderIdentity"], "");
+                lease.set(&["spec", "leaseDurationSeconds"], 1);
+            }
+            Ok(lease)
+        };
+        if let Err(status) = self.leases.edit_as(NAME, (NAMESPACE, NAME, ""), edit).await {
+            tracing::debug!(lease = NAME, error = %status.message, "cannot release the lease");
+        }
+    }
+
+    /// Leads whenever this server is the leader. Returns if a watch cache stops.
+    async fn while_leader(&self, mut leads: watch::Receiver<bool>) {
+        loop {
+            let is_leader = *leads.borrow_and_update();
+            tokio::select! {
+                () = self.lead(), if is_leader => return,
+                changed = leads.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+
+    /// Reconciles leases until the candidates' watch cache stops. Leases are renewed constantly, so they are polled.
+    async fn lead(&self) {
+        let mut of_candidates = self.candidates.cache().follow(Scope::All, Arc::new(Everything));
         let (mut looks, mut collections) =
             (tokio::time::interval(POLL_INTERVAL), tokio::time::interval(COLLECT_INTERVAL));
-        for interval in [&mut renewals, &mut looks, &mut collections] {
+        for interval in [&mut looks, &mut collections] {
             interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         }
         loop {
             tokio::select! {
-                () = cx.cancelled() => return Ok(()),
-                _ = renewals.tick() => {
-                    if !leadership.holds().await {
-                        return Ok(());
-                    }
-                }
                 _ = collections.tick() => self.collect().await,
                 _ = looks.tick() => self.look().await,
                 next = of_candidates.next() => match next {
                     Some(_) => self.look().await,
-                    None => return Ok(()),
-                },
-                // Leases are renewed constantly, so leave their changes to the next poll.
-                next = of_leases.next() => if next.is_none() {
-                    return Ok(());
+                    None => return,
                 },
             }
         }

@@ -4,7 +4,6 @@ mod candidates;
 mod election;
 mod elections;
 mod identity;
-mod leadership;
 
 use registry::resource::Resource;
 
@@ -21,7 +20,8 @@ const V1ALPHA2: GroupVersion = GroupVersion("coordination.k8s.io", "v1alpha2");
 pub(crate) use elections::task as elections;
 pub use identity::server_name;
 pub(crate) use identity::tasks as identity_tasks;
-pub use leadership::Timers as LeadershipTimers;
+
+pub use crate::leader_election::Timers as LeadershipTimers;
 
 const RULES: Rules = Rules::PLAIN.create_on_update().conditional().any_finalizers().validate(|_, lease, errors| {
     let spec = lease.at("spec");

@@ -5,14 +5,13 @@ use std::time::Duration;
 use apimachinery::{
     Str, Value,
     codec::json,
-    meta::{GvrRef, TimeForm, Timestamp, status::Status},
+    meta::{TimeForm, Timestamp},
     object,
 };
 use storage::cache::Object;
 use tokio::time::Instant;
 
-use super::{DURATION, NAMESPACE, OWN};
-use crate::{client::Client, kinds::collection};
+use super::{Candidate, NAMESPACE};
 
 /// A lease that was read.
 pub(super) struct Lease {
@@ -77,34 +76,26 @@ impl Seen {
     }
 }
 
-/// Acquires or renews the servers' lease, unless it has changed since it was read.
-pub(super) async fn acquire(client: &Client, current: Option<&Value>, identity: &str) -> Result<(), Status> {
-    let leases = collection(GvrRef::new("coordination.k8s.io", "v1", "leases"), NAMESPACE);
-    let now = Timestamp::now().text(TimeForm::Micros);
-    let renewed = |mut lease: Value| {
-        let holder = lease.str_at(&["spec", "holderIdentity"]).unwrap_or_default();
-        if holder != identity {
-            let taken =
-                lease.at(&["spec", "leaseTransitions"]).and_then(Value::as_i64).map_or(0, |n| n.saturating_add(1));
-            lease.set(&["spec", "leaseTransitions"], taken);
-            lease.set(&["spec", "acquireTime"], now.as_str());
-            lease.set(&["spec", "holderIdentity"], identity);
+/// Returns the lease as acquired or renewed by a candidate.
+pub(super) fn held_by(candidate: &Candidate, current: Option<Lease>) -> Value {
+    let new = || {
+        object! {
+            "kind" => "Lease", "apiVersion" => "coordination.k8s.io/v1",
+            "metadata" => object! { "name" => candidate.lease, "namespace" => NAMESPACE },
         }
-        lease.set(&["spec", "leaseDurationSeconds"], DURATION.as_secs() as i64);
-        lease.set(&["spec", "renewTime"], now.as_str());
-        lease
     };
-    match current {
-        Some(current) => client.update(&format!("{leases}/{OWN}"), &renewed(current.clone())).await,
-        None => {
-            let lease = object! {
-                "kind" => "Lease", "apiVersion" => "coordination.k8s.io/v1",
-                "metadata" => object! { "name" => OWN, "namespace" => NAMESPACE },
-            };
-            client.create(&leases, &renewed(lease)).await
-        }
+    let mut lease = current.map_or_else(new, |current| current.value);
+    let (identity, now) = (candidate.identity.as_str(), Timestamp::now().text(TimeForm::Micros));
+    if lease.str_at(&["spec", "holderIdentity"]) != Some(identity) {
+        let before = lease.at(&["spec", "leaseTransitions"]).and_then(Value::as_i64);
+        lease.set(&["spec", "leaseTransitions"], before.map_or(0, |count| count.saturating_add(1)));
+        lease.set(&["spec", "acquireTime"], now.as_str());
+        lease.set(&["spec", "holderIdentity"], identity);
     }
-    .map(|_| ())
+    let seconds = i64::try_from(candidate.timers.duration.as_secs()).unwrap_or(i64::MAX);
+    lease.set(&["spec", "leaseDurationSeconds"], seconds);
+    lease.set(&["spec", "renewTime"], now.as_str());
+    lease
 }
 
 #[cfg(test)]
