@@ -301,7 +301,8 @@ fn folder(config: &Config) -> PathBuf {
     config.data_dir.join("pki")
 }
 
-fn is_unset(path: &Path) -> bool {
+/// Returns whether a path is empty, which stands for a file that is neither given nor generated.
+pub(crate) fn is_unset(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
 

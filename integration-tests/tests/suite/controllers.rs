@@ -35,7 +35,7 @@ fn delete(server: &Server, path: &str, propagation: &str) {
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
 
-fn widgets(server: &Server) {
+pub(crate) fn widgets(server: &Server) {
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     server.made(
         "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",

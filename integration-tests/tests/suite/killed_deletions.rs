@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use integration_tests::Server;
 use serde_json::{Value, json};
 
+use crate::controllers::widgets;
+
 const NAMESPACES: &str = "/api/v1/namespaces";
 const MAPS: &str = "/api/v1/namespaces/kept/configmaps";
 /// Number of objects per kind in a namespace, and of dependents per owner.
@@ -27,17 +29,6 @@ fn names(server: &Server, path: &str) -> Vec<String> {
     let list = server.request("GET", path, None).json();
     let items = list["items"].as_array().cloned().unwrap_or_default();
     items.iter().filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect()
-}
-
-fn widgets(server: &Server) {
-    let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    server.made(
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
-        json!({"metadata": {"name": "widgets.example.com"}, "spec": {
-            "group": "example.com", "scope": "Namespaced",
-            "names": {"plural": "widgets", "singular": "widget", "kind": "Widget", "listKind": "WidgetList"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}}]}}),
-    );
 }
 
 /// Fills a namespace and requests its deletion.

@@ -20,8 +20,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::report::Report;
 use crate::{
-    admission_chain, auditing, authorization, backup, chain, config::Config, controllers::controllers, encryption,
-    identity, pki::Pki, plain_io_error, remotes, tracer,
+    admission_chain, auditing, authorization, backup, chain,
+    config::Config,
+    controllers::controllers,
+    encryption, identity,
+    pki::{Pki, is_unset},
+    plain_io_error, remotes, tracer,
 };
 
 /// The server's name in metrics, which nobody reads here.
@@ -194,10 +198,6 @@ impl Steps<'_> {
 
 fn listers(backing: &Backing) -> Listers {
     Listers::idle(&kube_core::resources_as(&backing.settings), backing)
-}
-
-fn is_unset(path: &Path) -> bool {
-    path.as_os_str().is_empty()
 }
 
 /// Returns whether a start would generate the service account signing key.
