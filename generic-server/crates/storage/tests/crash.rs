@@ -27,8 +27,9 @@ const FIRST: usize = 5;
 
 /// Runs as the process to be killed: writes forever and prints acknowledged writes to stdout.
 #[test]
+#[ignore = "not a test: the process that another test starts and kills"]
 fn child() {
-    let Ok(folder) = std::env::var(FOLDER) else { return };
+    let folder = std::env::var(FOLDER).expect("the parent names the directory");
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         // Make kills hit database writes as often as journal writes.
@@ -75,7 +76,7 @@ fn say(line: &str) {
 
 fn start(folder: &Path) -> Child {
     Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "child", "--nocapture", "--test-threads=1"])
         .env(FOLDER, folder)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

@@ -300,8 +300,9 @@ fn each<T: Sync>(cases: &[T], act: impl Fn(&T) + Sync) {
 
 /// Runs as the process to be killed.
 #[test]
+#[ignore = "not a test: the process that another test starts and kills"]
 fn child() {
-    let Ok(folder) = std::env::var(FOLDER) else { return };
+    let folder = std::env::var(FOLDER).expect("the parent names the directory");
     let faults: Vec<Fault> = std::env::var(FAULTS).unwrap().split(',').map(|fault| fault.parse().unwrap()).collect();
     let passes = faults.iter().all(|fault| fault.times < ALWAYS);
     let plan = Arc::new(Mutex::new(Plan { faults, ..Plan::default() }));
@@ -322,7 +323,7 @@ fn child() {
 fn run_and_kill(folder: &Path, faults: &[Fault]) -> Vec<String> {
     let log: PathBuf = folder.join("stderr");
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child", "--nocapture", "--test-threads=1"])
+        .args(["--ignored", "--exact", "child", "--nocapture", "--test-threads=1"])
         .env(FOLDER, folder)
         .env(FAULTS, told(faults))
         .stdout(Stdio::piped())
