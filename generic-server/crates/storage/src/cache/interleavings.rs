@@ -1,6 +1,4 @@
 //! Shuttle tests of the concurrent core, exploring interleavings of the writer, watchers, and readers.
-//!
-//! `cargo test -p storage --features shuttle interleavings`
 
 use std::{
     collections::VecDeque,
@@ -15,6 +13,7 @@ use shuttle::{future::block_on, thread};
 use super::{
     CacheOptions, Decode, DecodeError, Decoded,
     snapshot::{Snapshot, Tree},
+    sync::{Mutex, with_shuttle},
     window::{Found, Scope, Seat},
     writer::{Feed, Shared},
 };
@@ -99,8 +98,10 @@ fn waking(shared: &Arc<Shared>) -> shuttle::future::JoinHandle<()> {
 
 /// Explores random schedules, and schedules with a few long preemptions, which expose lost wakeups.
 fn explore(test: fn()) {
-    shuttle::check_random(test, 1000);
-    shuttle::check_pct(test, 2000, 3);
+    with_shuttle(|| {
+        shuttle::check_random(test, 1000);
+        shuttle::check_pct(test, 2000, 3);
+    });
 }
 
 fn parent(of: &str) -> Scope {
@@ -109,6 +110,23 @@ fn parent(of: &str) -> Scope {
 
 fn key(key: &str) -> Scope {
     Scope::Key(key.into())
+}
+
+#[test]
+#[should_panic(expected = "lost update")]
+fn exploring_finds_races() {
+    explore(|| {
+        let count = Arc::new(Mutex::new(0));
+        let increments = [count.clone(), count.clone()].map(|count| {
+            thread::spawn(move || {
+                let read = *count.lock();
+                *count.lock() = read + 1;
+            })
+        });
+        increments.into_iter().for_each(|thread| thread.join().expect("no panic"));
+        let total = *count.lock();
+        assert_eq!(total, 2, "lost update");
+    });
 }
 
 #[test]

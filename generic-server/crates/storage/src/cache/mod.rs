@@ -31,10 +31,8 @@ mod window;
 mod writer;
 
 #[cfg(test)]
-#[cfg(feature = "shuttle")]
 mod interleavings;
 #[cfg(test)]
-#[cfg(not(feature = "shuttle"))]
 mod tests;
 
 use std::time::Duration;

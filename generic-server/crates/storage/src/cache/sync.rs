@@ -1,13 +1,28 @@
-//! The locks of the cache's concurrent core: the standard ones, or shuttle's when its interleavings are explored
-//! (`cargo test -p storage --features shuttle`).
+//! The locks and atomics of the cache's concurrent core: the standard ones, which in unit tests can also take part in
+//! shuttle's schedules.
 
-#[cfg(not(feature = "shuttle"))]
-use std::sync as imp;
+#[cfg(test)]
+mod scheduled;
 
-pub(super) use imp::atomic::{AtomicU64, AtomicUsize, Ordering};
+pub(super) use std::sync::atomic::Ordering;
+#[cfg(not(test))]
+use std::sync::{self as imp, atomic};
+
+pub(super) use atomic::{AtomicU64, AtomicUsize};
 use imp::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
-#[cfg(feature = "shuttle")]
-use shuttle::sync as imp;
+#[cfg(test)]
+pub(super) use scheduled::with_shuttle;
+#[cfg(test)]
+use {scheduled as atomic, scheduled as imp};
+
+/// Returns a threshold, or 1 under shuttle, where a few tasks must reach the code on both sides of it.
+pub(super) fn few(threshold: usize) -> usize {
+    #[cfg(test)]
+    if scheduled::is_exploring() {
+        return 1;
+    }
+    threshold
+}
 
 /// A non-poisoning mutex. The guarded data is consistent between any two statements.
 #[derive(Debug, Default)]

@@ -257,7 +257,7 @@ impl Watcher {
         self.epoch.is_over()
     }
 
-    #[cfg(all(test, not(feature = "shuttle")))]
+    #[cfg(test)]
     pub(super) fn is_loading(&self) -> bool {
         self.loading.is_some()
     }

@@ -517,7 +517,7 @@ impl Window {
     }
 
     /// Returns the number of logs.
-    #[cfg(all(test, not(feature = "shuttle")))]
+    #[cfg(test)]
     pub(super) fn logs(&self) -> usize {
         self.logs.read().all().count()
     }

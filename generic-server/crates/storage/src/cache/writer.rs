@@ -22,7 +22,7 @@ use super::{
 use crate::{Epoch, Error, Event, KeyValue, Revision, Sink};
 
 /// The maximum number of tasks woken on the store's own thread.
-const FEW: usize = if cfg!(feature = "shuttle") { 1 } else { 16 };
+const FEW: usize = 16;
 
 /// The state of a cache's connection to its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,7 +244,7 @@ impl Shared {
     /// store is blocked.
     fn wake(&self, logs: Vec<Arc<Log>>) {
         let waiting: usize = logs.iter().map(|log| log.waiters.waiting()).sum();
-        if waiting <= FEW {
+        if waiting <= super::sync::few(FEW) {
             self.wake_now(&logs);
             return;
         }
