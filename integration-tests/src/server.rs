@@ -327,36 +327,45 @@ pub fn own_address() -> String {
     socket.local_addr().expect("bound").ip().to_string()
 }
 
-/// Returns the server binary next to the test executable, building it once if missing.
+/// Returns the server binary next to the test executable, built from the current sources.
 pub fn binary() -> PathBuf {
-    static BUILD: Once = Once::new();
-    built(&BUILD, "kube-apiserver", "kube-apiserver")
+    built("kube-apiserver")
 }
 
 /// Returns our own `etcd` binary from the same directory.
 pub fn etcd_binary() -> PathBuf {
-    static BUILD: Once = Once::new();
-    built(&BUILD, "etcd-server", "etcd")
+    built("etcd")
 }
 
-fn built(build: &Once, package: &str, name: &str) -> PathBuf {
+fn built(name: &str) -> PathBuf {
+    static BUILD: Once = Once::new();
     let test = std::env::current_exe().expect("the test has a path");
     let profile = test.parent().and_then(Path::parent).expect("target/PROFILE/deps/TEST");
     let path = profile.join(name);
-    build.call_once(|| {
-        if !path.exists() {
-            let mut cargo = Command::new(env!("CARGO"));
-            cargo.args(["build", &format!("--package={package}"), &format!("--bin={name}")]);
-            cargo.arg(format!("--target-dir={}", profile.parent().expect("target").display()));
-            if profile.ends_with("release") {
-                cargo.arg("--release");
-            }
-            assert!(
-                cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).status().expect("cargo runs").success()
-            );
-        }
-    });
+    // A test executable that is run without cargo is not rebuilt either, and its build settings are unknown.
+    if std::env::var_os("CARGO").is_some() || !path.exists() {
+        BUILD.call_once(|| build(profile));
+    }
     path
+}
+
+/// Brings the workspace's binaries up to date, which `cargo test` does only for the selected packages.
+fn build(profile: &Path) {
+    let mut cargo = Command::new(env!("CARGO"));
+    // With a test among the targets, the features are those of `cargo test --workspace`, after which this does nothing.
+    cargo.args(["build", "--quiet", "--workspace", "--bins", "--test=suite"]);
+    cargo.arg("--target-dir").arg(profile.parent().expect("target/PROFILE"));
+    if !profile.ends_with("debug") {
+        cargo.arg("--profile").arg(profile.file_name().expect("target/PROFILE"));
+    }
+    // Cargo sets these for the test. A build script that watches one would run again.
+    for (name, _) in std::env::vars_os() {
+        if ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"].iter().any(|set| name.to_string_lossy().starts_with(set)) {
+            cargo.env_remove(name);
+        }
+    }
+    let status = cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).status().expect("cargo runs");
+    assert!(status.success(), "the server does not build");
 }
 
 /// Returns the kubectl on PATH, or else the one cached by `tools/install-test-deps`.
