@@ -1,46 +1,52 @@
 #!/usr/bin/env python3
-"""Makes the table of members behind feature gates (apimachinery's schema/builtin/gated.tsv) of the facts table and of gates.txt.
+"""Makes the table of members behind feature gates (apimachinery's schema/builtin/gated.tsv) of types.tsv and gates.txt.
+
+generate.py writes both tables. After a change to gates.txt alone, this is enough:
 
     tools/builtin-types/gated.py > generic-server/crates/apimachinery/src/schema/builtin/gated.tsv
 
-A line is  type TAB gate TAB path path…  : where in an object of a kind, which the type is that of, the members of a gate are. A path's steps are
-members, with `[]` behind those whose items and `{}` behind those whose values are meant; what may be at the end: see gates.txt.
+A line is `type TAB gate TAB path path…`: where the gate's members are in an object of the type's kind. A path's steps
+are members, followed by `[]` for their items or `{}` for their values. gates.txt says what may come at the end.
 """
 
 import collections
 import json
-import os
 import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-TABLE = os.path.join(HERE, "../../generic-server/crates/apimachinery/src/schema/builtin/types.tsv")
+HERE = Path(__file__).resolve().parent
+TABLES = HERE.parent.parent / "generic-server/crates/apimachinery/src/schema/builtin"
 
 
-def parts(fields):
-    """The parts of a type that have types of their own: step and type."""
+def parts(fields: dict[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yields the step to each part that has a type of its own, and that type."""
     for name, facts in sorted(fields.items()):
         for mark, shape in (("", facts), ("[]", facts.get("list")), ("{}", facts.get("map"))):
             if shape and "ref" in shape:
                 yield name + mark, shape["ref"]
 
 
-def main():
-    types, kinds = {}, []
-    for line in open(TABLE):
-        name, gvks, text = line.rstrip("\n").split("\t")
+def lines(table: list[str]) -> Iterator[str]:
+    """Yields the lines of gated.tsv, given those of types.tsv."""
+    types, kinds = {}, set()
+    for name, gvks, text in (line.split("\t") for line in table):
         if gvks != "message":
             types[name] = json.loads(text).get("fields", {})
-            kinds += [(gvk, name) for gvk in gvks.split(",") if gvk and not gvk.endswith("List")]
-    gates = collections.defaultdict(list)  # type: (gate, member, whether of objects alone)
-    for line in open(os.path.join(HERE, "gates.txt")):
+            kinds |= {name for gvk in gvks.split(",") if gvk and not gvk.endswith("List")}
+    gates = collections.defaultdict(list)  # by type: the gate, the member, and whether only at an object's root
+    for line in (HERE / "gates.txt").read_text().splitlines():
         if not line.startswith("#"):
             gate, name, *members = line.split()
             alone, name = name.startswith("="), name.lstrip("=")
             for member in members:
-                assert re.split(r"[-.!=~+\[]", member)[0] in types[name], line
+                if re.split(r"[-.!=~+\[]", member)[0] not in types.get(name, {}):
+                    sys.exit(f"gates.txt: {name} has no member {member}")
                 gates[name].append((gate, member, alone))
 
-    def paths(name, above, seen):
+    def paths(name: str, above: list[str], seen: set[str]) -> Iterator[tuple[str, str]]:
         for gate, member, alone in gates.get(name, ()):
             if not (alone and above):
                 yield gate, ".".join([*above, member])
@@ -48,13 +54,13 @@ def main():
             if inner not in seen:
                 yield from paths(inner, [*above, step], seen | {inner})
 
-    for name in sorted({name for _, name in kinds}):
+    for name in sorted(kinds):
         found = collections.defaultdict(list)
         for gate, path in paths(name, [], {name}):
             found[gate].append(path)
         for gate, of_gate in sorted(found.items()):
-            print(name, gate, " ".join(of_gate), sep="\t")
+            yield f"{name}\t{gate}\t{' '.join(of_gate)}"
 
 
 if __name__ == "__main__":
-    main()
+    print(*lines((TABLES / "types.tsv").read_text().splitlines()), sep="\n")

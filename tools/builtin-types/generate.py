@@ -1,276 +1,208 @@
 #!/usr/bin/env python3
-"""Makes the facts table of the built-in types (apimachinery's schema/builtin/types.tsv).
+"""Generates apimachinery's tables of built-in types, types.tsv and gated.tsv, from upstream's published API files.
 
-    tools/builtin-types/generate.py PROTOBUF.json TYPES.json MORE.json > generic-server/crates/apimachinery/src/schema/builtin/types.tsv
+Each PATH is searched for the OpenAPI v3 documents (api/openapi-spec/v3 in the Kubernetes repository) and for the
+generated.proto files of k8s.io/api, apimachinery, apiextensions-apiserver and kube-aggregator. A source tree of a
+Kubernetes release has them all.
 
-TYPES.json holds the definitions and protobuf messages of v1.36, MORE.json those of alpha and beta versions; PROTOBUF.json objects as the real server sends them in both
-encodings: Go writes a scalar that it holds by value always into protobuf, one behind a pointer only when it is set, and zero
-in JSON only for the latter, so that the objects show which is which. What neither shows is in go-facts.txt, and messages that
-no group serves, of discovery documents, and those that MORE.json lacks, in more-messages.json. The values that items of lists and values of maps may have are
-in enums.json, by definition and field, and versions that are only stored in retired.py. The output is the same for the same input.
+What those files do not say is beside this script: go-facts.txt (pointers and omitempty), enums.txt (upstream strips
+enums from the documents that it publishes), gates.txt and retired.py. audit.py checks the first two.
 
-A line is  name TAB group/version/kind,… TAB JSON, sorted by name, definitions first; messages have `message` in the second column.
-Members of a definition's JSON: `fields`, `embedded` (protobuf fields that hold inlined structs: name to [number, message]), `atomic`,
-`unions`, and for definitions that are not objects `type`/`format`. Members of a field's: `type` and `format`, or `ref`,
-`list`, `map`; `required`, `default`, `enum`, `listType`, `keys`, `patch`, `mergeKey`, `atomic`, `granular`, `proto` [number, type]; and of Go:
-`pointer` (zero and absent differ), `keep` (written even when zero). Names lose `io.k8s.` and `api.` in front.
+A line of types.tsv is `name TAB group/version/kind,… TAB JSON`. Definitions come first, sorted by name, which loses
+`io.k8s.` and `api.` in front. Then come protobuf messages that are not a definition's, with `message` in the second
+column. The JSON has these members:
+
+  of a definition  fields, embedded (protobuf fields that hold inlined structs: name to [number, message]), atomic,
+                   unions; type and format if it is not an object
+  of a field       type and format, or ref, list or map; required, default, enum, listType, keys, patch, mergeKey,
+                   atomic, granular, proto ([number, type]), pointer (zero and absent differ), keep (written when zero)
 """
 
-import base64
-import collections
+import argparse
 import json
-import os
+import re
 import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
 
+import gated
+import published
+from gated import HERE, TABLES
+from published import Message, Schema
 from retired import retired
 
+Facts = dict[str, Any]
+
 SCALARS = {"string", "bytes", "bool", "int32", "int64", "uint32", "uint64", "double"}
-SPECIAL = {  # definitions that Go holds by value unless told otherwise, and whose zero is written
-    "io.k8s.apimachinery.pkg.apis.meta.v1.Time",
-    "io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime",
-    "io.k8s.apimachinery.pkg.api.resource.Quantity",
-    "io.k8s.apimachinery.pkg.util.intstr.IntOrString",
-    "io.k8s.apimachinery.pkg.runtime.RawExtension",
+# Structs that are not objects in JSON. OpenAPI marks other structs that Go holds by value with the default {}.
+SPECIAL = {
+    "apimachinery.pkg.apis.meta.v1.Time",
+    "apimachinery.pkg.apis.meta.v1.MicroTime",
+    "apimachinery.pkg.api.resource.Quantity",
+    "apimachinery.pkg.util.intstr.IntOrString",
+    "apimachinery.pkg.runtime.RawExtension",
 }
-
-
-def short(name):
-    return name.removeprefix("io.k8s.").removeprefix("api.")
-
-
-def message_of(name):
-    return name.replace("io.k8s.", "k8s.io.", 1).replace("-", "_")
-
-
-def read_varint(data, i):
-    value = shift = 0
-    while True:
-        byte = data[i]
-        i += 1
-        value |= (byte & 127) << shift
-        shift += 7
-        if byte < 128:
-            return value, i
-
-
-def read_fields(data):
-    i = 0
-    while i < len(data):
-        key, i = read_varint(data, i)
-        wire = key & 7
-        if wire == 0:
-            value, i = read_varint(data, i)
-        else:
-            size, i = read_varint(data, i) if wire == 2 else ({1: 8, 5: 4}[wire], i)
-            value, i = data[i : i + size], i + size
-        yield key >> 3, value
-
-
-class Observations:
-    """What the recorded objects show of the fields."""
-
-    def __init__(self, definitions, messages):
-        self.definitions = definitions
-        self.absent = set()  # (message, field) that a protobuf message had not
-        self.zeros = set()  # (definition, field) that was zero in JSON
-        self.layouts = {m: {p[0]: (f, p[1]) for f, p in fields.items()} for m, fields in messages.items()}
-        for name, definition in definitions.items():
-            fields = {f: x["proto"] for f, x in definition.get("fields", {}).items() if x.get("proto")}
-            fields.update(definition.get("proto_only", {}))
-            if fields:
-                self.layouts[message_of(name)] = {p[0]: (f, p[1]) for f, p in fields.items()}
-
-    def look(self, message, data):
-        layout, package = self.layouts.get(message, {}), message.rsplit(".", 1)[0]
-        fields = list(read_fields(data))
-        seen = {number for number, _ in fields}
-        for number, (field, _) in layout.items():
-            if number not in seen:
-                self.absent.add((message, field))
-        for number, value in fields:
-            kind = layout.get(number, (None, "bytes"))[1].removeprefix("repeated ").lstrip(".")
-            if kind.startswith("map<"):
-                kind = kind[4:-1].split(",")[1].lstrip(".")
-                value = next((v for n, v in read_fields(value) if n == 2), b"")
-            if kind not in SCALARS:
-                self.look(kind if kind.startswith("k8s.io.") else f"{package}.{kind}", value)
-
-
-    def look_json(self, name, value):
-        for field, x in self.definitions[name].get("fields", {}).items() if isinstance(value, dict) else ():
-            if field not in value:
-                continue
-            member = value[field]
-            if member in (0, "", False) and not isinstance(member, (list, dict)):
-                self.zeros.add((name, field))
-            if "ref" in x:
-                self.look_json(x["ref"], member)
-            elif "ref" in x.get("list", {}):
-                for item in member or ():
-                    self.look_json(x["list"]["ref"], item)
-            elif "ref" in x.get("map", {}):
-                for item in (member or {}).values():
-                    self.look_json(x["map"]["ref"], item)
-
-
-def observe(definitions, messages, pairs):
-    kinds = {(g["group"], g["version"], g["kind"]): n for n, d in definitions.items() for g in d.get("gvk", [])}
-    seen = Observations(definitions, messages)
-    for pair in pairs:
-        data = base64.b64decode(pair["protobuf"])
-        if data[:4] != b"k8s\0":
-            continue
-        unknown = dict(read_fields(data[4:]))
-        meta = {n: v.decode() for n, v in read_fields(unknown[1])}
-        group, _, version = meta.get(1, "").rpartition("/")
-        name = kinds.get((group, version, meta.get(2)))
-        if name:
-            seen.look(message_of(name), unknown.get(2, b""))
-            seen.look_json(name, pair["json"])
-    return seen
-
-
-def read_facts(path):
-    facts = collections.defaultdict(set)
-    for line in open(path):
-        words = line.split()
-        if words and words[0] != "#":
-            facts[words[0]].update((words[1], f) for f in words[2:])
-    return facts
-
-
-def go_facts(name, field, x, seen, facts):
-    """Whether the member is a pointer, and whether it is written when zero."""
-    key, at = (message_of(name), field), (short(name), field)
-    plural, ref = "list" in x or "map" in x or x.get("format") == "byte", x.get("ref")
-    special = ref in SPECIAL
-    if plural:
-        pointer = False
-    elif ref and not special:
-        pointer = x.get("default") != {}
-    else:
-        pointer = x.get("proto") is not None and key in seen.absent
-        pointer = pointer or ((name, field) in seen.zeros and "default" not in x and not ref)
-    pointer = (pointer or at in facts["pointer"]) and at not in facts["value"]
-    if plural or pointer:
-        keep = bool(x.get("required"))
-    elif ref:
-        keep = True
-    else:
-        keep = x.get("default") in ("", 0, False) and "default" in x
-    keep = (keep or at in facts["keep"]) and at not in facts["omit"]
-    return pointer, keep
-
-
-def field_line(name, field, x, seen, facts, enums):
-    out = {}
-    for key in ("type", "format", "required", "default", "enum"):
-        if key in x:
-            out[key] = x[key]
-    if "ref" in x:
-        out["ref"] = short(x["ref"])
-    for key in ("list", "map"):
-        if key in x:
-            out[key] = shape(x[key])
-            if (short(name), field) in enums:
-                out[key]["enum"] = enums[short(name), field]
-    for key, ours in (("list-type", "listType"), ("list-map-keys", "keys"), ("patch-strategy", "patch"), ("patch-merge-key", "mergeKey")):
-        if f"x-kubernetes-{key}" in x:
-            out[ours] = x[f"x-kubernetes-{key}"]
-    if "x-kubernetes-map-type" in x:
-        out[x["x-kubernetes-map-type"]] = True  # atomic, or granular
-    if x.get("proto"):
-        out["proto"] = x["proto"]
-    pointer, keep = go_facts(name, field, x, seen, facts)
-    if pointer:
-        out["pointer"] = True
-    if keep:
-        out["keep"] = True
-    return out
-
-
-def shape(x):
-    out = {k: x[k] for k in ("type", "format", "default") if k in x}
-    if "ref" in x:
-        out["ref"] = short(x["ref"])
-    for key in ("list", "map"):
-        if key in x:
-            out[key] = shape(x[key])
-    return out
-
-
-def definition_line(name, x, seen, facts, enums):
-    if x.get("type") == "object" and "fields" not in x and seen.layouts.get(message_of(name)) == {}:
-        x = {"fields": {}}  # an empty struct, where others without fields hold any JSON
-    out = {k: x[k] for k in ("type", "format") if k in x}
-    if "fields" in x:
-        out["fields"] = {f: field_line(name, f, y, seen, facts, enums) for f, y in sorted(x["fields"].items())}
-        package = message_of(name).rsplit(".", 1)[0]
-        embedded = {}
-        for field, (number, kind) in sorted(x.get("proto_only", {}).items()):
-            if kind.removeprefix("repeated ") in SCALARS:  # a plain field under another name than JSON's
-                json_name = next(f for f in x["fields"] if f.replace("-", "").replace("$", "").lower() == field.lower())
-                out["fields"][json_name]["proto"] = [number, kind]
-            elif field == "xKubernetesValidations":
-                out["fields"]["x-kubernetes-validations"]["proto"] = [number, kind]
-            else:
-                embedded[field] = [number, kind if kind.startswith("k8s.io.") else f"{package}.{kind}"]
-        if embedded:
-            out["embedded"] = embedded
-    if x.get("x-kubernetes-map-type") == "atomic":
-        out["atomic"] = True
-    if "x-kubernetes-unions" in x:
-        out["unions"] = x["x-kubernetes-unions"]
-    gvks = ",".join(f"{g['group']}/{g['version']}/{g['kind']}" for g in x.get("gvk", []))
-    return f"{short(name)}\t{gvks}\t{json.dumps(out, separators=(',', ':'), sort_keys=True)}"
-
-
-# Types that v1.36 serves only in emulated versions, so no recording has them. They mirror another version.
+EXTENSIONS = {
+    "list-type": "listType",
+    "list-map-keys": "keys",
+    "patch-strategy": "patch",
+    "patch-merge-key": "mergeKey",
+}
+# Messages that are listed in any case.
+MORE_MESSAGES = {
+    "k8s.io.api.apidiscovery.v2.APIGroupDiscoveryList",
+    "k8s.io.apimachinery.pkg.apis.meta.v1.GroupResource",
+}
+# Types that are served only in emulated versions, so that the documents lack them. They mirror another version.
 # By package: the other version, the types, and the members whose enum values are omitted.
 TWINS = {
     "admissionregistration.v1beta1": (
         "admissionregistration.v1",
-        [
-            "AuditAnnotation", "ExpressionWarning", "TypeChecking", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding",
-            "ValidatingAdmissionPolicyBindingList", "ValidatingAdmissionPolicyBindingSpec", "ValidatingAdmissionPolicyList",
-            "ValidatingAdmissionPolicySpec", "ValidatingAdmissionPolicyStatus", "Validation",
-        ],
+        "AuditAnnotation|ExpressionWarning|TypeChecking|Validation|ValidatingAdmissionPolicy.*",
         [("ValidatingAdmissionPolicySpec", "failurePolicy")],
     ),
 }
 
 
-def twins(lines):
+def short(name: str) -> str:
+    return name.removeprefix("#/components/schemas/").removeprefix("io.k8s.").removeprefix("api.")
+
+
+def message_of(definition: str) -> str:
+    return definition.replace("io.k8s.", "k8s.io.", 1).replace("-", "_")
+
+
+def rows(file: str) -> list[list[str]]:
+    """Returns the tab-separated or, if there is no tab, space-separated lines of a table beside this script."""
+    lines = [line for line in (HERE / file).read_text().splitlines() if not line.startswith("#")]
+    return [line.split("\t" if "\t" in line else " ") for line in lines]
+
+
+def line(name: str, kinds: str, facts: Facts) -> str:
+    return f"{name}\t{kinds}\t{json.dumps(facts, separators=(',', ':'), sort_keys=True)}"
+
+
+def shape(schema: Schema) -> Facts:
+    """Returns the type and default of a field, an item or a map's value."""
+    facts: Facts = {key: schema[key] for key in ("type", "format", "default") if key in schema}
+    if ref := schema.get("allOf", [schema])[0].get("$ref"):
+        facts["ref"] = short(ref)
+    for key, inner in (("list", "items"), ("map", "additionalProperties")):
+        if inner in schema:
+            del facts["type"]
+            facts[key] = shape(schema[inner])
+    return facts
+
+
+def field(schema: Schema, is_required: bool, go: set[str], enum: list[str] | None) -> Facts:
+    """Returns a field's facts, except its protobuf field. `go` has the words that go-facts.txt applies to it."""
+    facts = shape(schema)
+    if enum:
+        (facts.get("list") or facts.get("map") or facts)["enum"] = enum
+    for theirs, ours in EXTENSIONS.items():
+        if f"x-kubernetes-{theirs}" in schema:
+            facts[ours] = schema[f"x-kubernetes-{theirs}"]
+    if "x-kubernetes-map-type" in schema:
+        facts[schema["x-kubernetes-map-type"]] = True  # atomic, or granular
+    is_struct = "ref" in facts and facts["ref"] not in SPECIAL
+    pointer = ("pointer" in go or (is_struct and facts.get("default") != {})) and "value" not in go
+    if pointer or "list" in facts or "map" in facts or facts.get("format") == "byte":
+        keep = is_required
+    else:
+        keep = "ref" in facts or facts.get("default") in ("", 0, False)
+    keep = (keep or "keep" in go) and "omit" not in go
+    return facts | {
+        word: True for word, holds in (("required", is_required), ("pointer", pointer), ("keep", keep)) if holds
+    }
+
+
+def referenced(message: str, kind: str) -> str | None:
+    """Returns the full name of the message that a field of `message` holds."""
+    kind = re.split("[ ,]", kind.removesuffix(">"))[-1].removeprefix(".")
+    if kind in SCALARS:
+        return None
+    return kind if kind.startswith("k8s.io.") else f"{message.rsplit('.', 1)[0]}.{kind}"
+
+
+def add_protobuf(facts: Facts, name: str, message: Message) -> None:
+    """Matches protobuf fields with members. Their names may differ in case and punctuation; the rest are embedded."""
+    members = {re.sub("[-$]", "", member).lower(): member for member in facts["fields"]}
+    for proto, (number, kind) in message.items():
+        member = proto if proto in facts["fields"] else members.get(proto.lower())
+        if member:
+            facts["fields"][member]["proto"] = [number, kind]
+        elif embedded := referenced(name, kind):
+            facts.setdefault("embedded", {})[proto] = [number, embedded]
+        else:
+            sys.exit(f"{name}: the protobuf field {proto} matches no member")
+
+
+def definition_lines(definitions: dict[str, Schema], messages: dict[str, Message]) -> Iterator[str]:
+    go: dict[tuple[str, str], set[str]] = {}
+    for word, name, *members in rows("go-facts.txt"):
+        for member in members:
+            go.setdefault((name, member), set()).add(word)
+    enums = {tuple(at.split(" ")): json.loads(values) for at, values in rows("enums.txt")}
+    for full_name, schema in definitions.items():
+        name, message = short(full_name), messages.get(message_of(full_name))
+        facts: Facts = {key: schema[key] for key in ("type", "format") if key in schema and "type" in schema}
+        # Without properties, only an empty struct is an object. The others hold any JSON.
+        if "properties" in schema or message == {}:
+            required, facts = schema.get("required", []), {"fields": {}}
+            for member, x in schema.get("properties", {}).items():
+                at = (name, member)
+                facts["fields"][member] = field(x, member in required, go.pop(at, set()), enums.pop(at, None))
+            if message is None and not name.startswith("apimachinery.pkg.version."):
+                sys.exit(f"no generated.proto has the message of {full_name}")
+            add_protobuf(facts, message_of(full_name), message or {})
+        if schema.get("x-kubernetes-map-type") == "atomic":
+            facts["atomic"] = True
+        if "x-kubernetes-unions" in schema:
+            facts["unions"] = schema["x-kubernetes-unions"]
+        kinds = schema.get("x-kubernetes-group-version-kind", [])
+        yield line(name, ",".join("{group}/{version}/{kind}".format(**kind) for kind in kinds), facts)
+    for name, member in sorted([*go, *enums]):
+        print(f"warning: go-facts.txt or enums.txt has {name} {member}, which the documents lack", file=sys.stderr)
+
+
+def twins(lines: list[str]) -> Iterator[str]:
     for package, (other, types, silent) in TWINS.items():
         version = package.rsplit(".", 1)[1]
-        for name, gvks, text in (line.split("\t") for line in lines):
-            kind = name.removeprefix(other + ".")
-            if kind in types and kind != name:
-                gvks = ",".join("/".join([*gvk.split("/")[:1], version, *gvk.split("/")[2:]]) for gvk in gvks.split(",") if gvk)
+        for name, kinds, text in (row.split("\t") for row in lines):
+            of, kind = name.rsplit(".", 1)
+            if of == other and re.fullmatch(types, kind):
                 facts = json.loads(text.replace(f'"{other}.', f'"{package}.'))
-                for of, field in silent:
-                    if of == kind:
-                        facts["fields"][field].pop("enum", None)
-                yield f"{package}.{kind}\t{gvks}\t{json.dumps(facts, separators=(',', ':'), sort_keys=True)}"
+                for member in (member for silent_kind, member in silent if silent_kind == kind):
+                    del facts["fields"][member]["enum"]
+                yield line(f"{package}.{kind}", re.sub("/[^/,]+/", f"/{version}/", kinds), facts)
 
 
-def main():
-    pairs, *types = (json.load(open(path)) for path in sys.argv[1:])
-    here = os.path.dirname(os.path.abspath(__file__))
-    definitions, messages = {}, {}
-    for part in types:
-        definitions.update(part["definitions"])
-        messages.update(part.get("messages", {}))
-    messages.update(json.load(open(os.path.join(here, "more-messages.json"))))
-    facts = read_facts(os.path.join(here, "go-facts.txt"))
-    enums = json.load(open(os.path.join(here, "enums.json")))
-    enums = {tuple(at.split(" ")): values for at, values in enums.items()}
-    seen = observe(definitions, messages, pairs)
-    lines = [definition_line(n, x, seen, facts, enums) for n, x in definitions.items()]
-    for line in sorted([*lines, *twins(lines), *retired(lines)]):
-        print(line)
-    for name, fields in sorted(messages.items()):
-        print(f"{name}\tmessage\t{json.dumps(fields, separators=(',', ':'), sort_keys=True)}")
+def message_lines(definitions: dict[str, Schema], messages: dict[str, Message]) -> Iterator[str]:
+    """Yields the messages that no definition describes: all of a stable package, and any that is referred to."""
+    described = {message_of(name) for name, schema in definitions.items() if "properties" in schema}
+    packages = {message_of(name).rsplit(".", 1)[0] for name in definitions}
+    stable = {package for package in packages if not re.search("alpha|beta", package)}
+    queue = [name for name in messages if name in described or name.rsplit(".", 1)[0] in stable] + [*MORE_MESSAGES]
+    needed = set()
+    while queue:
+        if (name := queue.pop()) not in needed:
+            needed.add(name)
+            queue += filter(None, (referenced(name, kind) for _, kind in messages[name].values()))
+    for name in sorted((needed - described) | MORE_MESSAGES):
+        yield line(name, "message", messages[name])
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("paths", metavar="PATH", type=Path, nargs="+", help="a directory or file of upstream's")
+    parser.add_argument("--output", type=Path, default=TABLES, help="where to write (default: the committed tables)")
+    arguments = parser.parse_args()
+    definitions, messages = published.definitions(arguments.paths), published.messages(arguments.paths)
+    lines = list(definition_lines(definitions, messages))
+    types = sorted([*lines, *twins(lines), *retired(lines)]) + list(message_lines(definitions, messages))
+    for name, table in {"types.tsv": types, "gated.tsv": list(gated.lines(types))}.items():
+        (arguments.output / name).write_text("".join(f"{row}\n" for row in table))
 
 
 if __name__ == "__main__":
