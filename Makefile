@@ -1,6 +1,6 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
-.PHONY: chaos chaos-short cluster interop dist dist-check
+.PHONY: chaos chaos-short cluster compare interop dist dist-check
 
 COMMA = ,
 OPERATOR = integration-tests/operator/Cargo.toml
@@ -54,6 +54,8 @@ test: deps operator
 	unshare --map-root-user --mount cargo test --workspace --test suite --test disk_faults -- --ignored a_full_disk
 ifdef KUBE_REFERENCE_DIR
 	cargo test --workspace --lib --test suite -- --ignored tests::recorded_ etcd::what_upstreams metrics::the_table_has
+else
+	@echo "SKIPPED: four tests need recordings of the Go server, in the directory that KUBE_REFERENCE_DIR names"
 endif
 	$(PYTHON_SUITE)
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
@@ -72,9 +74,8 @@ operator:
 soak: PROFILE ?= release
 soak: deps
 	SOAK=1 cargo test --profile $(PROFILE) -p storage -p etcd-server
-	cargo build --profile $(PROFILE)
-	SOAK=1 cargo test --profile $(PROFILE) -p integration-tests --test suite durability:: -- --nocapture
-	SOAK=1 cargo test --profile $(PROFILE) -p integration-tests --test suite envtest:: -- --nocapture --test-threads=1
+	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite durability:: -- --nocapture
+	SOAK=1 cargo test --profile $(PROFILE) --workspace --test suite envtest:: -- --nocapture --test-threads=1
 
 # Runs control planes under load and faults (docs/high-availability.md). A seed takes about a minute.
 SEEDS = 1-100
@@ -96,9 +97,12 @@ cluster: deps dist
 	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 	STORE=embedded integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
 
+# Runs the scenarios against this server and the stock Go server, each on etcd, and prints where the responses differ.
+compare: deps
+	cargo test --workspace --test suite compare::scenarios_against_go -- --ignored --nocapture
+
 # Compares this server with the Go server on everything that Go stores, including an old release.
 interop: deps
-	$(BUILD_DEBUG)
 	cargo test --workspace --test suite stored_objects -- --ignored
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
@@ -107,7 +111,6 @@ fuzz:
 
 # Runs only the scenarios that specify the server's guarantees.
 scenarios:
-	$(BUILD_DEBUG)
 	cargo test --workspace --test suite scenarios::
 
 # Checks that the cost of a write is linear in its list sizes (counts steps, not time).

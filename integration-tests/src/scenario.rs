@@ -44,6 +44,21 @@ struct Step {
     expected: Value,
 }
 
+/// A step's request, and what a server answered.
+#[derive(Debug)]
+pub struct Exchange {
+    /// The 1-based line number where the step starts.
+    pub line: usize,
+    /// The method and path, as written.
+    pub request: String,
+    /// The status code.
+    pub status: u16,
+    /// The response's document, a list if it has several, or its text if it is not JSON.
+    pub body: Value,
+    /// How the response missed the step's expectation, if it did.
+    pub failure: Option<String>,
+}
+
 /// The target server and credentials.
 #[derive(Clone, Debug)]
 pub struct Server {
@@ -109,6 +124,19 @@ impl Scenario {
     /// # Errors
     /// Reports the failed step and how it differed.
     pub fn play(&self, server: &Server, unique: &str) -> Result<(), String> {
+        let exchanges = self.record(server, unique, |_| {})?;
+        let describe = |Exchange { line, request, status, body, failure }| {
+            let text: String = body.to_string().chars().take(2000).collect();
+            Some(format!("line {line}: {request}: {}\n    {status} {text}", failure?))
+        };
+        exchanges.into_iter().find_map(describe).map_or(Ok(()), Err)
+    }
+
+    /// Runs every step, even after one fails, and calls `after` with each result before it goes on.
+    ///
+    /// # Errors
+    /// The server did not answer.
+    pub fn record(&self, server: &Server, unique: &str, after: impl Fn(&Exchange)) -> Result<Vec<Exchange>, String> {
         let namespace = format!("scenario-{unique}");
         let mut bound = BTreeMap::from([("ns".to_owned(), Value::from(namespace.as_str()))]);
         let made = json!({"metadata": {"name": namespace}}).to_string();
@@ -117,7 +145,7 @@ impl Scenario {
         // Pods need a service account, which a controller would create if one were running.
         let account = json!({"metadata": {"name": "default"}}).to_string();
         admin("POST", &format!("/api/v1/namespaces/{namespace}/serviceaccounts"), &account)?;
-        let played = self.steps.iter().try_for_each(|step| step.play(server, &mut bound));
+        let played = self.steps.iter().map(|step| step.play(server, &mut bound).inspect(&after)).collect();
         let path = format!("/api/v1/namespaces/{namespace}");
         admin("DELETE", &path, "")?;
         // No controller empties the namespace: its contents remain, but its finalizer is removed.
@@ -149,19 +177,17 @@ impl Server {
 }
 
 impl Step {
-    fn play(&self, server: &Server, bound: &mut BTreeMap<String, Value>) -> Result<(), String> {
+    fn play(&self, server: &Server, bound: &mut BTreeMap<String, Value>) -> Result<Exchange, String> {
         let filled = |text: &str| fill(text, bound);
         let headers: Vec<_> = self.headers.iter().map(|(name, value)| (name.clone(), filled(value))).collect();
         let reply = server.send(&self.method, &filled(&self.path), &headers, &filled(&self.body))?;
-        let answer = documents(&reply);
-        let failed = |why: String| {
-            let text: String = reply.text().chars().take(2000).collect();
-            Err(format!("line {}: {} {}: {why}\n    {} {text}", self.line, self.method, self.path, reply.status))
+        let body = documents(&reply);
+        let failure = match reply.status == self.status {
+            true => compare(&self.expected, Some(&body), "", bound).err(),
+            false => Some(format!("expected {}", self.status)),
         };
-        if reply.status != self.status {
-            return failed(format!("expected {}", self.status));
-        }
-        compare(&self.expected, Some(&answer), "", bound).or_else(failed)
+        let request = format!("{} {}", self.method, self.path);
+        Ok(Exchange { line: self.line, request, status: reply.status, body, failure })
     }
 }
 

@@ -4,24 +4,35 @@ use std::{fs, path::Path};
 
 use integration_tests::{
     Server,
-    scenario::{self, parse},
+    scenario::{self, Scenario, parse},
 };
+
+/// Returns every scenario, with the name of its file.
+pub(crate) fn all() -> Vec<(String, Scenario)> {
+    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"));
+    let mut all = Vec::new();
+    for file in fs::read_dir(folder).expect("the scenarios").map(|entry| entry.expect("a file").path()) {
+        let name = file.file_stem().expect("a name").to_string_lossy().into_owned();
+        let text = fs::read_to_string(&file).expect("text");
+        let scenarios = parse(&text).unwrap_or_else(|why| panic!("{}: {why}", file.display()));
+        all.extend(scenarios.into_iter().map(|scenario| (name.clone(), scenario)));
+    }
+    assert!(!all.is_empty(), "{} has no scenarios", folder.display());
+    all.sort_by(|a, b| a.0.cmp(&b.0));
+    all
+}
+
+pub(crate) fn target(port: u16) -> scenario::Server {
+    scenario::Server { address: format!("127.0.0.1:{port}"), token: "admintoken".to_owned() }
+}
 
 #[test]
 fn every_scenario_goes_as_it_is_written() {
     let server = Server::start();
-    let at = scenario::Server { address: format!("127.0.0.1:{}", server.port()), token: "admintoken".to_owned() };
-    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios"));
-    let (mut played, mut failures) = (0, Vec::new());
-    for file in fs::read_dir(folder).expect("the scenarios").map(|entry| entry.expect("a file").path()) {
-        let name = file.file_stem().expect("a name").to_string_lossy().into_owned();
-        let text = fs::read_to_string(&file).expect("text");
-        for one in parse(&text).unwrap_or_else(|why| panic!("{}: {why}", file.display())) {
-            played += 1;
-            if let Err(why) = one.play(&at, &format!("{name}-{}", one.line)) {
-                failures.push(format!("{}: {}: {why}", file.display(), one.title));
-            }
-        }
-    }
-    assert!(failures.is_empty() && played > 0, "{}", failures.join("\n"));
+    let play = |(file, one): (String, Scenario)| {
+        let why = one.play(&target(server.port()), &format!("{file}-{}", one.line)).err()?;
+        Some(format!("{file}.http: {}: {why}", one.title))
+    };
+    let failures: Vec<String> = all().into_iter().filter_map(play).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

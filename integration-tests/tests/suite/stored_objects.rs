@@ -2,7 +2,7 @@
 //!
 //! The ignored tests are the long forms: they remove every member in turn, and run an old release.
 
-mod go;
+pub(crate) mod go;
 mod limits;
 mod retired;
 mod samples;

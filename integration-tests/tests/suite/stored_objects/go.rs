@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// A running Go server. It is killed on drop.
-pub(super) struct Go {
+pub(crate) struct Go {
     child: Child,
     dir: TempDir,
     port: u16,
@@ -27,7 +27,7 @@ pub(super) struct Resource {
 
 impl Go {
     /// Starts the given release, or else the one that the tests use by default, and waits until it accepts objects.
-    pub(super) fn start(release: Option<&str>, etcd: &Etcd, arguments: &[&str]) -> Go {
+    pub(crate) fn start(release: Option<&str>, etcd: &Etcd, arguments: &[&str]) -> Go {
         let peers = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/go-peers")).args(release).output();
         let peers = peers.expect("go-peers runs");
         assert!(peers.status.success(), "{}", String::from_utf8_lossy(&peers.stderr));
@@ -58,7 +58,7 @@ impl Go {
         go
     }
 
-    pub(super) fn port(&self) -> u16 {
+    pub(crate) fn port(&self) -> u16 {
         self.port
     }
 
