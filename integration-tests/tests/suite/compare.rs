@@ -33,10 +33,20 @@ fn differences<'a>(at: &str, ours: Option<&'a Value>, go: Option<&'a Value>) -> 
                 .collect()
         }
         (Some(Value::Array(ours)), Some(Value::Array(go))) if ours.len() == go.len() => {
-            ours.iter().zip(go).flat_map(|(ours, go)| differences(&format!("{at}[]"), Some(ours), Some(go))).collect()
+            let pairs = in_order(at, ours).into_iter().zip(in_order(at, go));
+            pairs.flat_map(|(ours, go)| differences(&format!("{at}[]"), Some(ours), Some(go))).collect()
         }
         _ => vec![Difference(at.to_owned(), ours, go)],
     }
+}
+
+/// Returns a list's items. Servers sort managedFields by time, so those are sorted by their manager instead.
+fn in_order<'a>(at: &str, items: &'a [Value]) -> Vec<&'a Value> {
+    let mut items: Vec<&Value> = items.iter().collect();
+    if at.ends_with(".managedFields") {
+        items.sort_by_key(|entry| format!("{} {} {}", entry["manager"], entry["operation"], entry["subresource"]));
+    }
+    items
 }
 
 /// Returns the reason of the first row that covers a difference.
@@ -115,5 +125,7 @@ fn only_listed_differences_are_explained() {
     check("GET /a", json!({"uid": 1}), json!({}), &[None]);
     check("GET /a", json!({"items": [{"x": 1}]}), json!({"items": [{}]}), &[Some("newer")]);
     check("GET /b", json!({"items": [{"x": 1}]}), json!({"items": [{}]}), &[None]);
+    let [a, b] = ["a", "b"].map(|name| json!({"manager": name}));
+    check("GET /a", json!({"managedFields": [a, b]}), json!({"managedFields": [b, a]}), &[]);
     check("GET /a", json!({"items": [1]}), json!({"items": [1, 2]}), &[None]);
 }
