@@ -114,7 +114,7 @@ impl Candidate {
         Candidate { lease, identity, timers, renew_interval: timers.retry, yields_to: None, is_alone: false }
     }
 
-    /// Takes part in the election until the future is dropped, and calls `report` whenever the outcome may have changed.
+    /// Takes part in the election until the future is dropped. Calls `report` whenever the outcome may have changed.
     ///
     /// `write` stores a Lease. It creates one that has no resourceVersion, and otherwise updates that version.
     ///
