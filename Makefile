@@ -1,6 +1,7 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short cluster compare interop dist dist-check
+.PHONY: bench-cluster bench-scale allocations
 
 COMMA = ,
 OPERATOR = integration-tests/operator/Cargo.toml
@@ -130,6 +131,18 @@ docs:
 
 bench:
 	cargo bench --workspace
+
+# Compares this server with the Go server, and runs a full-size cluster (integration-tests/bench/README.md). ARGS adds
+# parts and flags. SERVER and BENCH name binaries to use instead of release builds.
+bench-cluster bench-scale: bench-%: deps
+	$(if $(SERVER),,cargo build --release)
+	$(if $(BENCH),,cargo build --release -p bench)
+	@integration-tests/bench/run 3600 "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
+		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
+
+# Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
+allocations:
+	UPDATE_CEILINGS=1 cargo test --workspace --test allocations -- --nocapture
 
 ci:
 	bash .ci/run

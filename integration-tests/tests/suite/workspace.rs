@@ -10,7 +10,7 @@ use std::{
 use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 12] = [
+const LAYERS: [&[&str]; 13] = [
     &["platform", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flowcontrol", "traces", "x509"],
@@ -23,6 +23,7 @@ const LAYERS: [&[&str]; 12] = [
     &["kube-core", "apiextensions", "aggregator"],
     &["controllers"],
     &["kube-apiserver", "integration-tests", "linear"],
+    &["bench"],
 ];
 
 fn layer_of(name: &str) -> Option<usize> {

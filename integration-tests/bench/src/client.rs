@@ -1,0 +1,258 @@
+//! One identity's HTTP/2 connection, set up as client-go's.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use apimachinery::codec::protobuf;
+use bytes::{Buf as _, Bytes};
+use http::{Method, StatusCode, header};
+use http_body_util::{BodyExt as _, Full};
+use hyper::{body::Incoming, client::conn::http2};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use rustls::{ClientConfig, pki_types::ServerName};
+use serde_json::Value;
+use tokio::{net::TcpStream, sync::Mutex, time::timeout};
+use tokio_rustls::TlsConnector;
+
+const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
+const JSON: &str = "application/json";
+/// Twice the server's own deadline for a request.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A request, and the status that it must get.
+#[derive(Clone)]
+pub(crate) struct Request {
+    method: Method,
+    path: String,
+    accept: &'static str,
+    body: Option<(&'static str, Bytes)>,
+    expected: StatusCode,
+}
+
+impl Request {
+    pub(crate) fn get(path: impl Into<String>) -> Self {
+        let accept = "application/vnd.kubernetes.protobuf,application/json";
+        Request { method: Method::GET, path: path.into(), accept, body: None, expected: StatusCode::OK }
+    }
+
+    fn write(method: Method, path: impl Into<String>, media_type: &'static str, body: impl Into<Bytes>) -> Self {
+        Request { method, body: Some((media_type, body.into())), ..Request::get(path) }
+    }
+
+    pub(crate) fn create(path: impl Into<String>, protobuf: Vec<u8>) -> Self {
+        Request::write(Method::POST, path, PROTOBUF, protobuf).expect(StatusCode::CREATED)
+    }
+
+    pub(crate) fn create_json(path: impl Into<String>, object: &Value) -> Self {
+        Request::write(Method::POST, path, JSON, object.to_string()).expect(StatusCode::CREATED).accept_json()
+    }
+
+    pub(crate) fn update(path: impl Into<String>, protobuf: Vec<u8>) -> Self {
+        Request::write(Method::PUT, path, PROTOBUF, protobuf)
+    }
+
+    pub(crate) fn patch(path: impl Into<String>, patch: &Value) -> Self {
+        Request::write(Method::PATCH, path, "application/strategic-merge-patch+json", patch.to_string())
+    }
+
+    pub(crate) fn apply(path: impl Into<String>, object: &Value) -> Self {
+        Request::write(Method::PATCH, path, "application/apply-patch+yaml", object.to_string()).accept_json()
+    }
+
+    pub(crate) fn delete(path: impl Into<String>, options: &Value) -> Self {
+        Request::write(Method::DELETE, path, JSON, options.to_string())
+    }
+
+    pub(crate) fn accept_json(self) -> Self {
+        Request { accept: JSON, ..self }
+    }
+
+    pub(crate) fn expect(self, expected: StatusCode) -> Self {
+        Request { expected, ..self }
+    }
+}
+
+/// A response with a status other than the expected one.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    status: StatusCode,
+    message: String,
+}
+
+impl Refused {
+    /// Whether `error` is a response with this status.
+    pub(crate) fn with(error: &anyhow::Error, status: StatusCode) -> bool {
+        error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == status)
+    }
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.status, self.message)
+    }
+}
+
+impl std::error::Error for Refused {}
+
+/// Renders the start of a protobuf or text body for an error message.
+pub(crate) fn excerpt(body: &[u8]) -> String {
+    let json = protobuf::decode(body).map(|value| apimachinery::json::encode(&value));
+    String::from_utf8_lossy(json.as_deref().unwrap_or(body)).chars().take(500).collect()
+}
+
+/// A client that connects on first use, and again after its connection has closed.
+pub(crate) struct Client {
+    port: u16,
+    tls: TlsConnector,
+    /// The User-Agent, from which the server derives the field manager.
+    agent: String,
+    authorization: Option<String>,
+    sender: Mutex<Option<http2::SendRequest<Full<Bytes>>>>,
+}
+
+impl Client {
+    pub(crate) fn new(port: u16, mut tls: ClientConfig, program: &str, token: Option<&str>) -> Arc<Self> {
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        tls.resumption = rustls::client::Resumption::disabled();
+        Arc::new(Client {
+            port,
+            tls: Arc::new(tls).into(),
+            agent: format!("{program}/v1.36.2 (linux/amd64) kubernetes/0000000"),
+            authorization: token.map(|token| format!("Bearer {token}")),
+            sender: Mutex::default(),
+        })
+    }
+
+    async fn sender(&self) -> Result<http2::SendRequest<Full<Bytes>>> {
+        let mut slot = self.sender.lock().await;
+        if let Some(sender) = slot.as_ref().filter(|sender| !sender.is_closed()) {
+            return Ok(sender.clone());
+        }
+        let tcp = TcpStream::connect(("127.0.0.1", self.port)).await.context("cannot connect")?;
+        tcp.set_nodelay(true)?;
+        let tls = self.tls.connect(ServerName::try_from("localhost")?, tcp).await.context("TLS handshake failed")?;
+        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .timer(TokioTimer::new())
+            .keep_alive_interval(Duration::from_secs(30))
+            .keep_alive_timeout(TIMEOUT)
+            .initial_stream_window_size(4 << 20)
+            .initial_connection_window_size(1 << 30)
+            .handshake(TokioIo::new(tls))
+            .await?;
+        tokio::spawn(connection);
+        Ok(slot.insert(sender).clone())
+    }
+
+    /// Lets the connection close once its responses are dropped.
+    pub(crate) async fn disconnect(&self) {
+        self.sender.lock().await.take();
+    }
+
+    /// Sends a request, and returns its response's body as a stream. Any but the expected status is [`Refused`].
+    pub(crate) async fn open(&self, request: &Request) -> Result<Body> {
+        let response = timeout(TIMEOUT, self.send(request)).await.context("no response").flatten();
+        response.with_context(|| format!("{} {}", request.method, request.path))
+    }
+
+    async fn send(&self, request: &Request) -> Result<Body> {
+        let mut head = http::Request::builder()
+            .method(&request.method)
+            .uri(format!("https://localhost{}", request.path))
+            .header(header::ACCEPT, request.accept)
+            .header(header::USER_AGENT, &self.agent);
+        if let Some(authorization) = &self.authorization {
+            head = head.header(header::AUTHORIZATION, authorization);
+        }
+        let message = match &request.body {
+            Some((media_type, body)) => head.header(header::CONTENT_TYPE, *media_type).body(Full::new(body.clone())),
+            None => head.body(Full::default()),
+        };
+        let (head, body) = self.sender().await?.send_request(message?).await?.into_parts();
+        if head.status != request.expected {
+            let message = excerpt(&body.collect().await?.to_bytes());
+            return Err(Refused { status: head.status, message }.into());
+        }
+        Ok(Body { rest: body, chunk: Bytes::new() })
+    }
+
+    /// Sends a request, and returns its response's whole body.
+    pub(crate) async fn call(&self, request: &Request) -> Result<Bytes> {
+        let body = self.open(request).await?.rest;
+        Ok(timeout(TIMEOUT, body.collect()).await??.to_bytes())
+    }
+
+    /// Repeats a request until it succeeds, for what takes effect after a delay.
+    pub(crate) async fn eventually(&self, request: &Request) -> Result<Bytes> {
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        loop {
+            match self.call(request).await {
+                Err(error) if error.is::<Refused>() && std::time::Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+/// A response's body, read as it arrives.
+pub(crate) struct Body {
+    rest: Incoming,
+    chunk: Bytes,
+}
+
+impl Body {
+    /// Waits for more bytes, or for the end.
+    pub(crate) async fn has_more(&mut self) -> Result<bool> {
+        while self.chunk.is_empty() {
+            let Some(frame) = self.rest.frame().await else { return Ok(false) };
+            self.chunk = frame?.into_data().unwrap_or_default();
+        }
+        Ok(true)
+    }
+
+    /// Returns between one and `most` bytes.
+    async fn some(&mut self, most: usize) -> Result<Bytes> {
+        ensure!(self.has_more().await?, "the response ended");
+        Ok(self.chunk.split_to(most.min(self.chunk.len())))
+    }
+
+    pub(crate) async fn take(&mut self, length: usize) -> Result<Bytes> {
+        if self.chunk.len() >= length {
+            return Ok(self.chunk.split_to(length));
+        }
+        let mut bytes = Vec::with_capacity(length.min(1 << 20));
+        while bytes.len() < length {
+            bytes.extend_from_slice(&self.some(length - bytes.len()).await?);
+        }
+        Ok(bytes.into())
+    }
+
+    pub(crate) async fn skip(&mut self, mut length: usize) -> Result<()> {
+        while length > 0 {
+            length -= self.some(length).await?.len();
+        }
+        Ok(())
+    }
+
+    /// Discards the rest, and returns its length.
+    pub(crate) async fn drain(mut self) -> Result<usize> {
+        let mut length = 0;
+        while self.has_more().await? {
+            length += std::mem::take(&mut self.chunk).len();
+        }
+        Ok(length)
+    }
+
+    pub(crate) async fn varint(&mut self) -> Result<usize> {
+        let mut value = 0;
+        for shift in (0..64).step_by(7) {
+            let byte = self.some(1).await?.get_u8();
+            value |= usize::from(byte & 0x7f) << shift;
+            if byte < 0x80 {
+                break;
+            }
+        }
+        Ok(value)
+    }
+}

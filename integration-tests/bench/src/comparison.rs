@@ -1,0 +1,98 @@
+//! The cost of each operation on this server, embedded and on etcd, and on the Go server.
+
+use anyhow::Result;
+
+use crate::{
+    cluster::Cluster,
+    operation::{Cost, Operation},
+    options::Options,
+    report::{Report, count, figure, median, table},
+    server::Target,
+};
+
+/// How many times less CPU than the Go server a write on etcd should take, counting the servers alone.
+const GOAL_ON_ETCD: u32 = 6;
+
+/// One server's measurements, of all rounds.
+#[derive(Default)]
+struct Costs(Vec<(Operation, Cost)>);
+
+impl Costs {
+    fn median(&self, operation: Operation, of: impl Fn(&Cost) -> f64) -> Option<f64> {
+        median(self.0.iter().filter(|(measured, _)| *measured == operation).map(|(_, cost)| of(cost)))
+    }
+
+    fn server(&self, operation: Operation) -> Option<f64> {
+        self.median(operation, |cost| cost.cpu_micros)
+    }
+
+    fn etcd(&self, operation: Operation) -> Option<f64> {
+        self.median(operation, |cost| cost.etcd_cpu_micros)
+    }
+
+    fn both(&self, operation: Operation) -> String {
+        let (server, etcd) = (figure(self.server(operation)), figure(self.etcd(operation)));
+        if operation.is_list() { server } else { format!("{server} + {etcd}") }
+    }
+}
+
+pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
+    let targets = options.targets(&["embedded", "etcd", "go"])?;
+    let (mut costs, mut sizes) = (<[Costs; 3]>::default(), String::new());
+    for number in 1..=options.rounds {
+        for (target, costs) in targets.iter().zip(&mut costs) {
+            let label = format!("round {number}, {}", target.title);
+            sizes = report.check(&label, round(target, &label, costs, options, report).await).unwrap_or(sizes);
+        }
+    }
+    let (nodes, pods, rounds) = (count(options.nodes), count(options.pods), options.rounds);
+    println!("CPU µs per operation, with {nodes} nodes and {pods} pods: medians of {rounds} rounds. {sizes}\n");
+    print_tables(&costs);
+    Ok(())
+}
+
+/// Measures every operation on a new server, and returns the sizes of its objects.
+async fn round(target: &Target, label: &str, costs: &mut Costs, options: &Options, report: &Report) -> Result<String> {
+    let mut cluster = Cluster::start(target, options.nodes, options.pods).await?;
+    let sizes = cluster.sizes().await?;
+    cluster.start_controller().await?;
+    for operation in Operation::ALL.into_iter().filter(|operation| operation.works_on(target)) {
+        let label = format!("{label}, {}", operation.name());
+        match report.check(&label, operation.measure(&cluster, options.limit()).await) {
+            Some(cost) => {
+                eprintln!("{label:38} {cost}");
+                costs.0.push((operation, cost));
+            }
+            None => cluster.start_controller().await?,
+        }
+    }
+    Ok(sizes)
+}
+
+fn print_tables([embedded, on_etcd, go]: &[Costs; 3]) {
+    let ratio = |go: Option<f64>, ours: Option<f64>| figure(go.zip(ours).map(|(go, ours)| go / ours));
+    let (lists, requests): (Vec<_>, Vec<_>) = Operation::ALL.into_iter().partition(|operation| operation.is_list());
+    let cpu = requests.iter().chain(&lists).map(|&operation| {
+        let (_, title, goal) = operation.row();
+        let total = go.server(operation).zip(go.etcd(operation)).map(|(server, etcd)| server + etcd);
+        let ours = embedded.server(operation);
+        let costs = [figure(ours), on_etcd.both(operation), go.both(operation)];
+        [title.to_owned()].into_iter().chain(costs).chain([ratio(total, ours), goal.to_string()]).collect()
+    });
+    table(&["Operation", "Ours, embedded", "Ours + etcd", "Go + etcd", "Go with etcd / embedded", "Goal"], cpu);
+
+    println!("On etcd, the servers' own CPU, and their requests to etcd per operation:\n");
+    let etcd = requests.iter().map(|&operation| {
+        let requests = |costs: &Costs| {
+            costs.median(operation, |cost| cost.etcd_requests).map_or(figure(None), |count| format!("{count:.2}"))
+        };
+        vec![
+            operation.row().1.to_owned(),
+            ratio(go.server(operation), on_etcd.server(operation)),
+            if operation.is_write() { GOAL_ON_ETCD.to_string() } else { figure(None) },
+            requests(on_etcd),
+            requests(go),
+        ]
+    });
+    table(&["Operation", "Go / ours", "Goal", "Our requests", "Go's requests"], etcd);
+}

@@ -1,0 +1,66 @@
+#![doc = include_str!("../README.md")]
+
+mod baseline;
+mod chart;
+mod client;
+mod cluster;
+mod comparison;
+mod growth;
+mod load;
+mod objects;
+mod operation;
+mod options;
+mod process;
+mod profile;
+mod report;
+mod scale;
+mod server;
+mod watch;
+
+use anyhow::{Result, bail, ensure};
+pub use cluster::Cluster;
+pub use load::Limit;
+pub use operation::{Operation, Prepared};
+use options::Options;
+use report::Report;
+pub use server::Target;
+use tokio::runtime::Builder;
+
+/// Runs the command that the process's arguments name.
+pub fn main() -> Result<()> {
+    let options = Options::parse()?;
+    platform::raise_descriptor_limit();
+    let report = Report::new(&options.out);
+    // One thread spends no CPU on waking others.
+    let mut runtime =
+        if options.command == "serve-baseline" { Builder::new_multi_thread() } else { Builder::new_current_thread() };
+    runtime.enable_all().build()?.block_on(async {
+        match options.command.as_str() {
+            "run" => profile::run(&options).await,
+            "cluster" => cluster_parts(&options, &report).await,
+            "scale" => scale::run(&options, &report).await,
+            "serve-baseline" => baseline::serve(&options.operands).await,
+            other => bail!("unknown command {other:?}; see --help"),
+        }
+    })?;
+    ensure!(report.failures() == 0, "{} measurements failed; see above", report.failures());
+    Ok(())
+}
+
+/// Runs the selected parts of `bench cluster`. A part that fails does not stop the others.
+async fn cluster_parts(options: &Options, report: &Report) -> Result<()> {
+    const PARTS: [&str; 6] = ["operations", "baseline", "pods", "nodes", "crds", "owners"];
+    for part in &options.operands {
+        ensure!(PARTS.contains(&part.as_str()), "unknown part {part:?}; the parts are {}", PARTS.join(", "));
+    }
+    options.print_versions()?;
+    for part in PARTS.into_iter().filter(|part| options.selects(part)) {
+        let result = match part {
+            "operations" => comparison::run(options, report).await,
+            "baseline" => baseline::compare(options).await,
+            curve => growth::run(curve, options, report).await,
+        };
+        report.check(part, result);
+    }
+    Ok(())
+}

@@ -1,0 +1,5 @@
+//! The load generator's command line.
+
+fn main() -> anyhow::Result<()> {
+    bench::main()
+}

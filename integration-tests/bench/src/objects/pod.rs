@@ -1,0 +1,138 @@
+//! A Deployment's pod, and what the scheduler and the kubelet write about it.
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::{digest, encode, node, order_of, time};
+
+const CONDITIONS: [&str; 5] = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled"];
+const IMAGE: &str = "registry.example.com/web:v1.2.3";
+/// Stands for a pod's number in a template, and is as long as one.
+const NUMBER: &str = "########";
+const NODE: &str = "node-########";
+
+/// A pod that exists.
+#[derive(Clone)]
+pub(crate) struct Pod {
+    pub(crate) number: usize,
+    pub(crate) namespace: String,
+    pub(crate) node: usize,
+    pub(crate) uid: String,
+    pub(crate) ready: bool,
+}
+
+/// An encoded pod, in which only the numbers of the pod and its node are left to fill in.
+pub(crate) struct Template {
+    bytes: Vec<u8>,
+    /// The offsets of those numbers, in that order.
+    holes: Vec<usize>,
+}
+
+impl Template {
+    /// A pod for the scheduler, with enough settings to be 5 kB of JSON once it is created.
+    pub(crate) fn pending() -> Result<Self> {
+        let mut pod = minimal();
+        let container = &mut pod["spec"]["containers"][0];
+        let variable = |i| json!({"name": format!("SETTING_{i}"), "value": format!("value-of-setting-{i}")});
+        container["env"] = (0..10).map(variable).collect();
+        container["args"] = json!(["--serve", "--port=8080"]);
+        container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": "http"}});
+        container["livenessProbe"] = json!({"httpGet": {"path": "/healthz", "port": "http"}});
+        Template::new(&pod)
+    }
+
+    /// A pod that is 5 kB of JSON once it runs. If it is `placed`, it names its node.
+    pub(crate) fn resident(placed: bool) -> Result<Self> {
+        let mut pod = minimal();
+        if placed {
+            pod["spec"]["nodeName"] = NODE.into();
+        }
+        Template::new(&pod)
+    }
+
+    fn new(pod: &Value) -> Result<Self> {
+        let bytes = encode(pod)?;
+        let holes = memchr::memmem::find_iter(&bytes, NUMBER).collect();
+        Ok(Template { bytes, holes })
+    }
+
+    pub(crate) fn fill(&self, number: usize, node: usize) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        for (&at, value) in self.holes.iter().zip([number, node]) {
+            bytes[at..at + NUMBER.len()].copy_from_slice(&format!("{value:08}").as_bytes()[..NUMBER.len()]);
+        }
+        bytes
+    }
+}
+
+/// Admission adds a token volume and tolerations to this.
+fn minimal() -> Value {
+    json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": format!("web-5d4f8c7b9d-{NUMBER}"), "generateName": "web-5d4f8c7b9d-",
+            "labels": {"app": "web", "pod-template-hash": "5d4f8c7b9d"},
+            "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web-5d4f8c7b9d",
+                "uid": "7c1f6a52-3b0e-4d8a-9f47-2e5b8c9d0a13", "controller": true, "blockOwnerDeletion": true}]},
+        "spec": {"containers": [{"name": "web", "image": IMAGE, "ports": [{"name": "http", "containerPort": 8080}],
+            "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}}}]}})
+}
+
+impl Pod {
+    fn name(&self) -> String {
+        format!("web-5d4f8c7b9d-{:08}", self.number)
+    }
+
+    pub(crate) fn path(&self) -> String {
+        format!("/api/v1/namespaces/{}/pods/{}", self.namespace, self.name())
+    }
+
+    pub(crate) fn binding(&self) -> Value {
+        json!({"apiVersion": "v1", "kind": "Binding",
+            "metadata": {"name": self.name(), "namespace": self.namespace, "uid": self.uid},
+            "target": {"kind": "Node", "name": node::name(self.node)}})
+    }
+
+    /// Returns the status patch that reports the pod as running and ready.
+    pub(crate) fn started(&self) -> Value {
+        let (host, time) = (node::address(self.node), time(0));
+        let ip = format!("10.{}.{}.{}", 128 + ((self.number >> 16) & 127), (self.number >> 8) & 255, self.number & 255);
+        let conditions = CONDITIONS
+            .map(|kind| json!({"lastProbeTime": null, "lastTransitionTime": time, "status": "True", "type": kind}));
+        json!({"metadata": {"uid": self.uid},
+            "status": {"$setElementOrder/conditions": order_of(&CONDITIONS), "conditions": conditions,
+                "containerStatuses": [self.container_status()], "hostIP": host, "hostIPs": [{"ip": host}],
+                "phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}], "startTime": time}})
+    }
+
+    /// Returns the status patch that reports a change of readiness.
+    pub(crate) fn readiness(&self, tick: usize) -> Value {
+        let (status, reason, message) = match self.ready {
+            true => ("True", None, None),
+            false => ("False", Some("ContainersNotReady"), Some("containers with unready status: [web]")),
+        };
+        let conditions = ["Ready", "ContainersReady"].map(|kind| {
+            json!({"lastTransitionTime": time(tick), "message": message, "reason": reason, "status": status,
+                "type": kind})
+        });
+        json!({"metadata": {"uid": self.uid},
+            "status": {"$setElementOrder/conditions": order_of(&CONDITIONS), "conditions": conditions,
+                "containerStatuses": [self.container_status()]}})
+    }
+
+    fn container_status(&self) -> Value {
+        json!({"containerID": format!("containerd://{}", digest(self.number)), "image": IMAGE,
+            "imageID": format!("registry.example.com/web@sha256:{}", digest(0)), "lastState": {}, "name": "web",
+            "ready": self.ready, "restartCount": 0, "started": true, "state": {"running": {"startedAt": time(0)}}})
+    }
+
+    /// Returns one of the kubelet's events about the pod.
+    pub(crate) fn event(&self, tick: usize) -> Value {
+        let (name, node, time) = (self.name(), node::name(self.node), time(tick));
+        json!({"apiVersion": "v1", "kind": "Event",
+            "metadata": {"name": format!("{name}.{tick:016x}"), "namespace": self.namespace},
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": self.namespace, "name": name,
+                "uid": self.uid, "resourceVersion": "1000", "fieldPath": "spec.containers{web}"},
+            "reason": "Pulled", "message": format!("Container image \"{IMAGE}\" already present on machine"),
+            "source": {"component": "kubelet", "host": node}, "firstTimestamp": time, "lastTimestamp": time,
+            "count": 1, "type": "Normal", "reportingComponent": "kubelet", "reportingInstance": node})
+    }
+}

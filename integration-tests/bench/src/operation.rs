@@ -1,0 +1,245 @@
+//! The operations that are measured, and their cost.
+
+use std::{sync::Arc, time::Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use http::StatusCode;
+use serde_json::json;
+use tokio::sync::Mutex;
+
+use crate::{
+    client::{Client, Request},
+    cluster::{Cluster, PODS, service_account},
+    load::Limit,
+    objects::{
+        custom, encode,
+        pod::{Pod, Template},
+    },
+    server::Target,
+    watch,
+};
+
+/// Something that a cluster's components do all day.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Operation {
+    /// A controller lists all pods.
+    List,
+    /// A controller reads all pods through a watch.
+    WatchList,
+    /// A kubelet renews its lease.
+    Lease,
+    /// A kubelet patches its node's status.
+    NodeStatus,
+    /// A kubelet patches a pod's status.
+    PodStatus,
+    /// A kubelet gets a pod.
+    PodGet,
+    /// A kubelet creates an event.
+    Event,
+    /// An operator applies a custom resource.
+    Apply,
+    /// The ReplicaSet controller creates a pod.
+    PodCreate,
+    /// The scheduler binds a pod.
+    Binding,
+}
+
+/// What one unit of an operation cost: a request, or a pod of a list.
+#[derive(Clone, Copy)]
+pub(crate) struct Cost {
+    pub(crate) cpu_micros: f64,
+    pub(crate) etcd_cpu_micros: f64,
+    pub(crate) etcd_requests: f64,
+    pub(crate) per_second: f64,
+}
+
+impl std::fmt::Display for Cost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:8.2} µs {:9.0}/s", self.cpu_micros, self.per_second)?;
+        if self.etcd_requests > 0.0 {
+            write!(f, "   etcd {:6.1} µs, {:.2} requests", self.etcd_cpu_micros, self.etcd_requests)?;
+        }
+        Ok(())
+    }
+}
+
+impl Operation {
+    /// All operations. Those that add pods come last.
+    pub const ALL: [Operation; 10] = {
+        use Operation::*;
+        [List, WatchList, Lease, NodeStatus, PodStatus, PodGet, Event, Apply, PodCreate, Binding]
+    };
+
+    /// Returns its name on the command line.
+    pub fn name(self) -> &'static str {
+        self.row().0
+    }
+
+    /// Returns its name, its title in tables, and how many times less CPU than Go and etcd it should take.
+    pub(crate) fn row(self) -> (&'static str, &'static str, u32) {
+        match self {
+            Operation::List => ("list", "Protobuf list, per pod", 8),
+            Operation::WatchList => ("watch-list", "Watch-list, per pod", 8),
+            Operation::Lease => ("lease", "Lease renewal", 15),
+            Operation::NodeStatus => ("node-status", "Node status patch", 15),
+            Operation::PodStatus => ("pod-status", "Pod status patch", 15),
+            Operation::PodGet => ("pod-get", "Pod get by a node", 8),
+            Operation::Event => ("event", "Event create", 12),
+            Operation::Apply => ("apply", "Custom resource apply with CEL", 20),
+            Operation::PodCreate => ("pod-create", "Pod create", 12),
+            Operation::Binding => ("binding", "Binding", 12),
+        }
+    }
+
+    pub(crate) fn is_list(self) -> bool {
+        matches!(self, Operation::List | Operation::WatchList)
+    }
+
+    pub(crate) fn works_on(self, target: &Target) -> bool {
+        self != Operation::WatchList || target.watch_lists
+    }
+
+    pub(crate) fn is_write(self) -> bool {
+        !self.is_list() && self != Operation::PodGet
+    }
+
+    /// Creates what the operation needs for a load of `limit`, and warms it up.
+    pub async fn prepare(self, cluster: &Cluster, limit: Limit) -> Result<Prepared<'_>> {
+        let mut load = Prepared {
+            cluster,
+            operation: Operation::PodCreate,
+            template: Template::pending()?,
+            pending: Mutex::default(),
+            operator: None,
+        };
+        match self {
+            Operation::Binding => {
+                load.run(limit).await?;
+                load.run(limit.warm_up()).await?;
+            }
+            Operation::Apply => load.operator = Some(install_operator(cluster).await?),
+            _ => {}
+        }
+        load.operation = self;
+        load.run(limit.warm_up()).await?;
+        Ok(load)
+    }
+
+    /// Prepares the operation and measures it.
+    pub(crate) async fn measure(self, cluster: &Cluster, limit: Limit) -> Result<Cost> {
+        self.prepare(cluster, limit).await?.measure(limit).await
+    }
+}
+
+/// An operation that is ready to run on a cluster.
+pub struct Prepared<'a> {
+    cluster: &'a Cluster,
+    operation: Operation,
+    template: Template,
+    /// Pods that have no node yet.
+    pending: Mutex<Vec<Pod>>,
+    operator: Option<Arc<Client>>,
+}
+
+impl Prepared<'_> {
+    /// Sends requests up to the limit, and waits for their watch events. Returns the number of requests or, for a list,
+    /// of pods. Any unexpected response is an error.
+    pub async fn run(&self, mut limit: Limit) -> Result<usize> {
+        let mut units = 1;
+        if self.operation.is_list() {
+            (limit, units) = (limit.in_flight(1), self.cluster.pods.len());
+        } else if self.operation == Operation::Binding {
+            limit.count = limit.count.min(self.pending.lock().await.len());
+            ensure!(limit.count > 0, "no pod is left to bind");
+        }
+        let requests = limit.drive(|i| self.request(i)).await?;
+        self.cluster.settle().await?;
+        Ok(requests * units)
+    }
+
+    pub(crate) async fn measure(&self, limit: Limit) -> Result<Cost> {
+        let before = self.cluster.server.usage().await?;
+        let start = Instant::now();
+        let units = self.run(limit).await? as f64;
+        let per_second = units / start.elapsed().as_secs_f64();
+        let after = self.cluster.server.usage().await?;
+        Ok(Cost {
+            cpu_micros: (after.cpu - before.cpu).as_secs_f64() * 1e6 / units,
+            etcd_cpu_micros: (after.etcd_cpu - before.etcd_cpu).as_secs_f64() * 1e6 / units,
+            etcd_requests: (after.etcd_requests - before.etcd_requests) / units,
+            per_second,
+        })
+    }
+
+    async fn request(&self, i: usize) -> Result<()> {
+        let cluster = self.cluster;
+        let (node, pod) = (i % cluster.kubelets.len(), &cluster.pods[i % cluster.pods.len()]);
+        let all_pods = |count: usize| {
+            ensure!(count == cluster.pods.len(), "got {count} of {} pods", cluster.pods.len());
+            Ok(())
+        };
+        match self.operation {
+            Operation::List => all_pods(watch::list(&cluster.controller_manager, PODS).await?.0),
+            Operation::WatchList => all_pods(watch::watch_list(&cluster.controller_manager, PODS).await?),
+            Operation::Lease => cluster.renew_lease(node).await,
+            Operation::NodeStatus => cluster.report_node_status(node).await,
+            Operation::PodStatus => {
+                let mut pod = pod.lock().await;
+                pod.ready = !pod.ready;
+                cluster.patch_pod(&pod, &pod.readiness(cluster.tick())).await
+            }
+            Operation::PodGet => {
+                let pod = pod.lock().await.clone();
+                cluster.kubelets[pod.node].client.call(&Request::get(pod.path())).await.map(drop)
+            }
+            Operation::Event => {
+                let pod = pod.lock().await.clone();
+                let path = format!("/api/v1/namespaces/{}/events", pod.namespace);
+                let request = Request::create(path, encode(&pod.event(cluster.tick()))?);
+                cluster.kubelets[pod.node].client.call(&request).await.map(drop)
+            }
+            Operation::Apply => {
+                let operator = self.operator.as_ref().context("no operator")?;
+                operator.call(&apply(node, cluster.tick())).await.map(drop)
+            }
+            Operation::PodCreate => {
+                let pod = cluster.create_pod(&self.template, node).await?;
+                self.pending.lock().await.push(pod);
+                Ok(())
+            }
+            Operation::Binding => {
+                let pod = self.pending.lock().await.pop().context("no pod is left to bind")?;
+                cluster.bind(&pod).await
+            }
+        }
+    }
+}
+
+const WIDGETS: &str = "/apis/example.com/v1/namespaces/operator/widgets";
+
+fn apply(widget: usize, tick: usize) -> Request {
+    let name = format!("widget-{widget}");
+    Request::apply(format!("{WIDGETS}/{name}?fieldManager=operator&force=true"), &custom::widget(&name, tick))
+}
+
+/// Creates the CRD, the operator's permissions, and as many widgets as there are nodes.
+async fn install_operator(cluster: &Cluster) -> Result<Arc<Client>> {
+    let operator = service_account(&cluster.server, "operator", "operator", "operator").await?;
+    let role = json!({"metadata": {"name": "operator"},
+        "rules": [{"apiGroups": ["example.com"], "resources": ["widgets"], "verbs": ["create", "list", "patch"]}]});
+    let binding = json!({"metadata": {"name": "operator"},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "operator"},
+        "subjects": [{"kind": "ServiceAccount", "namespace": "operator", "name": "operator"}]});
+    for (path, object) in [
+        (custom::DEFINITIONS, custom::definition("example.com", "Widget")),
+        ("/apis/rbac.authorization.k8s.io/v1/clusterroles", role),
+        ("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding),
+    ] {
+        cluster.admin.call(&Request::create_json(path, &object)).await?;
+    }
+    operator.eventually(&Request::get(WIDGETS).accept_json()).await?;
+    let client = &operator;
+    let create = |i| async move { client.call(&apply(i, 0).expect(StatusCode::CREATED)).await.map(drop) };
+    Limit::count(cluster.kubelets.len()).drive(create).await?;
+    Ok(operator)
+}

@@ -1,0 +1,201 @@
+//! The command line.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Result, ensure};
+use lexopt::{Arg, ValueExt as _};
+
+use crate::{
+    load::Limit,
+    server::{Target, reports_progress, version_of},
+};
+
+const USAGE: &str = "\
+bench run [OPERATION...]   Measures operations on one server. By default, all of them:
+                             list watch-list lease node-status pod-status pod-get event apply pod-create binding
+bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
+                             operations baseline pods nodes crds owners
+bench scale                Runs a full-size cluster on one server
+
+  --server PATH        This project's kube-apiserver
+  --go PATH            The Go kube-apiserver. Without it, `cluster` leaves Go out
+  --etcd PATH          etcd [etcd]
+  --target NAME        For `run` and `scale`: embedded, etcd or go [embedded]
+  --flag FLAG          One more flag for the servers. Can be repeated
+  --nodes N            [100; scale: 5000]
+  --pods N             [1000; scale: 150000]
+  --seconds S          The length of a measurement [1.5; scale: 900]
+  --count N            Requests in a measurement, instead of --seconds
+  --in-flight N        Concurrent requests [16]
+  --out DIR            Where charts go [.]
+run:
+  --wrap COMMAND       Runs the server under a command, such as valgrind. Its working directory is temporary
+  --before COMMAND     A shell command to run before each measurement. It has $PID and $OPERATION
+  --attach COMMAND     One that runs during it, and then gets SIGINT, such as 'perf record -g -p $PID'
+  --after COMMAND      One to run after it
+cluster:
+  --rounds N           [3]
+  --curve-seconds S    A curve ends before the size that would take one server past this time [45]
+scale (and --node-watches for the `nodes` curve):
+  --services N         [10000]
+  --lease-rate N       Lease renewals per second [500]
+  --pod-rate N         Pod writes per second [200]
+  --relist-seconds S   [60]
+  --node-watches N     How many of a kubelet's watches each node holds: its pods, its node, services, a ConfigMap,
+                       CSI drivers, runtime classes [6]
+";
+
+/// The parsed command line. `USAGE` describes the fields.
+#[derive(Default)]
+pub(crate) struct Options {
+    pub(crate) command: String,
+    pub(crate) operands: Vec<String>,
+    server: Option<String>,
+    go: Option<String>,
+    etcd: String,
+    target: String,
+    flags: Vec<String>,
+    pub(crate) nodes: usize,
+    pub(crate) pods: usize,
+    pub(crate) time: Duration,
+    count: Option<usize>,
+    in_flight: usize,
+    pub(crate) out: PathBuf,
+    pub(crate) wrap: Vec<String>,
+    pub(crate) before: Option<String>,
+    pub(crate) attach: Option<String>,
+    pub(crate) after: Option<String>,
+    pub(crate) rounds: usize,
+    pub(crate) curve_time: Duration,
+    pub(crate) services: usize,
+    pub(crate) lease_rate: u32,
+    pub(crate) pod_rate: u32,
+    pub(crate) relist: Duration,
+    pub(crate) node_watches: usize,
+}
+
+impl Options {
+    fn defaults(command: String) -> Self {
+        let (nodes, pods, millis) = if command == "scale" { (5000, 150_000, 900_000) } else { (100, 1000, 1500) };
+        Options {
+            command,
+            etcd: "etcd".into(),
+            target: "embedded".into(),
+            nodes,
+            pods,
+            time: Duration::from_millis(millis),
+            in_flight: 16,
+            out: ".".into(),
+            rounds: 3,
+            curve_time: Duration::from_secs(45),
+            services: 10_000,
+            lease_rate: 500,
+            pod_rate: 200,
+            relist: Duration::from_secs(60),
+            node_watches: 6,
+            ..Options::default()
+        }
+    }
+
+    pub(crate) fn parse() -> Result<Self> {
+        let mut parser = lexopt::Parser::from_env();
+        let mut options = Options::default();
+        while let Some(argument) = parser.next()? {
+            match argument {
+                Arg::Value(command) if options.command.is_empty() => options = Options::defaults(command.string()?),
+                Arg::Value(operand) => options.operands.push(operand.string()?),
+                Arg::Long("help") | Arg::Short('h') => {
+                    print!("{USAGE}");
+                    std::process::exit(0);
+                }
+                Arg::Long(name) if !options.command.is_empty() => {
+                    let name = name.to_owned();
+                    options
+                        .set(&name, parser.value()?.string()?)
+                        .map_err(|error| error.context(format!("--{name}")))?;
+                }
+                other => return Err(other.unexpected().into()),
+            }
+        }
+        ensure!(!options.command.is_empty(), "missing command\n\n{USAGE}");
+        ensure!(options.nodes > 0 && options.pods >= options.nodes, "there must be a node, and a pod for each node");
+        Ok(options)
+    }
+
+    fn set(&mut self, name: &str, value: String) -> Result<()> {
+        let seconds = || anyhow::Ok(Duration::try_from_secs_f64(value.parse()?)?);
+        let positive = || anyhow::Ok(value.parse::<std::num::NonZeroU32>()?.get());
+        match name {
+            "server" => self.server = Some(value),
+            "go" => self.go = Some(value),
+            "etcd" => self.etcd = value,
+            "target" => self.target = value,
+            "flag" => self.flags.push(value),
+            "nodes" => self.nodes = value.parse()?,
+            "pods" => self.pods = value.parse()?,
+            "seconds" => self.time = seconds()?,
+            "count" => self.count = Some(positive()? as usize),
+            "in-flight" => self.in_flight = positive()? as usize,
+            "out" => self.out = value.into(),
+            "wrap" => self.wrap = value.split_whitespace().map(str::to_owned).collect(),
+            "before" => self.before = Some(value),
+            "attach" => self.attach = Some(value),
+            "after" => self.after = Some(value),
+            "rounds" => self.rounds = positive()? as usize,
+            "curve-seconds" => self.curve_time = seconds()?,
+            "services" => self.services = value.parse()?,
+            "lease-rate" => self.lease_rate = positive()?,
+            "pod-rate" => self.pod_rate = positive()?,
+            "relist-seconds" => self.relist = seconds()?,
+            "node-watches" => self.node_watches = value.parse()?,
+            _ => anyhow::bail!("unknown flag; see --help"),
+        }
+        Ok(())
+    }
+
+    /// Whether the operands name this part or operation, or name none.
+    pub(crate) fn selects(&self, name: &str) -> bool {
+        self.operands.is_empty() || self.operands.iter().any(|operand| operand == name)
+    }
+
+    pub(crate) fn limit(&self) -> Limit {
+        let limit = self.count.map_or(Limit::time(self.time), Limit::count);
+        limit.in_flight(self.in_flight)
+    }
+
+    /// Returns the server that `--target` names.
+    pub(crate) fn target(&self) -> Result<Target> {
+        self.named(&self.target)
+    }
+
+    /// Returns the server `embedded`, `etcd` or `go`.
+    pub(crate) fn named(&self, name: &str) -> Result<Target> {
+        let (title, flag, binary) = match name {
+            "embedded" => ("Ours, embedded", "--server", &self.server),
+            "etcd" => ("Ours + etcd", "--server", &self.server),
+            "go" => ("Go + etcd", "--go", &self.go),
+            _ => anyhow::bail!("unknown target {name:?}"),
+        };
+        let binary = binary.clone().ok_or_else(|| anyhow::anyhow!("missing {flag}"))?;
+        let binary = std::path::absolute(binary)?.to_string_lossy().into_owned();
+        let command = self.wrap.iter().cloned().chain([binary]).collect();
+        let etcd = (name != "embedded").then(|| self.etcd.clone());
+        let watch_lists = name != "go" || reports_progress(&self.etcd)?;
+        Ok(Target { title, command, etcd, flags: self.flags.clone(), watch_lists })
+    }
+
+    /// Prints the versions of the Go server and of etcd, if the Go server takes part.
+    pub(crate) fn print_versions(&self) -> Result<()> {
+        let Some(go) = &self.go else { return Ok(()) };
+        println!("Go: {}, on {}.\n", version_of(go)?, version_of(&self.etcd)?.replace(" Version:", ""));
+        if !reports_progress(&self.etcd)? {
+            println!("Go's watch-lists are left out: they need etcd 3.4.31, 3.5.13 or later (see --etcd).\n");
+        }
+        Ok(())
+    }
+
+    /// Returns these servers, without Go if its binary is not given.
+    pub(crate) fn targets(&self, names: &[&str]) -> Result<Vec<Target>> {
+        names.iter().filter(|name| **name != "go" || self.go.is_some()).map(|name| self.named(name)).collect()
+    }
+}

@@ -1,0 +1,210 @@
+//! Lists and watches in protobuf, read as a reflector reads them but without decoding the objects.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use apimachinery::codec::protobuf::{MAGIC, watch_event};
+use bytes::Buf as _;
+use http::StatusCode;
+use prost::Message as _;
+use tokio::{task::JoinSet, time::timeout};
+
+use crate::client::{Body, Client, Refused, Request, TIMEOUT, excerpt};
+
+#[derive(prost::Message)]
+struct ListMeta {
+    #[prost(string, tag = "2")]
+    resource_version: String,
+}
+
+/// Lists a collection from the watch cache, as an informer does. Returns its size and resourceVersion.
+pub(crate) async fn list(client: &Client, path: &str) -> Result<(usize, String)> {
+    let body = client.open(&Request::get(format!("{path}?limit=500&resourceVersion=0"))).await?;
+    timeout(TIMEOUT, read_list(body)).await?.with_context(|| format!("cannot list {path}"))
+}
+
+async fn read_list(mut body: Body) -> Result<(usize, String)> {
+    ensure!(body.take(MAGIC.len()).await? == MAGIC[..], "the list is not in protobuf");
+    // Every field of the envelope and of the list has a length. In both, 1 is metadata and 2 is content.
+    let (mut in_list, mut items, mut meta) = (false, 0, ListMeta::default());
+    while body.has_more().await? {
+        let (field, length) = (body.varint().await? >> 3, body.varint().await?);
+        match (in_list, field) {
+            (false, 2) => in_list = true,
+            (true, 1) => meta = ListMeta::decode(body.take(length).await?)?,
+            (true, 2) => {
+                items += 1;
+                body.skip(length).await?;
+            }
+            _ => body.skip(length).await?,
+        }
+    }
+    Ok((items, meta.resource_version))
+}
+
+/// Where a watch starts.
+#[derive(Clone, PartialEq)]
+pub(crate) enum Start {
+    /// With all existing objects: a watch-list.
+    Objects,
+    /// At the latest change.
+    Now,
+    /// At a resourceVersion.
+    At(String),
+}
+
+enum Event {
+    Change,
+    Bookmark,
+    EndOfObjects,
+}
+
+/// Opens a watch. `collection` is a path, with or without a selector.
+async fn open(client: &Client, collection: &str, start: &Start) -> Result<Body> {
+    let start = match start {
+        Start::Objects => "resourceVersionMatch=NotOlderThan&sendInitialEvents=true".to_owned(),
+        Start::Now => "resourceVersionMatch=NotOlderThan&sendInitialEvents=false".to_owned(),
+        Start::At(version) => format!("resourceVersion={version}"),
+    };
+    let separator = if collection.contains('?') { '&' } else { '?' };
+    // No run lasts until this timeout, so every end is the server's decision.
+    let path = format!("{collection}{separator}allowWatchBookmarks=true&{start}&timeoutSeconds=86400&watch=true");
+    client.open(&Request::get(path)).await
+}
+
+async fn next_event(body: &mut Body) -> Result<Event> {
+    let length = body.take(4).await?.get_u32();
+    let frame = body.take(length as usize).await?;
+    Ok(match watch_event(&frame)? {
+        ("ERROR", status) => bail!("{}", excerpt(status)),
+        ("BOOKMARK", object) if memchr::memmem::find(object, b"initial-events-end").is_some() => Event::EndOfObjects,
+        ("BOOKMARK", _) => Event::Bookmark,
+        _ => Event::Change,
+    })
+}
+
+async fn read_objects(body: &mut Body) -> Result<usize> {
+    let mut objects = 0;
+    loop {
+        match next_event(body).await? {
+            Event::Change => objects += 1,
+            Event::Bookmark => {}
+            Event::EndOfObjects => return Ok(objects),
+        }
+    }
+}
+
+/// Reads a collection through a watch-list, and returns its size.
+pub(crate) async fn watch_list(client: &Client, path: &str) -> Result<usize> {
+    let mut body = open(client, path, &Start::Objects).await?;
+    timeout(TIMEOUT, read_objects(&mut body)).await?.with_context(|| format!("cannot watch-list {path}"))
+}
+
+/// A count of failures. The first few are printed.
+#[derive(Default)]
+pub(crate) struct Failures(AtomicUsize);
+
+impl Failures {
+    pub(crate) fn record(&self, what: &str, error: &anyhow::Error) {
+        if self.0.fetch_add(1, Relaxed) < 5 {
+            eprintln!("{what}: {error:#}");
+        }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+}
+
+/// What happened to a set of watches.
+#[derive(Default)]
+pub(crate) struct Counts {
+    /// Watches that have been established at least once.
+    established: AtomicUsize,
+    /// Changes received, without the initial objects.
+    pub(crate) events: AtomicUsize,
+    /// Attempts that got 429, which clients repeat silently.
+    pub(crate) throttled: AtomicUsize,
+    /// Attempts that failed otherwise.
+    pub(crate) failed: Failures,
+    /// Established watches that the server ended.
+    pub(crate) ended: Failures,
+}
+
+/// Watches that are reopened whenever they end, until this is dropped.
+#[derive(Default)]
+pub(crate) struct Watches {
+    tasks: JoinSet<()>,
+    pub(crate) counts: Arc<Counts>,
+}
+
+impl Watches {
+    /// Returns an empty set that adds to the counts of this one.
+    pub(crate) fn sharing_counts(&self) -> Self {
+        Watches { tasks: JoinSet::new(), counts: self.counts.clone() }
+    }
+
+    pub(crate) fn add(&mut self, client: &Arc<Client>, collection: impl Into<String>, start: Start) {
+        self.tasks.spawn(follow(client.clone(), collection.into(), start, self.counts.clone()));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.tasks.len()
+    }
+
+    pub(crate) async fn established(&self) -> Result<()> {
+        reach(&self.counts.established, self.len(), 3 * TIMEOUT).await.context("watches were not established")
+    }
+
+    /// Waits until this many changes have arrived in all.
+    pub(crate) async fn received(&self, events: usize) -> Result<()> {
+        reach(&self.counts.events, events, TIMEOUT / 4).await.context("watch events are missing")
+    }
+}
+
+async fn reach(counter: &AtomicUsize, goal: usize, within: Duration) -> Result<()> {
+    let deadline = Instant::now() + within;
+    while counter.load(Relaxed) < goal {
+        ensure!(Instant::now() < deadline, "got {} of {goal}", counter.load(Relaxed));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    Ok(())
+}
+
+async fn follow(client: Arc<Client>, collection: String, mut start: Start, counts: Arc<Counts>) {
+    let mut first = true;
+    loop {
+        let opened = async {
+            let mut body = open(&client, &collection, &start).await?;
+            if start == Start::Objects {
+                read_objects(&mut body).await?;
+            }
+            anyhow::Ok(body)
+        }
+        .await;
+        match opened {
+            Ok(mut body) => {
+                counts.established.fetch_add(usize::from(std::mem::take(&mut first)), Relaxed);
+                let error = loop {
+                    match next_event(&mut body).await {
+                        Ok(event) => counts.events.fetch_add(usize::from(matches!(event, Event::Change)), Relaxed),
+                        Err(error) => break error,
+                    };
+                };
+                counts.ended.record(&format!("the watch of {collection} ended"), &error);
+                start = Start::Now;
+            }
+            Err(error) if Refused::with(&error, StatusCode::TOO_MANY_REQUESTS) => {
+                counts.throttled.fetch_add(1, Relaxed);
+            }
+            Err(error) => counts.failed.record("cannot watch", &error),
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

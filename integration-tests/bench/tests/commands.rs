@@ -1,0 +1,33 @@
+//! Runs the benchmark's commands at a tiny size, so that they keep working.
+
+use std::{path::Path, process::Command};
+
+/// Runs `bench` against the debug server, and returns its Markdown.
+fn bench(arguments: &str, charts: &Path) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    command.args(arguments.split(' ')).arg("--server").arg(integration_tests::binary()).arg("--out").arg(charts);
+    let output = command.output().expect("bench runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
+#[test]
+fn cluster_prints_tables() {
+    let charts = tempfile::tempdir().unwrap();
+    let markdown = bench("cluster operations baseline --nodes=2 --pods=4 --count=4 --rounds=1", charts.path());
+    let etcd_row = markdown.lines().rfind(|line| line.starts_with("| Lease renewal |")).unwrap();
+    let etcd_requests: f64 = etcd_row.split('|').nth(4).unwrap().trim().parse().unwrap();
+    assert!(etcd_requests >= 1.0, "{markdown}");
+    assert!(markdown.contains("| List 4 pods"), "{markdown}");
+}
+
+#[test]
+fn scale_runs_without_errors() {
+    let charts = tempfile::tempdir().unwrap();
+    let arguments = "scale --nodes=3 --pods=12 --services=3 --seconds=1 --lease-rate=10 --pod-rate=20";
+    let markdown = bench(arguments, charts.path());
+    for row in ["| Errors | 0 |", "| Pod delete | 8 |", "| 18 watches in", "| Backup |", "| Restart to ready |"] {
+        assert!(markdown.contains(row), "{row}: {markdown}");
+    }
+    assert!(std::fs::read_to_string(charts.path().join("scale-memory.svg")).unwrap().contains("<polyline"));
+}
