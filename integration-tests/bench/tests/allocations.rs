@@ -8,6 +8,7 @@ use std::{
     io::{Read as _, Write as _},
     os::unix::net::{UnixListener, UnixStream},
     path::Path,
+    time::Duration,
 };
 
 use anyhow::Result;
@@ -21,9 +22,9 @@ const CEILINGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/allocations.t
 /// If set, this process is the server, and reports its count to whoever connects to this socket.
 const SOCKET: &str = "ALLOCATIONS_SOCKET";
 const PODS: usize = 60;
-/// Requests that are counted one by one. Background work adds to a few of them, but not to their median.
+/// Requests that are counted one by one. Background work only adds, so the lowest count is taken.
 const SAMPLES: usize = 15;
-/// The same for lists that need all pods written first. Background work only adds, so the lowest is taken.
+/// The same for lists that need all pods written first.
 const FIRST_LIST_SAMPLES: usize = 3;
 
 fn serve(socket: &Path) -> Result<()> {
@@ -46,7 +47,14 @@ fn allocations(socket: &Path) -> Result<usize> {
 
 /// Returns the allocations for one request and its watch event, or for each pod of one list.
 async fn sample(operation: &Prepared<'_>, socket: &Path) -> Result<f64> {
-    let before = allocations(socket)?;
+    // Waits for a pause in background work, so that one burst of it cannot span all samples.
+    let mut before = allocations(socket)?;
+    for _ in 0..500 {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        if std::mem::replace(&mut before, allocations(socket)?) == before {
+            break;
+        }
+    }
     let units = operation.run(Limit::count(1)).await?;
     Ok((allocations(socket)? - before) as f64 / units as f64)
 }
@@ -78,12 +86,11 @@ async fn measure(socket: &Path) -> Result<Vec<(String, f64)>> {
 
     cluster.start_controller().await?;
     for operation in Operation::ALL {
-        let (prepared, mut samples) = (operation.prepare(&cluster, Limit::count(SAMPLES)).await?, Vec::new());
+        let (prepared, mut lowest) = (operation.prepare(&cluster, Limit::count(SAMPLES)).await?, f64::MAX);
         for _ in 0..SAMPLES {
-            samples.push(sample(&prepared, socket).await?);
+            lowest = lowest.min(sample(&prepared, socket).await?);
         }
-        samples.sort_by(f64::total_cmp);
-        counts.push((operation.name().to_owned(), samples[SAMPLES / 2]));
+        counts.push((operation.name().to_owned(), lowest));
     }
     Ok(counts)
 }

@@ -34,7 +34,7 @@ impl Template {
         let mut pod = minimal();
         let container = &mut pod["spec"]["containers"][0];
         let variable = |i| json!({"name": format!("SETTING_{i}"), "value": format!("value-of-setting-{i}")});
-        container["env"] = (0..10).map(variable).collect();
+        container["env"] = (0..15).map(variable).collect();
         container["args"] = json!(["--serve", "--port=8080"]);
         container["readinessProbe"] = json!({"httpGet": {"path": "/ready", "port": "http"}});
         container["livenessProbe"] = json!({"httpGet": {"path": "/healthz", "port": "http"}});
