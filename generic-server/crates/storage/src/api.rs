@@ -94,7 +94,8 @@ pub struct Event {
     pub key: Arc<str>,
     /// The new value, or `None` for a delete.
     pub value: Option<Bytes>,
-    /// The previous value, or `None` if the key is new or the value was compacted.
+    /// The previous value, or `None` if the key is new or the value was compacted. It may also be left out for a sink
+    /// that does not want it ([`Sink::wants_previous`]).
     pub previous: Option<KeyValue>,
     /// The revision that created the key.
     pub create_revision: Revision,
@@ -117,6 +118,12 @@ pub trait Sink: Send + Sync + 'static {
     /// Returns whether the sink wants no more changes, so that a store may stop reading past ones for it.
     fn is_done(&self) -> bool {
         false
+    }
+
+    /// Returns whether the sink needs [`Event::previous`], which may cost a read from disk for each change. The answer
+    /// must not change. Without it, the `create_revision` of a delete may be 0.
+    fn wants_previous(&self) -> bool {
+        true
     }
 }
 

@@ -81,6 +81,8 @@ pub(crate) struct Watchers {
     by_prefix: BTreeMap<String, Vec<Watcher>>,
     /// Number of watchers added since the last sweep.
     added: usize,
+    /// The watchers that want previous values.
+    want_previous: Vec<Alive>,
 }
 
 impl Watchers {
@@ -91,7 +93,16 @@ impl Watchers {
             self.sweep();
             self.added = 0;
         }
+        if watcher.sink.wants_previous() {
+            self.want_previous.push(watcher.alive.clone());
+        }
         self.by_prefix.entry(prefix).or_default().push(watcher);
+    }
+
+    /// Returns whether any open watch wants previous values.
+    pub(crate) fn want_previous(&mut self) -> bool {
+        self.want_previous.retain(Alive::get);
+        !self.want_previous.is_empty()
     }
 
     /// Delivers events, given in ascending revision order, to every matching watch.
@@ -155,6 +166,7 @@ impl Watchers {
     }
 
     fn sweep(&mut self) {
+        self.want_previous.retain(Alive::get);
         self.by_prefix.retain(|_, watchers| {
             watchers.retain(|watcher| watcher.alive.get());
             !watchers.is_empty()
@@ -227,6 +239,16 @@ mod tests {
         assert_eq!(*all.0.lock().unwrap(), ["/a/1", "/b/1", "/a/2", "progress 7"]);
         assert_eq!(*some.0.lock().unwrap(), ["/a/2", "progress 7"]);
         assert!(gone.0.lock().unwrap().is_empty());
+    }
+
+    #[test]
+    fn previous_values_are_wanted_while_a_watch_does() {
+        let mut watchers = Watchers::default();
+        assert!(!watchers.want_previous());
+        let (_, watch) = open(&mut watchers, "/", 0);
+        assert!(watchers.want_previous());
+        drop(watch);
+        assert!(!watchers.want_previous());
     }
 
     #[test]

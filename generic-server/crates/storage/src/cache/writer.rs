@@ -322,4 +322,9 @@ impl Sink for Feed {
         }
         self.closed.send_replace(Some(error));
     }
+
+    /// The cache has them.
+    fn wants_previous(&self) -> bool {
+        false
+    }
 }

@@ -137,12 +137,12 @@ impl Batch {
         revision
     }
 
-    /// Returns the watch events for the accepted writes.
-    pub(crate) fn events(&self, past: &mut Past<'_>) -> Vec<Event> {
+    /// Returns the watch events for the accepted writes, with the previous values if there is a `past` to read.
+    pub(crate) fn events(&self, mut past: Option<Past<'_>>) -> Vec<Event> {
         let event = |planned: &Planned| {
             let entry = &planned.entry;
             // A corrupt value can still be overwritten or deleted.
-            let previous = past.previous(entry).unwrap_or_else(|error| {
+            let previous = past.as_mut().map_or(Ok(None), |past| past.previous(entry)).unwrap_or_else(|error| {
                 tracing::error!(%error, key = %entry.key, "overwriting a corrupt or unreadable value; check the disk");
                 None
             });

@@ -47,6 +47,10 @@ impl Sink for Decrypting {
     fn is_done(&self) -> bool {
         self.sink.is_done()
     }
+
+    fn wants_previous(&self) -> bool {
+        self.sink.wants_previous()
+    }
 }
 
 /// Ends a watch once an undecryptable value becomes readable (a KMS plugin recovers, or a key is restored to the file),

@@ -121,11 +121,13 @@ impl Feed {
     }
 
     async fn connect(&self) -> Result<Stream, Error> {
-        let options = WatchOptions::new()
+        let mut options = WatchOptions::new()
             .with_range(prefix_end(&self.prefix))
             .with_start_revision(self.resume_after as i64 + 1)
-            .with_prev_key()
             .with_progress_notify();
+        if self.watcher.sink.wants_previous() {
+            options = options.with_prev_key();
+        }
         let key = if self.prefix.is_empty() { "\0" } else { &self.prefix };
         let stream = start(&self.shared, key, &options).await?;
         if self.history.epoch.is_over() { Err(RELIST) } else { Ok(stream) }

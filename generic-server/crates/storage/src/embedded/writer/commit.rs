@@ -154,7 +154,7 @@ impl Writer {
 
     /// Makes the writes visible to reads, then feeds the sinks.
     pub(crate) fn publish(&mut self, batch: &Batch) {
-        let events = batch.events(&mut Past::new(&self.shared));
+        let events = batch.events(self.watchers.want_previous().then(|| Past::new(&self.shared)));
         let mut index = self.shared.index_mut();
         for planned in &batch.planned {
             index.apply(planned.revision, &planned.entry.record(), planned.entry.key.clone());
