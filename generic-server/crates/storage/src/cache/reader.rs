@@ -18,7 +18,7 @@ use super::{
     encodings::FormId,
     history::History,
     object::{CacheEntry, Decode, Object},
-    progress_requests::ProgressRequests,
+    progress_requests::{Asked, ProgressRequests},
     reflector,
     reflector::list,
     snapshot::{Snapshot, Tree},
@@ -210,11 +210,18 @@ impl Cache {
                 None => return Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
             },
         };
+        // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
         let latest = async {
-            if !rereads && self.is_live() && self.has(self.asking.revision(&*self.store).await?) {
-                return Ok((self.latest().get(key).cloned(), Revision::MAX));
+            if !rereads && self.is_live() && self.has(self.asking.seen()) {
+                match self.asking.revision_or_key(&*self.store, Some(key)).await? {
+                    Asked::Own(found, revision) => return Ok((found.map(|kv| self.entry_of(kv)), revision)),
+                    Asked::Shared(revision) if self.has(revision) => {
+                        return Ok((self.latest().get(key).cloned(), Revision::MAX));
+                    }
+                    Asked::Shared(_) => {}
+                }
             }
-            let (found, revision) = self.store.get(key).await?;
+            let (found, revision) = self.asking.key(&*self.store, self.prefix(), key).await?;
             Ok((found.map(|kv| self.entry_of(kv)), revision))
         };
         if self.phase() == Phase::Stopped {

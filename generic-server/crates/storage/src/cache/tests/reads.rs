@@ -278,6 +278,29 @@ async fn reads_that_wait_share_their_questions_to_the_store() {
     assert!(asked[0] <= 3 && asked[1] <= 10, "{asked:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn get_sends_at_most_one_request() {
+    let remote = Remote::new();
+    let cache = cache_with(remote.clone(), options()).await;
+    let key = format!("{PREFIX}a/x");
+    let requests = async |gets: usize, expected: &str| {
+        let count = || [0, 2].map(|at| remote.questions[at].load(std::sync::atomic::Ordering::SeqCst));
+        let before: usize = count().iter().sum();
+        for found in futures_util::future::join_all((0..gets).map(|_| cache.get(&key, ReadAt::Latest))).await {
+            assert_eq!(text(found.unwrap().unwrap().object().unwrap()), expected);
+        }
+        count().iter().sum::<usize>() - before
+    };
+    put(&*remote, "a/x", "l f 0").await;
+    assert!(requests(20, "0").await <= 2, "concurrent gets share requests");
+    remote.put("/r/others/1", "v".into(), Expect::Absent, None).await.unwrap();
+    assert_eq!([requests(1, "0").await, requests(1, "0").await, requests(100, "0").await], [1, 1, 100]);
+    assert!(requests(20, "0").await <= 2, "the cache has caught up");
+    remote.hold();
+    put(&*remote, "a/x", "l f 1").await;
+    assert_eq!(requests(20, "1").await, 20);
+}
+
 #[tokio::test]
 async fn many_changes_are_undone_as_few_are() {
     let (store, cache) = memory_and_cache().await;

@@ -16,8 +16,8 @@ pub(super) struct Remote {
     epoch: Mutex<Epoch>,
     refuse_ranges: AtomicBool,
     refuse_watches: AtomicBool,
-    /// The numbers of revision requests and progress requests.
-    pub(super) questions: [AtomicUsize; 2],
+    /// The numbers of revision requests, progress requests and gets.
+    pub(super) questions: [AtomicUsize; 3],
 }
 
 #[derive(Default)]
@@ -110,6 +110,8 @@ impl Store for Remote {
     }
 
     async fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
+        self.questions[2].fetch_add(1, Ordering::SeqCst);
+        tokio::task::yield_now().await;
         self.memory.get(key).await
     }
 
