@@ -19,6 +19,7 @@ mod index;
 mod metrics;
 mod object;
 mod packed_strings;
+mod past;
 mod progress_requests;
 mod reader;
 mod reflector;

@@ -1,7 +1,6 @@
 //! The cache's read API.
 
 use std::{
-    collections::VecDeque,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -22,19 +21,12 @@ use super::{
     reflector,
     reflector::list,
     snapshot::{Snapshot, Tree},
-    sync::Mutex,
     writer::{Phase, Shared},
 };
 use crate::{Epoch, Error, KeyValue, Range, Revision, Store};
 
-/// The number of past snapshots retained for paginated lists.
-const PAST_SNAPSHOTS: usize = 32;
-/// How many of those may predate the window, and so retain objects that nothing else does.
-const OLD_SNAPSHOTS: usize = 4;
 /// The number of changes above which they are undone on a blocking thread.
 const MANY_CHANGES: usize = 1000;
-/// The idle time after which a past snapshot is dropped.
-const PAST_KEPT: Duration = Duration::from_secs(60);
 /// How often a waiting read requests progress from the store (same as upstream).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -100,15 +92,8 @@ pub struct Cache {
     asking: ProgressRequests,
     pub(super) history: Arc<History>,
     keeper: AbortHandle,
-    past: Mutex<VecDeque<Past>>,
     /// A limit of one store read at a time, since each may hold a full second copy of the resource.
     past_reads: Semaphore,
-}
-
-struct Past {
-    snapshot: Snapshot,
-    epoch: Epoch,
-    used: Instant,
 }
 
 impl Cache {
@@ -123,7 +108,6 @@ impl Cache {
             asking: ProgressRequests::default(),
             history: History::new(),
             keeper,
-            past: Mutex::default(),
             past_reads: Semaphore::new(1),
         })
     }
@@ -273,7 +257,7 @@ impl Cache {
     /// Returns a key's entry at a revision without reading other keys.
     async fn get_exact(&self, key: &str, at: Revision) -> Result<Option<CacheEntry>, CacheError> {
         self.check_retained(at)?;
-        if let Some(past) = self.past(at) {
+        if let Some(past) = self.shared.past.get(at) {
             return Ok(past.get(key).cloned());
         }
         let range = Range { prefix: key.to_owned(), start: None, limit: 1, at: Some(at) };
@@ -408,7 +392,7 @@ impl Cache {
 
     /// Returns the state at a revision that the cache has reached, by undoing later changes or reading from the store.
     async fn exact(&self, revision: Revision, epoch: Epoch) -> Result<Snapshot, CacheError> {
-        if let Some(past) = self.past(revision) {
+        if let Some(past) = self.shared.past.get(revision) {
             return Ok(past);
         }
         let published = self.shared.latest();
@@ -432,40 +416,18 @@ impl Cache {
             }
             None => self.read_from_store(Some(revision)).await?,
         };
-        self.remember(snapshot.clone(), epoch);
+        self.shared.past.insert(snapshot.clone(), epoch, self.shared.window.floor());
         Ok(snapshot)
     }
 
     /// Reads the state at a revision, or the current state, from the store.
     async fn read_from_store(&self, at: Option<Revision>) -> Result<Snapshot, CacheError> {
         let _turn = self.past_reads.acquire().await.map_err(|_| CacheError::Stopped)?;
-        if let Some(past) = at.and_then(|revision| self.past(revision)) {
+        if let Some(past) = at.and_then(|revision| self.shared.past.get(revision)) {
             return Ok(past);
         }
         self.shared.counters.store_reads.add(1);
         list(&*self.store, &self.shared, at).await.map_err(|error| CacheError::of_past(error, at))
-    }
-
-    fn past(&self, revision: Revision) -> Option<Snapshot> {
-        let mut all = self.past.lock();
-        let now = Instant::now();
-        all.retain(|past| now - past.used < PAST_KEPT && !past.epoch.is_over());
-        let past = all.iter_mut().find(|past| past.snapshot.revision() == revision)?;
-        past.used = now;
-        Some(past.snapshot.clone())
-    }
-
-    fn remember(&self, snapshot: Snapshot, epoch: Epoch) {
-        let floor = self.shared.window.floor();
-        let mut all = self.past.lock();
-        if all.len() == PAST_SNAPSHOTS {
-            all.pop_front();
-        }
-        while all.iter().filter(|past| past.snapshot.revision() < floor).count() >= OLD_SNAPSHOTS {
-            let oldest = all.iter().position(|past| past.snapshot.revision() < floor);
-            oldest.and_then(|i| all.remove(i));
-        }
-        all.push_back(Past { snapshot, epoch, used: Instant::now() });
     }
 
     /// Returns an alternate form of an object if it is cached.

@@ -48,14 +48,19 @@ async fn wake(shared: &Shared) {
     }
 }
 
-/// Evicts expired changes from the window when no new ones arrive to push them out.
+/// Evicts expired changes from the window, and past snapshots, when no new ones arrive to push them out.
 async fn age(shared: &Arc<Shared>) {
     loop {
         tokio::time::sleep((shared.options.window.max_age / 2).max(MIN_AGING)).await;
-        if shared.window.has_aged(std::time::Instant::now()) {
+        let expired = shared.past.take_expired();
+        if !expired.is_empty() || shared.window.has_aged(std::time::Instant::now()) {
             let shared = shared.clone();
             // There may be many to free. It is fine if a runtime that is shutting down skips this.
-            let _ = spawn_blocking(move || shared.window.age(std::time::Instant::now())).await;
+            let _ = spawn_blocking(move || {
+                drop(expired);
+                shared.window.age(std::time::Instant::now());
+            })
+            .await;
         }
     }
 }

@@ -15,6 +15,7 @@ use super::{
     encodings::FormBudget,
     metrics::Counters,
     object::{Broken, CacheEntry, Decode, DecodeError, Object},
+    past::PastSnapshots,
     snapshot::{Snapshot, Tree},
     sync::{AtomicU64, Mutex, Ordering, RwLock},
     window::{Log, Window},
@@ -47,6 +48,7 @@ pub(super) struct Shared {
     /// The latest snapshot's revision.
     revision: AtomicU64,
     pub(super) window: Window,
+    pub(super) past: PastSnapshots,
     /// Notified when `latest` advances. Only reads waiting for a revision listen.
     pub(super) fresh: Notify,
     pub(super) phase: watch::Sender<Phase>,
@@ -70,6 +72,7 @@ impl Shared {
             latest: RwLock::new(Snapshot::new(0, tree)),
             revision: AtomicU64::new(0),
             window: Window::new(0, options.window),
+            past: PastSnapshots::default(),
             fresh: Notify::new(),
             phase: watch::Sender::new(Phase::Starting),
             forms: FormBudget::new(options.form_bytes),

@@ -301,6 +301,22 @@ async fn get_sends_at_most_one_request() {
     assert_eq!(requests(20, "1").await, 20);
 }
 
+#[tokio::test(start_paused = true)]
+async fn idle_past_snapshot_is_freed() {
+    let store = Memory::new();
+    let window = WindowLimits { min_changes: 1, max_changes: 1, ..WindowLimits::default() };
+    let cache = cache_with(store.clone(), CacheOptions { window, ..options() }).await;
+    let first = put(&*store, "a/x", "l f 0").await;
+    put(&*store, "a/x", "l f 1").await;
+    let past = cache.read(ReadAt::Exact(first)).await.unwrap();
+    let replaced = Arc::downgrade(past.get(&format!("{PREFIX}a/x")).unwrap().object().unwrap());
+    drop(past);
+    put(&*store, "a/x", "l f 2").await;
+    assert_eq!(replaced.strong_count(), 1, "the next page needs it");
+    tokio::time::sleep(window.max_age).await;
+    assert_eq!(replaced.strong_count(), 0);
+}
+
 #[tokio::test]
 async fn many_changes_are_undone_as_few_are() {
     let (store, cache) = memory_and_cache().await;
