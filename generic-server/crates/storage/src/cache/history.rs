@@ -2,10 +2,11 @@
 //! any revision that is not compacted, also one from another server or from before a restart.
 //!
 //! History is read in chunks of bounded size, one at a time. All watchers that are waiting for a part of a chunk share
-//! it, so thousands that resume together cost a few passes over the history.
+//! it, so thousands that resume together cost a few passes over the history. A chunk is indexed by scope, so a watcher
+//! examines only the changes that concern it.
 
 use std::{
-    collections::VecDeque,
+    collections::{HashMap, VecDeque},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -40,9 +41,32 @@ struct Chunk {
     upto: Revision,
     epoch: Epoch,
     changes: Vec<Arc<Change>>,
+    /// The indexed selectable fields.
+    fields: Vec<usize>,
+    /// The changes of each key, namespace and value of an indexed field.
+    by_scope: HashMap<Scope, Vec<Arc<Change>>>,
 }
 
 impl Chunk {
+    fn new(after: Revision, upto: Revision, epoch: Epoch, changes: Vec<Arc<Change>>, fields: Vec<usize>) -> Self {
+        let mut by_scope = HashMap::<_, Vec<_>>::new();
+        for change in &changes {
+            for scope in Scope::all_of(change, &fields) {
+                by_scope.entry(scope).or_insert_with(|| Vec::with_capacity(1)).push(change.clone());
+            }
+        }
+        Chunk { after, upto, epoch, changes, fields, by_scope }
+    }
+
+    /// Returns changes that include all of those in a scope.
+    fn candidates(&self, scope: &Scope) -> &[Arc<Change>] {
+        match scope {
+            Scope::All => &self.changes,
+            Scope::Field(field, _) if !self.fields.contains(field) => &self.changes,
+            scope => self.by_scope.get(scope).map_or(&[], Vec::as_slice),
+        }
+    }
+
     fn continues(&self, revision: Revision) -> bool {
         (self.after..self.upto).contains(&revision) && !self.epoch.is_over()
     }
@@ -53,8 +77,8 @@ impl History {
         Arc::new(History { chunks: watch::Sender::new(VecDeque::new()), turn: Semaphore::new(1) })
     }
 
-    /// Reads about `limit` changes in `scope` after a revision, if they are loaded. Returns the revision up to which
-    /// they are complete.
+    /// Reads the changes in `scope` after a revision, if they are loaded, examining up to `limit` revisions. Returns the
+    /// revision up to which they are complete.
     pub(super) fn read(
         &self,
         scope: &Scope,
@@ -64,10 +88,11 @@ impl History {
     ) -> Option<Revision> {
         let chunks = self.chunks.borrow();
         let chunk = chunks.iter().find(|chunk| chunk.continues(after))?;
-        let later = &chunk.changes[chunk.changes.partition_point(|change| change.revision <= after)..];
-        for revision in later.chunk_by(|a, b| a.revision == b.revision) {
+        let changes = chunk.candidates(scope);
+        let later = &changes[changes.partition_point(|change| change.revision <= after)..];
+        for (examined, revision) in later.chunk_by(|a, b| a.revision == b.revision).enumerate() {
             into.extend(revision.iter().filter(|change| scope.admits_change(change)).cloned());
-            if into.len() >= limit {
+            if examined + 1 >= limit {
                 return Some(revision[0].revision);
             }
         }
@@ -135,17 +160,17 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
             return Err(lost);
         }
     }
-    let shared = shared.clone();
+    let (shared, upto) = (shared.clone(), if matches!(end, End::Full) { last } else { floor });
     let decoding = spawn_blocking(move || {
         let is_missed = |entry: &CacheEntry| entry.revision() > last && entry.revision() <= floor;
         if is_doubtful && shared.latest().range("", None).any(is_missed) {
             return None;
         }
-        events.into_iter().map(|event| change_of(&shared, event)).collect()
+        let changes = events.into_iter().map(|event| change_of(&shared, event)).collect::<Option<_>>()?;
+        Some(Chunk::new(after, upto, epoch, changes, shared.options.indexed.clone()))
     });
-    let changes = decoding.await.map_err(|error| Error::Unavailable(format!("the decoding task failed: {error}")))?;
-    let upto = if matches!(end, End::Full) { last } else { floor };
-    Ok(Chunk { after, upto, epoch, changes: changes.ok_or(lost)? })
+    let chunk = decoding.await.map_err(|error| Error::Unavailable(format!("the decoding task failed: {error}")))?;
+    chunk.ok_or(lost)
 }
 
 /// Returns `None` for an event whose previous state is lost, which no watcher could be told about.

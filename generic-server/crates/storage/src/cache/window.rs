@@ -74,6 +74,18 @@ impl Scope {
         }
     }
 
+    /// Returns the scopes that admit a change, each once, other than [`Scope::All`] and those of other fields.
+    pub(super) fn all_of(change: &Change, fields: &[usize]) -> Vec<Scope> {
+        let mut scopes = vec![Scope::Parent(parent_of(&change.key).into()), Scope::Key(change.key.clone())];
+        for object in [&change.previous, &change.current].into_iter().flatten().filter_map(CacheEntry::object) {
+            for field in fields {
+                let scope = object.fields().get(*field).map(|value| Scope::Field(*field, value.into()));
+                scopes.extend(scope.filter(|scope| !scopes.contains(scope)));
+            }
+        }
+        scopes
+    }
+
     /// Returns whether a change begins or ends in this scope.
     pub(super) fn admits_change(&self, change: &Change) -> bool {
         self.admits(&change.key, change.current.as_ref()) || self.admits(&change.key, change.previous.as_ref())

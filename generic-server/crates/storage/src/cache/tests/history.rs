@@ -72,6 +72,32 @@ async fn history_respects_the_scope() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn history_follows_fields_and_keys() {
+    for indexed in [vec![0], vec![]] {
+        let store = Memory::new();
+        let window = WindowLimits { min_changes: 4, max_changes: 4, ..WindowLimits::default() };
+        let cache = cache_with(store.clone(), CacheOptions { window, indexed, ..options() }).await;
+        let start = put(&*store, "b/y", "l f 0").await;
+        let entered = put(&*store, "b/y", "l g 1").await;
+        update(&*store, 1..10).await;
+        let stayed = put(&*store, "b/y", "l g 2").await;
+        let left = put(&*store, "b/y", "l f 3").await;
+        update(&*store, 10..20).await;
+        let events = async |scope| {
+            catch_up(&mut cache.watch(Start::After(start), WatchOptions { scope, ..all() }).await.unwrap()).await
+        };
+        assert_eq!(
+            events(Scope::Field { field: 0, value: "g".into() }).await,
+            [format!("A b/y=1@{entered}"), format!("M b/y=2@{stayed}"), format!("D b/y=2@{left}")]
+        );
+        assert_eq!(
+            events(Scope::Object { namespace: Some("b".into()), name: "y".into() }).await,
+            [format!("M b/y=1@{entered}"), format!("M b/y=2@{stayed}"), format!("M b/y=3@{left}")]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn start_before_a_new_resource_is_expired() {
     let store = Memory::new();
     let before = store.put("/other", "x".into(), crate::Expect::Absent, None).await.unwrap();
