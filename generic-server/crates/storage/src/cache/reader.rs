@@ -238,20 +238,25 @@ impl Cache {
         Ok(())
     }
 
-    /// Loads the changes that follow a revision from before the window.
-    pub(super) async fn load_history(&self, after: Revision) -> Result<(), CacheError> {
+    /// Loads the first changes for a watch that a client starts before the window.
+    pub(super) async fn begin_history(&self, after: Revision) -> Result<(), CacheError> {
         let load = async {
             if self.store.delivered_revision().is_some() {
                 // A loaded chunk may span revisions that this store never issued, such as those lost by a restore.
                 let prefix = format!("{}\0", self.prefix());
                 self.store.range(Range { prefix, start: None, limit: 1, at: Some(after) }).await?;
             }
-            self.history.load(&*self.store, &self.shared, after).await
+            self.load_history(after).await
         };
         load.await.map_err(|error| match error {
             Error::Compacted { oldest } => CacheError::Expired { asked: after, oldest },
             _ => CacheError::NotReady,
         })
+    }
+
+    /// Loads the changes that follow a revision which a watcher has reached.
+    pub(super) async fn load_history(&self, after: Revision) -> Result<(), Error> {
+        self.history.load(&*self.store, &self.shared, after).await
     }
 
     /// Returns a key's entry at a revision without reading other keys.

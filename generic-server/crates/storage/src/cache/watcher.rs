@@ -24,7 +24,7 @@ use super::{
     window::{self, Found, Seat},
     writer::Phase,
 };
-use crate::{Epoch, Revision};
+use crate::{Epoch, Error, Revision};
 
 /// The number of changes or entries per batch.
 const BATCH: usize = 64;
@@ -117,7 +117,7 @@ pub struct Watcher {
     is_catching_up: bool,
     /// The read of the store's history that the watcher waits for. It is a task because other watchers share it, and a
     /// stalled client would stop polling it.
-    loading: Option<AbortOnDropHandle<Result<(), CacheError>>>,
+    loading: Option<AbortOnDropHandle<Result<(), Error>>>,
     initial: Option<Box<Initial>>,
     batch: VecDeque<Arc<Change>>,
     bookmarks: bool,
@@ -173,7 +173,7 @@ impl Cache {
             ended: false,
         };
         if is_before_window && matches!(start, Start::After(_)) {
-            Box::pin(self.load_history(after)).await?;
+            Box::pin(self.begin_history(after)).await?;
         }
         watcher.set_timer();
         Ok(watcher)
