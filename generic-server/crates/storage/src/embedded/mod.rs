@@ -16,6 +16,7 @@ mod format;
 mod frame;
 mod frozen;
 mod gaps;
+mod group;
 mod index;
 mod journal;
 mod legacy_snapshot;

@@ -64,16 +64,24 @@ impl<T: Weigh> Queue<T> {
             return Err(Error::Closed);
         }
         waiting.items.push_back((item, units));
-        if waiting.items.len() == waiting.wanted {
+        let is_enough = waiting.items.len() == waiting.wanted;
+        // The consumer may preempt this thread, and would block on the lock.
+        drop(waiting);
+        if is_enough {
             self.ready.notify_one();
         }
         Ok(())
     }
 
-    /// Waits up to `timeout` (forever if `None`) for an item, then up to the duration in `gather` for its item count.
+    /// Returns the number of queued items.
+    pub(crate) fn len(&self) -> usize {
+        self.lock().items.len()
+    }
+
+    /// Waits up to the duration in `gather` for its item count, then up to `timeout` (forever if `None`) for any item.
     pub(crate) fn wait(&self, timeout: Option<Duration>, gather: (usize, Duration)) {
-        if self.wait_for(1, timeout) && gather.0 > 1 {
-            self.wait_for(gather.0, Some(gather.1));
+        if gather.0 <= 1 || !self.wait_for(gather.0, Some(gather.1)) {
+            self.wait_for(1, timeout);
         }
     }
 

@@ -12,7 +12,8 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    Shared, checkpoint::Checkpoints, journal::Journal, read::changes, request::Request, snapshot::Freeze, trouble::Part,
+    Shared, checkpoint::Checkpoints, group::Group, journal::Journal, read::changes, request::Request, snapshot::Freeze,
+    trouble::Part,
 };
 use crate::{
     Error, Revision,
@@ -54,8 +55,8 @@ pub(crate) struct Writer {
     pub(crate) defragmenting: Vec<oneshot::Sender<Result<(), Error>>>,
     /// The error that prevents the writer from continuing.
     pub(crate) fatal: Option<Error>,
-    /// How many writes to wait for, and how long. Callers that were acknowledged together tend to return together.
-    gather: (usize, Duration),
+    /// The writes to wait for. Callers that were acknowledged together tend to return together.
+    group: Group,
     stopped: Vec<oneshot::Sender<()>>,
     stopping: bool,
 }
@@ -80,7 +81,7 @@ impl Writer {
             freezing: Vec::new(),
             defragmenting: Vec::new(),
             fatal: None,
-            gather: (1, Duration::ZERO),
+            group: Group::default(),
             stopped: Vec::new(),
             stopping: false,
         }
@@ -107,7 +108,7 @@ impl Writer {
     pub(crate) fn run(mut self) {
         let mut requests = Vec::new();
         while !self.stopping {
-            self.shared.queue.wait(self.patience(), self.gather);
+            self.shared.queue.wait(self.patience(), (self.group.size, std::mem::take(&mut self.group.wait)));
             self.shared.queue.take(&mut requests, MAX_WRITES, MAX_BYTES);
             self.turn(&mut requests);
             self.fatal = self.fatal.take().or_else(|| self.checkpoints.fatal());

@@ -24,9 +24,6 @@ const MAX_EXPIRED: usize = 128;
 const RELAXED: Duration = Duration::from_millis(100);
 /// The number of revisions that relaxed mode reserves at a time, so that none is reused after a crash.
 const SET_ASIDE: Revision = 1_000_000;
-/// The maximum time a batch's first write waits for others, as a duration and as a fraction of the write time.
-const GATHER: Duration = Duration::from_micros(300);
-const GATHER_PART: u32 = 8;
 /// The backoff after a disk failure.
 const BACKOFF: Duration = Duration::from_millis(100);
 
@@ -50,7 +47,7 @@ impl Writer {
         }
         if !batch.planned.is_empty() {
             let callers = batch.planned.iter().filter(|planned| planned.answer.is_some()).count();
-            self.gather = (callers * 3 / 4, GATHER.min(begun.elapsed() / GATHER_PART));
+            self.group = self.group.next(callers, self.shared.queue.len(), begun.elapsed());
             self.logged(&batch);
         }
         self.answer(batch);
