@@ -381,8 +381,11 @@ impl Shared {
         match self.folder.put_in_place(path) {
             Ok(()) => {
                 self.replaced.fetch_add(1, Ordering::AcqRel);
-                close(engine.replace(copy));
+                let old = engine.replace(copy);
                 self.folder.set_unsynced_database(unsynced);
+                // Closing the old file frees its blocks, which reads and writes need not wait for.
+                drop(engine);
+                close(old);
                 Ok(())
             }
             Err(error) => {
