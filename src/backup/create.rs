@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File, Permissions, TryLockError},
-    io::{self, Read, Write as _},
+    io::{self, Read, Write},
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -28,6 +28,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The name prefix of a [`Draft`]'s directory, and the lock in it.
 const TEMPORARY: &str = ".kube-apiserver-backup-";
 const DRAFT_LOCK: &str = "lock";
+/// The number of bytes written between syncs. The writes of a server on the same disk may wait behind each.
+const SYNC_EVERY: usize = 8 << 20;
 
 /// Backs up the data directory of `config` to `target`, whether its server runs or not. Blocks.
 pub(crate) fn backup(config: &Config, target: &Path, observe: Observer<'_>) -> Result<Verified> {
@@ -51,7 +53,7 @@ pub(crate) fn backup(config: &Config, target: &Path, observe: Observer<'_>) -> R
         observe("waiting for the server", 0)?;
         if let Some(mut stream) = request.poll()? {
             let failed = "cannot copy the backup from the running server";
-            copy(&mut stream, &mut draft.file, "writing the backup", observe).context(failed)?;
+            copy(&mut stream, &mut draft, "writing the backup", observe).context(failed)?;
             let published = draft.publish(target, observe);
             break published.context("the running server sent no usable backup (its log may say why)");
         }
@@ -133,12 +135,12 @@ fn write_stopped(config: &Config, locks: Vec<File>, draft: &mut Draft, observe: 
     let opened = Embedded::open(&copied, options).with_context(|| format!("cannot open {}", store.display()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let snapshot = runtime.block_on(opened.read_snapshot()).map_err(anyhow::Error::from);
-    let written = snapshot.and_then(|snapshot| archive::write(&mut draft.file, files, snapshot, observe));
+    let written = snapshot.and_then(|snapshot| archive::write(draft, files, snapshot, observe));
     runtime.block_on(opened.close());
     written
 }
 
-fn copy(from: &mut dyn Read, to: &mut File, phase: &'static str, observe: Observer<'_>) -> io::Result<()> {
+fn copy(from: &mut dyn Read, to: &mut dyn Write, phase: &'static str, observe: Observer<'_>) -> io::Result<()> {
     let mut buffer = vec![0; 256 << 10];
     loop {
         match from.read(&mut buffer) {
@@ -155,7 +157,9 @@ fn copy(from: &mut dyn Read, to: &mut File, phase: &'static str, observe: Observ
 
 /// A backup being written, in a private directory that is removed on drop.
 pub(super) struct Draft {
-    pub(super) file: File,
+    file: File,
+    /// The bytes written since the last sync.
+    unsynced: usize,
     path: PathBuf,
     dir: TempDir,
     /// Tells the directory from one that a killed process left.
@@ -175,7 +179,7 @@ impl Draft {
             let _ = lock.lock();
             let path = dir.path().join("backup");
             let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-            Ok(Draft { file, path, dir, _lock: lock })
+            Ok(Draft { file, unsynced: 0, path, dir, _lock: lock })
         };
         create().map_err(cannot("write to", dir))
     }
@@ -187,6 +191,20 @@ impl Draft {
         fs::rename(&self.path, target).map_err(cannot("write", target))?;
         sync_dir(parent(target))?;
         Ok(verified)
+    }
+}
+
+impl Write for Draft {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.unsynced >= SYNC_EVERY {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        self.file.write(bytes).inspect(|written| self.unsynced += written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 

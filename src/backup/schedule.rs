@@ -122,7 +122,7 @@ impl Schedule {
         );
         let (path, mut observer) = (dir.join(name.to_string()), server.observer());
         let mut draft = Draft::new(dir, snapshot.size())?;
-        archive::write(&mut draft.file, files, snapshot, &mut observer)?;
+        archive::write(&mut draft, files, snapshot, &mut observer)?;
         let verified = draft.publish(&path, &mut observer)?;
         for what in &verified.left_out {
             tracing::warn!(what, "not included in the backup; keep a copy elsewhere");

@@ -42,6 +42,8 @@ use crate::{Error, Revision};
 
 /// The size of a piece, in bytes.
 const PIECE: usize = 256 << 10;
+/// The number of bytes written to a snapshot file between syncs. The journal's syncs may wait behind each.
+const SYNC_EVERY: u64 = 8 << 20;
 /// The start of the trailer block, followed by the format number and a newline.
 const MAGIC: &[u8] = b"kube-apiserver snapshot, form ";
 /// The format this version writes, and the newest it reads.
@@ -180,6 +182,9 @@ impl Snapshot {
         while let Some(piece) = self.next_piece()? {
             file.write(at, &piece).map_err(tell)?;
             at += piece.len() as u64;
+            if at.is_multiple_of(SYNC_EVERY) {
+                file.sync_data().map_err(tell)?;
+            }
         }
         file.sync_data().map_err(tell)
     }
