@@ -30,6 +30,7 @@ use traces::{Dial, Stream};
 
 use super::{
     address::{Address, Place},
+    coalesce::Coalesced,
     convert::NotSent,
     tls::Tls,
     traced::Traced,
@@ -72,7 +73,7 @@ impl Dialer {
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE.0)
             .keep_alive_timeout(KEEP_ALIVE.1)
-            .handshake(TokioIo::new(stream))
+            .handshake(TokioIo::new(Coalesced::new(stream)))
             .await?;
         let closed = CancellationToken::new();
         let closing = closed.clone().drop_guard();

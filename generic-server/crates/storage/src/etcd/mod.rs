@@ -7,6 +7,7 @@
 //! `members` whose probes succeed.
 
 mod address;
+mod coalesce;
 mod compactor;
 mod convert;
 mod dial;
