@@ -33,6 +33,7 @@ use super::{
     Lifecycle, Listener, Tls,
     gather::Gather,
     head::Heads,
+    hpack,
     refuse::{MAX_HEADERS, refuse, too_many_headers},
     turn::Turns,
 };
@@ -328,6 +329,7 @@ where
             if closes || happens(server.options.goaway_chance) {
                 signal.notify_one();
             }
+            hpack::mark_unique(response.headers_mut());
             Ok::<_, Infallible>(response)
         })
     });

@@ -9,6 +9,7 @@
 mod connection;
 mod gather;
 mod head;
+mod hpack;
 mod lifecycle;
 mod listener;
 mod refuse;
