@@ -221,6 +221,9 @@ struct Server<S> {
 
 type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
 
+/// A connection after its handshake. Boxed, since each future that it passes through keeps room for a copy.
+type Secured = Box<TlsStream<Counted<TcpStream>>>;
+
 async fn handle<S, F>(
     server: Arc<Server<S>>,
     tls: Arc<ServerConfig>,
@@ -267,11 +270,7 @@ where
 }
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
-async fn shake_hands(
-    tls: Arc<ServerConfig>,
-    mut stream: TcpStream,
-    guest: Guest,
-) -> io::Result<Option<TlsStream<Counted<TcpStream>>>> {
+async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest) -> io::Result<Option<Secured>> {
     const METHODS: [&[u8; 5]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO"];
     let mut start = [0; 5];
     let got = stream.peek(&mut start).await?;
@@ -293,14 +292,10 @@ async fn shake_hands(
     guest.set_in_handshake(true);
     let stream = hello.into_stream(tls).await?;
     guest.set_in_handshake(false);
-    Ok(Some(stream))
+    Ok(Some(Box::new(stream)))
 }
 
-async fn speak_http2<S, F>(
-    server: Arc<Server<S>>,
-    stream: TlsStream<Counted<TcpStream>>,
-    peer: Peer,
-) -> Result<(), ConnectionError>
+async fn speak_http2<S, F>(server: Arc<Server<S>>, stream: Secured, peer: Peer) -> Result<(), ConnectionError>
 where
     S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
@@ -349,11 +344,7 @@ where
     }
 }
 
-async fn speak_http1<S, F>(
-    server: Arc<Server<S>>,
-    stream: TlsStream<Counted<TcpStream>>,
-    peer: Peer,
-) -> Result<(), ConnectionError>
+async fn speak_http1<S, F>(server: Arc<Server<S>>, stream: Secured, peer: Peer) -> Result<(), ConnectionError>
 where
     S: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
     F: Future<Output = Response<Body>> + Send + 'static,
