@@ -77,8 +77,8 @@ impl History {
         Arc::new(History { chunks: watch::Sender::new(VecDeque::new()), turn: Semaphore::new(1) })
     }
 
-    /// Reads the changes in `scope` after a revision, if they are loaded, examining up to `limit` revisions. Returns the
-    /// revision up to which they are complete.
+    /// Reads the changes in `scope` after a revision, if they are loaded, examining up to `limit` revisions. Returns
+    /// the revision up to which they are complete.
     pub(super) fn read(
         &self,
         scope: &Scope,

@@ -1,6 +1,6 @@
 //! Combines the writes of an HTTP/2 connection.
 //!
-//! h2 writes each DATA frame by itself, so a gRPC request would take two system calls here, and often two reads in etcd.
+//! h2 writes each DATA frame by itself, so a gRPC request would take two system calls.
 
 use std::{
     io,
