@@ -208,12 +208,14 @@ pub enum CacheEntry {
     Broken(Arc<Broken>),
 }
 
-/// Entries are equal if they come from the same write and were decoded with the same outcome.
+/// Entries are equal if they come from the same write and were decoded with the same outcome. The revision alone does
+/// not tell, since a restored store uses revisions again.
 impl PartialEq for CacheEntry {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
             (CacheEntry::Object(own), CacheEntry::Object(other)) => {
-                own.revision == other.revision && own.key == other.key
+                Arc::ptr_eq(own, other)
+                    || (own.revision == other.revision && own.key == other.key && own.bytes == other.bytes)
             }
             (CacheEntry::Broken(own), CacheEntry::Broken(other)) => {
                 own.revision == other.revision && own.key == other.key

@@ -182,6 +182,24 @@ impl Snapshot {
         }
     }
 
+    /// Visits what has changed since `older`, like [`Snapshot::changes`]. Without an older state, every entry is new.
+    pub fn changes_since(
+        &self,
+        older: Option<&Snapshot>,
+        mut each: impl FnMut(Option<&CacheEntry>, Option<&CacheEntry>),
+    ) {
+        match older {
+            Some(older) if older.shares(self) => {}
+            Some(older) => older.changes(self, each),
+            None => self.tree.objects.values().for_each(|entry| each(None, Some(entry))),
+        }
+    }
+
+    /// Returns whether every entry could be decrypted and decoded.
+    pub fn is_readable(&self) -> bool {
+        self.tree.broken == 0
+    }
+
     /// Returns a key's entry.
     pub fn get(&self, key: &str) -> Option<&CacheEntry> {
         self.tree.objects.get(key)
@@ -334,6 +352,22 @@ mod tests {
         }
         assert!(after.by_terms(&[Term::Field(1, "n1".into())], "", None).is_none());
         assert_eq!((before.tree.bytes(), after.tree.bytes()), (6, 4));
+    }
+
+    #[test]
+    fn reused_revision_is_a_change() {
+        let state = |text: &'static str| {
+            let decoded = Decoded { bytes: text.into(), ..Decoded::default() };
+            let mut tree = tree(&[("/r/a", "")]);
+            tree.load(CacheEntry::Object(Arc::new(Object::new("/r/b".into(), 1, 1, true, decoded))));
+            Snapshot::new(1, Arc::new(tree))
+        };
+        let count = |older: Option<&Snapshot>| {
+            let mut count = 0;
+            state("{}").changes_since(older, |_, _| count += 1);
+            count
+        };
+        assert_eq!([count(None), count(Some(&state("{}"))), count(Some(&state(r#"{"a":1}"#)))], [2, 0, 1]);
     }
 
     #[test]
