@@ -17,6 +17,7 @@
 
 pub mod admission;
 pub mod decode;
+mod derived;
 pub mod docs;
 pub mod features;
 pub mod options;
@@ -24,6 +25,7 @@ pub mod printer;
 pub mod resource;
 mod store;
 
+pub use derived::Derived;
 pub use store::*;
 
 // The handler tests share this fixture, so it refers to this crate by its external name.
