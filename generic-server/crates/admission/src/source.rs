@@ -3,17 +3,21 @@
 //! They are read from the watch caches, so a policy takes effect on the first request after its creation. A policy is
 //! compiled on first use and cached while its spec is unchanged and a binding references it.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
 use apimachinery::{
     Str, Value,
+    codec::scan,
     meta::{Meta, status::Status},
 };
 use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
-use registry::{Lister, resource::Resource};
-use storage::cache::Snapshot;
+use registry::{Derived, Lister, resource::Resource};
+use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
 
 use crate::{
@@ -90,7 +94,7 @@ impl Binding {
 /// A policy with its bindings, by name.
 pub(crate) struct Hook<W> {
     pub(crate) policy: Arc<Policy<W>>,
-    pub(crate) bindings: Vec<Binding>,
+    pub(crate) bindings: Vec<Arc<Binding>>,
 }
 
 impl<W> Clone for Hook<W> {
@@ -102,7 +106,7 @@ impl<W> Clone for Hook<W> {
 impl<W: PolicyProgram> Hook<W> {
     /// Compiles the manifest policies, with their bindings.
     pub(crate) fn all_of(loaded: Loaded, selectors: SelectorSupport) -> Vec<Self> {
-        let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of));
+        let mut bindings = by_policy(loaded.bindings.iter().map(Binding::of).map(Arc::new));
         let hooks = loaded.objects.iter().map(|policy| {
             let policy = Arc::new(Policy::of(policy, selectors));
             Hook { bindings: bindings.remove(&policy.name).unwrap_or_default(), policy }
@@ -116,8 +120,8 @@ pub(crate) fn selector_support(lister: &Lister) -> SelectorSupport {
     SelectorSupport::of(lister.settings().features.is_on("AuthorizeWithSelectors"))
 }
 
-fn by_policy(bindings: impl Iterator<Item = Binding>) -> HashMap<Str, Vec<Binding>> {
-    let mut by_policy: HashMap<Str, Vec<Binding>> = HashMap::new();
+fn by_policy(bindings: impl Iterator<Item = Arc<Binding>>) -> BTreeMap<Str, Vec<Arc<Binding>>> {
+    let mut by_policy: BTreeMap<Str, Vec<Arc<Binding>>> = BTreeMap::new();
     for binding in bindings {
         by_policy.entry(binding.policy.clone()).or_default().push(binding);
     }
@@ -131,8 +135,8 @@ pub(crate) struct PolicySource<W> {
     /// The policies from manifests.
     files: Option<Arc<Static<Hook<W>>>>,
     state: ArcSwapOption<State<W>>,
-    /// Held while policies are compiled, so that each is compiled once.
-    compiling: Mutex<()>,
+    /// The parsed bindings. Also held while policies are compiled, so that each is compiled once.
+    parsed: Mutex<Derived<Arc<Binding>>>,
 }
 
 type Hooks<W> = Arc<Vec<Hook<W>>>;
@@ -147,12 +151,17 @@ struct State<W> {
     compiled: HashMap<Str, Compiled<W>>,
 }
 
-/// A policy with the UID and generation it was compiled from.
-struct Compiled<W>(Str, i64, Arc<Policy<W>>);
+/// A policy with the last stored object that had its spec.
+struct Compiled<W>(Arc<Object>, Arc<Policy<W>>);
+
+/// Returns whether two objects have the same text in a top-level field.
+pub(crate) fn agree_in(field: &str, a: &Arc<Object>, b: &Arc<Object>) -> bool {
+    Arc::ptr_eq(a, b) || scan::field(a.bytes(), &[field]) == scan::field(b.bytes(), &[field])
+}
 
 impl<W: PolicyProgram> PolicySource<W> {
     pub(crate) fn new(policies: Arc<Lister>, bindings: Arc<Lister>, files: Option<Arc<Static<Hook<W>>>>) -> Self {
-        PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), compiling: Mutex::new(()) }
+        PolicySource { policies, bindings, files, state: ArcSwapOption::empty(), parsed: Mutex::default() }
     }
 
     /// Returns the policies that may apply to writes of a row: manifest policies first, then bound policies by name;
@@ -170,6 +179,7 @@ impl<W: PolicyProgram> PolicySource<W> {
             // Release the policies compiled for deleted bindings.
             if self.state.load().is_some() {
                 self.state.store(None);
+                *self.parsed.lock().await = Derived::default();
             }
             return Ok(files);
         }
@@ -188,13 +198,13 @@ impl<W: PolicyProgram> PolicySource<W> {
         {
             return Ok(state.hooks.clone());
         }
-        let _compiling = self.compiling.lock().await;
+        let mut parsed = self.parsed.lock().await;
         let before = self.state.load_full();
         if let Some(state) = before.as_ref().filter(|state| shows(state)) {
             return Ok(state.hooks.clone());
         }
         // Estimate the work per binding as an equivalent object size in bytes.
-        let compile = || self.compile(bindings, policies, files.clone(), before.as_deref());
+        let compile = || self.compile(&mut parsed, bindings, policies, files.clone(), before.as_deref());
         let state = offload::once(bindings.len() << 10, compile)?;
         let hooks = state.hooks.clone();
         self.state.store(Some(Arc::new(state)));
@@ -203,34 +213,34 @@ impl<W: PolicyProgram> PolicySource<W> {
 
     fn compile(
         &self,
+        parsed: &mut Derived<Arc<Binding>>,
         bindings: &Snapshot,
         policies: &Snapshot,
         files: Option<Hooks<W>>,
         before: Option<&State<W>>,
     ) -> Result<State<W>, Status> {
-        let found =
-            self.bindings.objects(bindings, "").map(|object| Ok(Binding::of(&self.bindings.decode(object?.bytes())?)));
-        let found: Vec<Binding> = found.collect::<Result<_, Status>>()?;
+        parsed.update(&self.bindings, bindings, |object, _| {
+            Ok(Some(Arc::new(Binding::of(&self.bindings.decode(object.bytes())?))))
+        });
+        let found: Vec<&Arc<Binding>> = parsed.values().collect::<Result<_, Status>>()?;
         let selectors = selector_support(&self.policies);
         let mut compiled = HashMap::new();
         let mut hooks = Vec::new();
-        for (name, bindings) in by_policy(found.into_iter()) {
+        for (name, bindings) in by_policy(found.into_iter().cloned()) {
             let key = self.policies.key("", &name);
             let Some(entry) = policies.get(&key) else { continue };
             let object = self.policies.readable(entry)?;
-            let value = self.policies.decode(object.bytes())?;
-            let meta = Meta::of(&value);
-            let (uid, generation) = (meta.uid(), meta.generation());
             let known = before.and_then(|state| state.compiled.get(&name));
-            let known = known.filter(|known| known.0 == uid && known.1 == generation);
-            let policy = match known {
-                Some(known) => known.2.clone(),
-                None => Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors))),
+            let policy = match known.filter(|known| agree_in("spec", &known.0, object)) {
+                Some(known) => known.1.clone(),
+                None => {
+                    let value = self.policies.decode(object.bytes())?;
+                    Arc::new(offload::once(object.bytes().len(), || Policy::of(&value, selectors)))
+                }
             };
-            compiled.insert(name, Compiled(uid.into(), generation, policy.clone()));
+            compiled.insert(name, Compiled(object.clone(), policy.clone()));
             hooks.push(Hook { policy, bindings });
         }
-        hooks.sort_by(|a, b| a.policy.name.cmp(&b.policy.name));
         let hooks = files.iter().flat_map(|files| files.iter().cloned()).chain(hooks).collect();
         Ok(State { policies: policies.clone(), bindings: bindings.clone(), files, hooks: Arc::new(hooks), compiled })
     }

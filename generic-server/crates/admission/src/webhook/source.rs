@@ -13,8 +13,8 @@ use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
 use outbound::{Resolver, WebhookUsers};
-use registry::{Lister, resource::Resource};
-use storage::cache::Snapshot;
+use registry::{Derived, Lister, resource::Resource};
+use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
 
 use crate::{
@@ -22,6 +22,7 @@ use crate::{
     manifest,
     manifest::{Loaded, Static},
     matching::{Matches, is_configuration},
+    source::agree_in,
     webhook::review::Version,
 };
 
@@ -114,8 +115,8 @@ pub(super) struct WebhookSource {
     files: Option<Arc<Static<Arc<Hook>>>>,
     callers: Callers,
     state: ArcSwapOption<State>,
-    /// Held while configurations are read, so that each is read once.
-    reading: Mutex<()>,
+    /// The parsed configurations. Held while they are read, so that each is read once.
+    parsed: Mutex<Derived<Read>>,
 }
 
 type Hooks = Arc<Vec<Arc<Hook>>>;
@@ -125,19 +126,17 @@ struct State {
     snapshot: Snapshot,
     files: Option<Hooks>,
     hooks: Hooks,
-    /// The parsed configurations, by name.
-    read: HashMap<Str, Read>,
 }
 
-/// A parsed configuration, with the UID and generation it came from.
+/// A parsed configuration, with the last stored object that had its webhooks.
 struct Read {
-    generation: (Str, i64),
+    object: Arc<Object>,
     hooks: Vec<Arc<Hook>>,
 }
 
 impl WebhookSource {
     pub(super) fn new(configurations: Arc<Lister>, callers: Callers, files: Option<Arc<Static<Arc<Hook>>>>) -> Self {
-        WebhookSource { configurations, files, callers, state: ArcSwapOption::empty(), reading: Mutex::new(()) }
+        WebhookSource { configurations, files, callers, state: ArcSwapOption::empty(), parsed: Mutex::default() }
     }
 
     /// Returns the webhooks that may apply to writes of a row, manifest webhooks first; `None` if there are none. Only
@@ -155,6 +154,7 @@ impl WebhookSource {
             // Release the connections of deleted webhooks.
             if self.state.load().is_some() {
                 self.state.store(None);
+                *self.parsed.lock().await = Derived::default();
             }
             return Ok(files);
         }
@@ -175,34 +175,32 @@ impl WebhookSource {
         {
             return Ok(state.hooks.clone());
         }
-        let _reading = self.reading.lock().await;
-        let before = self.state.load_full();
-        if let Some(state) = before.as_ref().filter(|state| shows(state)) {
+        let mut parsed = self.parsed.lock().await;
+        if let Some(state) = self.state.load_full().filter(|state| shows(state)) {
             return Ok(state.hooks.clone());
         }
         // Estimate the work per configuration as an equivalent object size in bytes.
-        let state = offload::once(snapshot.len() << 10, || self.read(snapshot, files.clone(), before.as_deref()))?;
+        let state = offload::once(snapshot.len() << 10, || self.read(&mut parsed, snapshot, files.clone()))?;
         let hooks = state.hooks.clone();
         self.state.store(Some(Arc::new(state)));
         Ok(hooks)
     }
 
-    fn read(&self, snapshot: &Snapshot, files: Option<Hooks>, before: Option<&State>) -> Result<State, Status> {
-        let mut hooks = files.as_deref().cloned().unwrap_or_default();
-        let mut read = HashMap::new();
-        for object in self.configurations.objects(snapshot, "") {
-            let object = object?;
-            let configuration = self.configurations.decode(object.bytes())?;
-            let meta = Meta::of(&configuration);
-            let (name, generation) = (Str::from(meta.name()), (Str::from(meta.uid()), meta.generation()));
-            let known = before.and_then(|state| state.read.get(&name)).filter(|known| known.generation == generation);
-            let own = match known {
-                Some(known) => known.hooks.clone(),
-                None => offload::once(object.bytes().len(), || Hook::all_of(&configuration, "", &self.callers)),
+    fn read(&self, parsed: &mut Derived<Read>, snapshot: &Snapshot, files: Option<Hooks>) -> Result<State, Status> {
+        parsed.update(&self.configurations, snapshot, |object, known| {
+            let hooks = match known.filter(|known| agree_in("webhooks", &known.object, object)) {
+                Some(known) => known.hooks,
+                None => {
+                    let configuration = self.configurations.decode(object.bytes())?;
+                    offload::once(object.bytes().len(), || Hook::all_of(&configuration, "", &self.callers))
+                }
             };
-            hooks.extend(own.iter().cloned());
-            read.insert(name, Read { generation, hooks: own });
+            Ok(Some(Read { object: object.clone(), hooks }))
+        });
+        let mut hooks = files.as_deref().cloned().unwrap_or_default();
+        for read in parsed.values() {
+            hooks.extend(read?.hooks.iter().cloned());
         }
-        Ok(State { snapshot: snapshot.clone(), files, hooks: Arc::new(hooks), read })
+        Ok(State { snapshot: snapshot.clone(), files, hooks: Arc::new(hooks) })
     }
 }
