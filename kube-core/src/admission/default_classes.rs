@@ -1,11 +1,14 @@
 //! DefaultStorageClass and DefaultIngressClass: assign the default class to objects that specify none.
 
-use std::sync::Arc;
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use apimachinery::{Str, Value, meta::status::Status};
 use async_trait::async_trait;
 use registry::{
-    Lister,
+    Derived, Lister,
     admission::{Admission, Attributes, Operation, Steps},
 };
 
@@ -13,6 +16,8 @@ use registry::{
 pub(super) struct DefaultClass {
     pub(super) classes: Arc<Lister>,
     pub(super) kind: &'static ClassOf,
+    /// The creation time and name of each class that is marked as the default.
+    pub(super) defaults: Mutex<Derived<(Str, Str)>>,
 }
 
 /// A resource and how its objects refer to their class.
@@ -73,19 +78,14 @@ impl DefaultClass {
     /// Returns the default class. If there are several, the newest wins, then the first by name.
     async fn default(&self) -> Result<Option<Str>, Status> {
         let snapshot = self.classes.synced().await?;
-        let mut found: Option<(String, Str)> = None;
-        for entry in self.classes.objects(&snapshot, "") {
-            let entry = entry?;
-            let class = self.classes.decode(entry.bytes())?;
+        let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        defaults.update(&self.classes, &snapshot, |object, _| {
+            let class = self.classes.decode(object.bytes())?;
             let is_marked = |mark: &&str| class.str_at(&["metadata", "annotations", mark]) == Some("true");
-            if !self.kind.marks.iter().any(is_marked) {
-                continue;
-            }
             let made = class.str_at(&["metadata", "creationTimestamp"]).unwrap_or_default();
-            if found.as_ref().is_none_or(|(newest, _)| made > newest.as_str()) {
-                found = Some((made.to_owned(), Str::from(entry.name())));
-            }
-        }
-        Ok(found.map(|(_, name)| name))
+            Ok(self.kind.marks.iter().any(is_marked).then(|| (made.into(), object.name().into())))
+        });
+        let defaults: Vec<&(Str, Str)> = defaults.values().collect::<Result<_, _>>()?;
+        Ok(defaults.into_iter().min_by_key(|(made, _)| Reverse(made.clone())).map(|(_, name)| name.clone()))
     }
 }

@@ -181,6 +181,7 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
         "TaintNodesByCondition" => Arc::new(taints::TaintNodes),
         "Priority" => Arc::new(priority::Priority {
             classes: lister("scheduling.k8s.io", "priorityclasses"),
+            defaults: Default::default(),
             groups: settings.features.is_on("WorkloadAwarePreemption"),
         }),
         "RuntimeClass" => Arc::new(runtime_class::RuntimeClass { classes: lister("node.k8s.io", "runtimeclasses") }),
@@ -193,10 +194,12 @@ pub fn plugin(name: &str, surroundings: &Surroundings<'_>) -> Option<Arc<dyn Adm
         "DefaultStorageClass" => Arc::new(default_classes::DefaultClass {
             classes: lister("storage.k8s.io", "storageclasses"),
             kind: &default_classes::STORAGE,
+            defaults: Default::default(),
         }),
         "DefaultIngressClass" => Arc::new(default_classes::DefaultClass {
             classes: lister("networking.k8s.io", "ingressclasses"),
             kind: &default_classes::INGRESS,
+            defaults: Default::default(),
         }),
         "PersistentVolumeClaimResize" => {
             Arc::new(claim_resize::ClaimResize { classes: lister("storage.k8s.io", "storageclasses") })

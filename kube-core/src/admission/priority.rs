@@ -1,12 +1,12 @@
 //! Priority: sets a pod's priority from its PriorityClass.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use apimachinery::{Str, Value, meta::status::Status, object};
 use async_trait::async_trait;
 use generic_server::tasks::Task;
 use registry::{
-    Lister, Registry,
+    Derived, Lister, Registry,
     admission::{Admission, Attributes, Operation, Steps},
 };
 
@@ -29,6 +29,8 @@ const SYSTEM: [(&str, i64, &str); 2] = [
 /// The Priority plugin.
 pub(super) struct Priority {
     pub(super) classes: Arc<Lister>,
+    /// The classes that are marked as the default.
+    pub(super) defaults: Mutex<Derived<Value>>,
     /// Whether pod groups also have a priority.
     pub(super) groups: bool,
 }
@@ -153,15 +155,12 @@ impl Priority {
     /// Returns the default class. If there are several, the lowest value wins.
     async fn default_class(&self) -> Result<Option<Value>, Status> {
         let snapshot = self.classes.synced().await?;
-        let mut lowest: Option<Value> = None;
-        for class in self.classes.objects(&snapshot, "") {
-            let class = self.classes.decode(class?.bytes())?;
-            let value = |class: &Value| class.get("value").and_then(Value::as_i64).unwrap_or(0);
-            if is_default(&class) && lowest.as_ref().is_none_or(|l| value(&class) < value(l)) {
-                lowest = Some(class);
-            }
-        }
-        Ok(lowest)
+        let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        defaults.update(&self.classes, &snapshot, |class, _| {
+            Ok(Some(self.classes.decode(class.bytes())?).filter(is_default))
+        });
+        let defaults: Vec<&Value> = defaults.values().collect::<Result<_, _>>()?;
+        Ok(defaults.into_iter().min_by_key(|class| class.get("value").and_then(Value::as_i64).unwrap_or(0)).cloned())
     }
 }
 

@@ -163,7 +163,7 @@ impl Sources {
             bound.all_readable()?;
         }
         // An unreadable pod is in no index, and may be this node's.
-        if !namespace.is_empty() {
+        if !namespace.is_empty() && !pods.is_readable() {
             self.pods.objects(&pods, namespace).try_for_each(|pod| pod.map(drop))?;
         }
         Ok(false)

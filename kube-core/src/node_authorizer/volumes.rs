@@ -7,7 +7,7 @@ use std::{
 
 use apimachinery::{Str, Value, meta::Status};
 use registry::Lister;
-use storage::cache::{CacheEntry, Snapshot};
+use storage::cache::Snapshot;
 
 /// A namespace and a name.
 type Name = (Str, Str);
@@ -27,19 +27,14 @@ impl BoundVolumes {
     /// Moves to another snapshot, and parses only the volumes that differ.
     pub(super) fn update(&mut self, lister: &Lister, snapshot: Snapshot) {
         let before = self.snapshot.take();
-        let mut apply = |old: Option<&CacheEntry>, new: Option<&CacheEntry>| {
+        snapshot.changes_since(before.as_ref(), |old, new| {
             old.into_iter().for_each(|old| self.remove(old.key()));
             let Some(new) = new else { return };
             match lister.readable(new).and_then(|object| lister.decode(object.bytes())) {
                 Ok(volume) => self.insert(new.key(), &volume),
                 Err(status) => drop(self.unreadable.insert(new.key().clone(), status)),
             }
-        };
-        match before {
-            Some(before) if before.shares(&snapshot) => {}
-            Some(before) => before.changes(&snapshot, apply),
-            None => snapshot.range("", None).for_each(|entry| apply(None, Some(entry))),
-        }
+        });
         self.snapshot = Some(snapshot);
     }
 
