@@ -13,7 +13,7 @@ use generic_server::{
     flow_control::FlowControl,
     tasks::{Task, TaskResult},
 };
-use registry::Registry;
+use registry::{Derived, Registry};
 use storage::cache::{CacheError, Everything, Scope};
 use tokio::time::MissedTickBehavior;
 
@@ -31,8 +31,13 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
             let mut periods = tokio::time::interval(Levels::PERIOD);
             periods.set_missed_tick_behavior(MissedTickBehavior::Skip);
             periods.reset();
+            let (mut known_schemas, mut known_levels, mut is_first) = (Derived::default(), Derived::default(), true);
             loop {
-                digest(&schemas, &levels, &control).await?;
+                // One digest covers all changes so far, so a burst of them needs few.
+                let changed = [decode(&mut known_schemas, &schemas)?, decode(&mut known_levels, &levels)?];
+                if std::mem::take(&mut is_first) || changed.contains(&true) {
+                    digest(&schemas, (&known_schemas, &known_levels), &control).await?;
+                }
                 cx.ready();
                 let changed = loop {
                     tokio::select! {
@@ -51,18 +56,24 @@ pub(crate) fn task(schemas: Arc<Registry>, levels: Arc<Registry>, control: Arc<F
     Task::new("priority-and-fairness-config-consumer", run).after(PRODUCER).best_effort()
 }
 
-async fn digest(schemas: &Arc<Registry>, levels: &Arc<Registry>, control: &FlowControl) -> TaskResult {
-    let all = |registry: &Arc<Registry>| -> Result<Vec<Value>, CacheError> {
-        let snapshot = registry.cache().synced()?;
-        // Requests that an unreadable schema would match fall to a later one, and at last to the catch-all.
-        let objects = snapshot.range(registry.prefix(), None).filter_map(|entry| entry.object());
-        Ok(objects.filter_map(|object| registry.decode(object.bytes()).ok()).collect())
-    };
+/// Decodes the objects that have changed, and returns whether there were any.
+fn decode(known: &mut Derived<Value>, registry: &Registry) -> Result<bool, CacheError> {
+    let snapshot = registry.cache().synced()?;
+    Ok(known.update(registry.lister(), &snapshot, |object, _| registry.decode(object.bytes()).map(Some)))
+}
+
+async fn digest(
+    schemas: &Arc<Registry>,
+    (known_schemas, known_levels): (&Derived<Value>, &Derived<Value>),
+    control: &FlowControl,
+) -> TaskResult {
+    // Requests that an unreadable schema would match fall to a later one, and at last to the catch-all.
+    let all = |known: &Derived<Value>| -> Vec<Value> { known.values().flatten().cloned().collect() };
     let text = |object: &Value, key: &str| object.str_at(&["metadata", key]).unwrap_or("").to_owned();
-    let found_levels = with_mandatory(all(levels)?, &text, bootstrap::levels());
+    let found_levels = with_mandatory(all(known_levels), &text, bootstrap::levels());
     let uids: HashMap<String, String> =
         found_levels.iter().map(|level| (text(level, "name"), text(level, "uid"))).collect();
-    let found = all(schemas)?;
+    let found = all(known_schemas);
     let level_of =
         |schema: &Value| schema.str_at(&["spec", "priorityLevelConfiguration", "name"]).unwrap_or("").to_owned();
     let effective = with_mandatory(found.clone(), &text, bootstrap::schemas());
