@@ -71,6 +71,7 @@ impl Repair {
         let mut sweep = tokio::time::interval_at(Instant::now() + PERIOD, PERIOD);
         loop {
             while let Some(key) = self.due.pop(Instant::now()) {
+                tokio::task::coop::consume_budget().await; // a sweep reads only caches, and so never waits
                 if let Err(error) = self.look_at(key.clone()).await {
                     tracing::warn!(?key, %error, "failed to repair a cluster IP allocation, retrying");
                     self.due.add(key, Instant::now() + RETRY);
@@ -258,8 +259,9 @@ impl Repair {
         if service.as_ref().is_some_and(|service| Service(service).addresses().any(|held| held == ip)) {
             return Ok(());
         }
-        let (services, is_complete) = all(&self.services).await?;
-        if let Some(holder) = services.into_iter().find(|s| Service(s).addresses().any(|held| held == ip)) {
+        let holds = move |service: &Value| Service(service).addresses().any(|held| held == ip);
+        let (holders, is_complete) = all(&self.services, holds).await?;
+        if let Some(holder) = holders.into_iter().next() {
             return self.look_at_held(&holder, &Owner::of(&holder), ip).await;
         }
         let age = age(&address);

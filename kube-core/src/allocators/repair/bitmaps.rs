@@ -44,7 +44,7 @@ async fn repair(
     for map in network.addresses.maps() {
         states.insert(map.family(), (map, map.map().read().await?, map.map().free().clone()));
     }
-    let (services, is_complete) = all(services).await?;
+    let (services, is_complete) = all(services, |_| true).await?;
     if !is_complete {
         leaks.clear();
     }

@@ -44,7 +44,7 @@ async fn repair(network: &Network, services: &Registry, leaks: &mut Leaks, event
     const ACTION: &str = "PortAllocation";
     let stored = network.ports.taken().await?;
     let mut held = network.ports.empty();
-    let (services, is_complete) = all(services).await?;
+    let (services, is_complete) = all(services, |service| !Service(service).held_ports().is_empty()).await?;
     if !is_complete {
         *leaks = Leaks::default();
     }
