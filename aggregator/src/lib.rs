@@ -110,7 +110,7 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
     let registry = registries.of(row::GROUP, "apiservices").clone();
     let entries = entries(rows, &options.backing.settings, &registries, &Endpoints::new());
     let backends = Arc::new(Backends::new(options.resolver, options.client, proxied));
-    let registered = Arc::new(Registered { services: registry.lister().clone(), backends: backends.clone() });
+    let registered = Arc::new(Registered::new(registry.lister().clone(), backends.clone()));
     options.table.store(Arc::new(ResourceTable::new(entries).loading(registered.clone())));
     options.custom.rcu(|custom| custom.behind(&[&options.table.load(), &options.core.load()]));
     let tables = vec![options.table.clone(), options.core.clone(), options.custom.clone()];

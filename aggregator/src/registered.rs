@@ -1,6 +1,9 @@
 //! Reads the user-managed APIServices into the backends, and confirms that a group version without one has none.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{
+    cmp::Reverse,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use apimachinery::{
     Value,
@@ -14,7 +17,7 @@ use generic_server::{
     table::{Lookup, ResourceTable, TableSource},
     tasks::Task,
 };
-use registry::{Lister, read_error};
+use registry::{Derived, Lister, read_error};
 use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 
 use crate::{
@@ -24,8 +27,10 @@ use crate::{
 
 /// The stored APIServices, as the source of the backends.
 pub(crate) struct Registered {
-    pub(crate) services: Arc<Lister>,
-    pub(crate) backends: Arc<Backends>,
+    services: Arc<Lister>,
+    backends: Arc<Backends>,
+    /// The APIServices that the server does not register itself.
+    user_managed: Mutex<Derived<()>>,
 }
 
 /// What a stored APIService stands for.
@@ -62,6 +67,10 @@ fn version_of(entry: &CacheEntry) -> GroupVersion {
 }
 
 impl Registered {
+    pub(crate) fn new(services: Arc<Lister>, backends: Arc<Backends>) -> Self {
+        Registered { services, backends, user_managed: Mutex::default() }
+    }
+
     /// Returns the task that keeps the backends in sync, and marks the aggregator's table as loaded once they are.
     pub(crate) fn follow(self: Arc<Self>, table: Arc<ArcSwap<ResourceTable>>) -> Task {
         Task::new("start-kube-aggregator-informers", move |cx| {
@@ -100,9 +109,17 @@ impl Registered {
         }
     }
 
+    /// Returns the APIServices that are user-managed or unreadable. Every group of CRDs has one of the other sort.
+    fn user_managed(&self, snapshot: &Snapshot) -> Vec<CacheEntry> {
+        let mut known = self.user_managed.lock().unwrap_or_else(PoisonError::into_inner);
+        known
+            .update(&self.services, snapshot, |object, _| Ok(object.labels().get(AUTOMANAGED).is_none().then_some(())));
+        known.keys().filter_map(|key| snapshot.get(key)).cloned().collect()
+    }
+
     fn sync(&self, snapshot: &Snapshot) {
         let (mut local, mut remote, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
-        for entry in snapshot.range(self.services.prefix(), None) {
+        for entry in &self.user_managed(snapshot) {
             match Registration::of(entry) {
                 Registration::Automanaged => {}
                 Registration::Local(spec) => local.push(LocalVersion::read(&spec)),
@@ -132,10 +149,10 @@ impl Registered {
             return Ok(entry.map_err(|error| read_error(&error))?.into_iter().collect());
         }
         let all = cache.read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
-        let in_group = |entry: &&CacheEntry| {
+        let in_group = |entry: &CacheEntry| {
             lookup.group().is_none_or(|group| entry.key().ends_with(group) && version_of(entry).group == group)
         };
-        Ok(all.range(self.services.prefix(), None).filter(in_group).cloned().collect())
+        Ok(self.user_managed(&all).into_iter().filter(in_group).collect())
     }
 }
 

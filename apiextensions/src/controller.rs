@@ -36,6 +36,7 @@ use self::{
     backoff::Backoff,
     cleanup::Cleanup,
     naming::{Edit, NameClaims, Step},
+    refresh::Stored,
     state::{Slot, Slots},
 };
 pub(crate) use self::{establish_on_create::Acceptances, refresh::Refresh};
@@ -57,6 +58,7 @@ pub(crate) struct Controller {
     tables: Tables,
     claims: NameClaims,
     slots: Slots,
+    stored: Mutex<Stored>,
     /// Set once the claims and the table hold the stored CRDs.
     loaded: OnceCell<()>,
     /// The CRDs whose sync failed and is about to be repeated.
@@ -77,6 +79,7 @@ impl Controller {
             tables: Tables::new(table),
             claims: NameClaims::default(),
             slots: Slots::default(),
+            stored: Mutex::default(),
             loaded: OnceCell::new(),
             retries: Mutex::default(),
             stop: CancellationToken::new(),
@@ -227,13 +230,13 @@ impl Controller {
         }
         if let Some(served) = slot.served.as_mut().filter(|served| served.has_spec_of(definition, text)) {
             if served.update(definition, text, &self.dependencies) {
-                self.tables.set(name, served);
+                self.tables.set(served);
             }
             return;
         }
         if let Some(new) = Served::new(definition, (text, revision), slot.served.as_ref(), &self.dependencies) {
             slot.cleanup = None; // it restarts with the new registry
-            self.tables.set(name, &new);
+            self.tables.set(&new);
             if let Some(old) = slot.served.replace(new) {
                 old.stop();
             }
@@ -243,7 +246,7 @@ impl Controller {
     /// Stops serving a CRD that is gone.
     fn withdraw(&self, name: &str, slot: &mut Slot) {
         let Slot { served: Some(old), terminating, .. } = std::mem::take(slot) else { return };
-        self.tables.remove(name, &old);
+        self.tables.remove(&old);
         self.dependencies.metrics.forget(name, &old.versions());
         old.creates().retire();
         if !terminating || old.registry().running_cache().is_none() {

@@ -118,7 +118,7 @@ impl Taken {
         let stored = (&json::encode(definition).into(), definitions.cache().revision());
         if let Some(served) = Served::new(Definition(definition), stored, None, dependencies) {
             self.paused = served.creates().pause();
-            tables.set(&self.name, &served);
+            tables.set(&served);
             self.slot.served = Some(served);
         }
     }

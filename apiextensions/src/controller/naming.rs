@@ -1,7 +1,7 @@
 //! Computes the next status update of a CRD: accepted names and conditions.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
@@ -32,13 +32,45 @@ pub(super) enum Step {
 #[derive(Default)]
 pub(super) struct NameClaims(Mutex<HashMap<Str, Group>>);
 
-type Group = HashMap<Str, Claim>;
+/// The names held in one group.
+#[derive(Default)]
+struct Group {
+    /// The accepted names, by CRD name.
+    accepted: HashMap<Str, Names>,
+    /// How often each plural, singular and short name is among them.
+    resources: HashMap<Str, usize>,
+    /// How often each kind and list kind is among them.
+    kinds: HashMap<Str, usize>,
+    /// The CRDs that request a name that another holds.
+    wanting: BTreeSet<Str>,
+}
 
-/// The names of one definition.
-struct Claim {
-    accepted: Names,
-    /// Whether other CRDs hold some of its requested names.
-    wanting: bool,
+impl Group {
+    /// Records the names of a CRD that has none.
+    fn insert(&mut self, name: &str, names: Names) {
+        self.count(&names, 1);
+        self.accepted.insert(name.into(), names);
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Names> {
+        self.wanting.remove(name);
+        self.accepted.remove(name).inspect(|names| self.count(names, -1))
+    }
+
+    fn count(&mut self, names: &Names, by: isize) {
+        let count = |counts: &mut HashMap<Str, usize>, name: &Str| {
+            match counts.get(name).unwrap_or(&0).saturating_add_signed(by) {
+                0 => counts.remove(name),
+                count => counts.insert(name.clone(), count),
+            };
+        };
+        for name in [&names.plural, &names.singular].into_iter().chain(&names.short_names) {
+            count(&mut self.resources, name);
+        }
+        for name in [&names.kind, &names.list_kind] {
+            count(&mut self.kinds, name);
+        }
+    }
 }
 
 /// The names accepted for a CRD, and those that conflict.
@@ -66,8 +98,11 @@ impl NameClaims {
         let part = |path: &[&str]| scan::field(object.bytes(), path).and_then(|raw| json::decode(raw).ok());
         let Some(group) = part(&["spec", "group"]).as_ref().and_then(Value::as_shared_str).cloned() else { return };
         let accepted = Names::read(part(&["status", "acceptedNames"]).as_ref());
-        let claim = Claim { accepted, wanting: false };
-        self.lock().entry(group).or_default().entry(Str::from(object.name())).or_insert(claim);
+        let mut claims = self.lock();
+        let group = claims.entry(group).or_default();
+        if !group.accepted.contains_key(object.name()) {
+            group.insert(object.name(), accepted);
+        }
     }
 
     /// Decides which names a CRD gets and reserves them.
@@ -76,14 +111,14 @@ impl NameClaims {
         let (has, asks) = (definition.accepted_names(), definition.asked_names());
         let mut claims = self.lock();
         let group = claims.entry(definition.group()).or_default();
-        let decision = {
-            let others = group.iter().filter(|(other, _)| *other != name);
-            decide(&asks, &has, &others.map(|(_, claim)| &claim.accepted).collect::<Vec<_>>())
-        };
-        let claim = Claim { accepted: decision.accepted.clone(), wanting: decision.conflict.is_some() };
-        let before = group.insert(name.into(), claim);
-        let changed = before.is_some_and(|before| before.accepted != decision.accepted);
-        let released = if changed { wanting(group, name) } else { Vec::new() };
+        let before = group.remove(name);
+        let decision = decide(&asks, &has, group);
+        let changed = before.is_some_and(|before| before != decision.accepted);
+        let released = if changed { group.wanting.iter().cloned().collect() } else { Vec::new() };
+        group.insert(name, decision.accepted.clone());
+        if decision.conflict.is_some() {
+            group.wanting.insert(name.into());
+        }
         Claimed { names: decision, released }
     }
 
@@ -92,25 +127,19 @@ impl NameClaims {
         let Some((_, group)) = name.split_once('.') else { return Vec::new() };
         let mut claims = self.lock();
         let Some(members) = claims.get_mut(group) else { return Vec::new() };
-        let released = if members.remove(name).is_some() { wanting(members, name) } else { Vec::new() };
-        if members.is_empty() {
+        let released =
+            if members.remove(name).is_some() { members.wanting.iter().cloned().collect() } else { Vec::new() };
+        if members.accepted.is_empty() {
             claims.remove(group);
         }
         released
     }
 }
 
-fn wanting(group: &Group, but: &str) -> Vec<Str> {
-    let others = group.iter().filter(|(name, claim)| claim.wanting && *name != but);
-    others.map(|(name, _)| name.clone()).collect()
-}
-
 /// Returns the names a CRD may use, given the others in its group. Each name is decided independently.
-fn decide(asks: &Names, has: &Names, others: &[&Names]) -> Decision {
-    let of_resources = others.iter().flat_map(|o| [&o.plural, &o.singular].into_iter().chain(&o.short_names));
-    let resources: HashSet<&Str> = of_resources.collect();
-    let resource = |name: &Str| resources.contains(name);
-    let kind = |name: &Str| others.iter().any(|o| o.kind == *name || o.list_kind == *name);
+fn decide(asks: &Names, has: &Names, others: &Group) -> Decision {
+    let resource = |name: &Str| others.resources.contains_key(name);
+    let kind = |name: &Str| others.kinds.contains_key(name);
     let in_use = |name: &Str| format!("{name:?} is already in use");
     let mut decision = Decision { accepted: has.clone(), conflict: None };
     let mut take = |asked: &Str, had: &Str, taken: bool, reason: &'static str, place: fn(&mut Names) -> &mut Str| {
@@ -273,11 +302,29 @@ mod tests {
         }
     }
 
+    fn group_of(other: Names) -> Group {
+        let mut group = Group::default();
+        group.insert("other", other);
+        group
+    }
+
+    #[test]
+    fn shared_name_is_free_after_its_last_holder() {
+        let mut group = group_of(names("foxes", "fox", "Fox", &["f"]));
+        group.insert("fish", names("fishes", "fish", "Fish", &["f"]));
+        let conflict =
+            |group: &Group| decide(&names("frogs", "frog", "Frog", &["f"]), &Names::default(), group).conflict;
+        group.remove("other");
+        assert!(conflict(&group).is_some());
+        group.remove("fish");
+        assert!(conflict(&group).is_none() && group.resources.is_empty() && group.kinds.is_empty());
+    }
+
     #[test]
     fn each_name_is_decided_on_alone() {
-        let other = names("foxes", "fox", "Fox", &["fx"]);
+        let other = group_of(names("foxes", "fox", "Fox", &["fx"]));
         let check = |asks: Names, conflict: Option<(&'static str, &str)>, accepted: Names| {
-            let decision = decide(&asks, &Names::default(), &[&other]);
+            let decision = decide(&asks, &Names::default(), &other);
             assert_eq!(decision.conflict, conflict.map(|(r, m)| (r, m.to_owned())));
             assert_eq!(decision.accepted, accepted);
         };
@@ -298,8 +345,8 @@ mod tests {
     fn what_one_has_it_keeps() {
         let has = names("cats", "cat", "Cat", &["c"]);
         let asks = names("cats", "kitten", "Cat", &["c", "d"]);
-        let other = names("dogs", "cat", "Dog", &["c"]);
-        assert_eq!(decide(&asks, &has, &[&other]).conflict, None);
-        assert_eq!(decide(&asks, &has, &[&other]).accepted, asks);
+        let other = group_of(names("dogs", "cat", "Dog", &["c"]));
+        assert_eq!(decide(&asks, &has, &other).conflict, None);
+        assert_eq!(decide(&asks, &has, &other).accepted, asks);
     }
 }

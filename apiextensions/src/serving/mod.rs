@@ -47,7 +47,6 @@ pub(crate) struct Dependencies {
 /// The resource that one CRD serves.
 pub(crate) struct Served {
     uid: Str,
-    group: Str,
     schemas: Arc<Schemas>,
     creates: Arc<CreateGate>,
     names: Names,
@@ -86,7 +85,6 @@ impl Served {
         let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()).reserving(creates.clone()));
         Some(Served {
             uid: view.uid(),
-            group: view.group(),
             entries: rows::entries(view, rows, &registry, &schemas),
             schemas,
             creates,

@@ -1,11 +1,11 @@
 //! Updates the server's resource table as CRDs are added and removed.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use apimachinery::Str;
+use apimachinery::meta::GroupResource;
 use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry};
 use registry::resource::Resource;
@@ -13,22 +13,19 @@ use tokio::sync::watch;
 
 use super::Served;
 
-/// The rows of a group's CRDs, by CRD name.
-type Group = BTreeMap<Str, Vec<Arc<TableEntry>>>;
-
-/// Adds and removes rows in the table, one group at a time.
+/// Adds and removes rows in the table, one CRD at a time.
 pub(crate) struct Tables {
     table: Arc<ArcSwap<ResourceTable>>,
-    groups: Mutex<Groups>,
+    /// The rows that wait for the table to be loaded. Also held while the table is changed.
+    pending: Mutex<Pending>,
     changed: watch::Sender<()>,
 }
 
-/// The rows of all CRDs, by group.
-type Groups = HashMap<Str, Group>;
+type Pending = HashMap<GroupResource, Vec<Arc<TableEntry>>>;
 
 impl Tables {
     pub(crate) fn new(table: Arc<ArcSwap<ResourceTable>>) -> Self {
-        Tables { table, groups: Mutex::default(), changed: watch::Sender::new(()) }
+        Tables { table, pending: Mutex::default(), changed: watch::Sender::new(()) }
     }
 
     /// Returns a receiver that is signaled after each change of the table.
@@ -38,54 +35,50 @@ impl Tables {
 
     /// Publishes the rows set so far in one step, and marks the table as loaded. Later changes appear immediately.
     pub(crate) fn publish_all(&self) {
-        let groups = self.lock();
-        let table = groups.keys().fold(self.table.load().to_loaded(), |table, group| with(&table, &groups, group));
+        let mut pending = self.lock();
+        let (rows, loaded) = (std::mem::take(&mut *pending), self.table.load().to_loaded());
+        self.publish(rows.into_iter().fold(loaded, |table, (resource, rows)| with(&table, &resource, rows)));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Pending> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Serves the rows of a CRD, replacing its previous ones.
+    pub(crate) fn set(&self, served: &Served) {
+        self.replace(served, served.entries.clone());
+    }
+
+    /// Stops serving a CRD's rows.
+    pub(crate) fn remove(&self, served: &Served) {
+        self.replace(served, Vec::new());
+    }
+
+    fn replace(&self, served: &Served, rows: Vec<Arc<TableEntry>>) {
+        let (mut pending, resource) = (self.lock(), served.registry.group_resource());
+        let table = self.table.load();
+        if table.is_loaded() {
+            self.publish(with(&table, &resource, rows));
+        } else {
+            pending.insert(resource, rows);
+        }
+    }
+
+    fn publish(&self, table: ResourceTable) {
         self.table.store(Arc::new(table));
         self.changed.send_replace(());
     }
-
-    fn lock(&self) -> MutexGuard<'_, Groups> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Serves the rows of the CRD `name`, replacing its previous ones.
-    pub(crate) fn set(&self, name: &str, served: &Served) {
-        let mut groups = self.lock();
-        groups.entry(served.group.clone()).or_default().insert(name.into(), served.entries.clone());
-        self.publish(&groups, &served.group);
-    }
-
-    /// Stops serving the CRD's rows.
-    pub(crate) fn remove(&self, name: &str, served: &Served) {
-        let mut groups = self.lock();
-        if let Some(group) = groups.get_mut(&served.group) {
-            group.remove(name);
-            if group.is_empty() {
-                groups.remove(&served.group);
-            }
-        }
-        self.publish(&groups, &served.group);
-    }
-
-    fn publish(&self, groups: &Groups, group: &Str) {
-        let table = self.table.load();
-        if table.is_loaded() {
-            self.table.store(Arc::new(with(&table, groups, group)));
-            self.changed.send_replace(());
-        }
-    }
 }
 
-/// Returns the table with a group's current rows. Built-in resources win: a CRD adds no rows to a group that an earlier
+/// Returns the table with a CRD's current rows. Built-in resources win: a CRD adds no rows to a group that an earlier
 /// server claims, where no request would reach them, nor to the versions and kinds of this server's own group.
-fn with(table: &ResourceTable, groups: &Groups, group: &Str) -> ResourceTable {
-    let present = table.group(group).map_or(&[][..], |rows| rows.entries());
-    let built_in: Vec<&Arc<TableEntry>> = present.iter().filter(|entry| entry.row.built_in).collect();
-    if built_in.is_empty() && table.is_reserved(group) {
+fn with(table: &ResourceTable, resource: &GroupResource, mut rows: Vec<Arc<TableEntry>>) -> ResourceTable {
+    let built_in: Vec<_> = table.group(&resource.group).into_iter().flat_map(|rows| rows.built_in()).collect();
+    if built_in.is_empty() && table.is_reserved(&resource.group) {
         return table.clone();
     }
     let overlaps =
         |row: &Resource| built_in.iter().any(|own| own.row.version == row.version || own.row.kind == row.kind);
-    let custom = groups.get(group).into_iter().flat_map(|g| g.values().flatten()).filter(|entry| !overlaps(&entry.row));
-    table.with_group(group, built_in.iter().copied().chain(custom).cloned().collect())
+    rows.retain(|entry| !overlaps(&entry.row));
+    table.with_custom(resource, rows)
 }

@@ -2,6 +2,7 @@
 //! so thousands of groups can be added and removed individually.
 
 mod cache_metrics;
+mod group;
 mod install;
 mod metrics;
 mod source;
@@ -10,11 +11,15 @@ mod store_metrics;
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
-use apimachinery::{Str, meta::GvrRef};
+use apimachinery::{
+    Str,
+    meta::{GroupResource, GvrRef},
+};
 pub use cache_metrics::CacheMetrics;
+pub use group::GroupRows;
 use imbl::{OrdMap, ordmap::DiffItem};
 pub use install::{Endpoints, entries};
 pub use metrics::StorageMetrics;
@@ -24,8 +29,6 @@ pub use source::{Lookup, TableSource, confirm, loaded};
 pub use store_metrics::StoreMetrics;
 
 use crate::{
-    discovery,
-    discovery::Group,
     endpoint::{AfterWrite, Endpoint},
     openapi::RowParts,
 };
@@ -49,68 +52,14 @@ pub struct TableEntry {
 #[derive(Clone, Default)]
 pub struct ResourceTable {
     groups: OrdMap<Str, Arc<GroupRows>>,
+    /// The number of rows.
+    size: usize,
     /// The stored definitions that add to what the server serves, if any do.
     source: Option<Arc<dyn TableSource>>,
     /// Whether the source has yet to be read for the first time.
     loading: bool,
     /// The groups that servers earlier in the chain claim in full.
     shadowed: Arc<HashSet<Str>>,
-}
-
-/// The rows of one group.
-pub struct GroupRows {
-    /// The rows in their original order, which listings preserve.
-    entries: Vec<Arc<TableEntry>>,
-    /// The rows sorted by version and plural name.
-    sorted: Vec<Arc<TableEntry>>,
-    discovery: OnceLock<Vec<Group>>,
-}
-
-/// Compares by identity, since replacing one group in a table reuses all the others.
-impl PartialEq for GroupRows {
-    fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self, other)
-    }
-}
-
-impl GroupRows {
-    /// Collects the rows of a single group.
-    fn new(entries: Vec<Arc<TableEntry>>) -> Self {
-        let mut sorted = entries.clone();
-        sorted.sort_by(|a, b| key(a).cmp(&key(b)));
-        GroupRows { entries, sorted, discovery: OnceLock::new() }
-    }
-
-    fn get(&self, version: &str, plural: &str) -> Option<&Arc<TableEntry>> {
-        let found = self.sorted.binary_search_by(|entry| key(entry).cmp(&(version, plural)));
-        found.ok().map(|at| &self.sorted[at])
-    }
-
-    /// Returns the rows in their original order.
-    pub fn entries(&self) -> &[Arc<TableEntry>] {
-        &self.entries
-    }
-
-    /// Returns the distinct versions that have rows.
-    pub fn versions(&self) -> impl Iterator<Item = &Str> {
-        let first =
-            |i: usize| self.sorted[..i].last().is_none_or(|before| before.row.version != self.sorted[i].row.version);
-        (0..self.sorted.len()).filter(move |i| first(*i)).map(|i| &self.sorted[i].row.version)
-    }
-
-    /// Returns whether the group has built-in rows.
-    pub fn is_built_in(&self) -> bool {
-        self.entries.iter().any(|e| e.row.built_in)
-    }
-
-    /// Returns the group's discovery information.
-    pub fn discovery(&self) -> &[Group] {
-        self.discovery.get_or_init(|| discovery::groups_of(self.entries.iter().map(|e| &e.row)))
-    }
-}
-
-fn key(entry: &TableEntry) -> (&str, &str) {
-    (&entry.row.version, &entry.row.plural)
 }
 
 impl ResourceTable {
@@ -123,19 +72,37 @@ impl ResourceTable {
                 None => groups.push((entry.row.group.clone(), vec![entry])),
             }
         }
+        let size = groups.iter().map(|(_, rows)| rows.len()).sum();
         let groups = groups.into_iter().map(|(group, rows)| (group, Arc::new(GroupRows::new(rows))));
-        ResourceTable { groups: groups.collect(), ..ResourceTable::default() }
+        ResourceTable { groups: groups.collect(), size, ..ResourceTable::default() }
     }
 
     /// Returns a copy of the table with one group's rows replaced.
     #[must_use]
     pub fn with_group(&self, group: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
-        let groups = if entries.is_empty() {
-            self.groups.without(group)
-        } else {
-            self.groups.update(group.clone(), Arc::new(GroupRows::new(entries)))
+        self.with_rows(group, GroupRows::new(entries))
+    }
+
+    /// Returns a copy of the table with the rows of one custom resource added, replaced or, if there are none, removed.
+    /// Fast regardless of the number of groups and resources.
+    #[must_use]
+    pub fn with_custom(&self, resource: &GroupResource, entries: Vec<Arc<TableEntry>>) -> Self {
+        let rows = self.group(&resource.group).cloned().unwrap_or_default();
+        self.with_rows(&resource.group, rows.with_custom(&resource.resource, entries))
+    }
+
+    fn with_rows(&self, group: &Str, rows: GroupRows) -> Self {
+        let size = self.size + rows.size() - self.group(group).map_or(0, |old| old.size());
+        let groups = match rows.size() {
+            0 => self.groups.without(group),
+            _ => self.groups.update(group.clone(), Arc::new(rows)),
         };
-        ResourceTable { groups, ..self.clone() }
+        ResourceTable { groups, size, ..self.clone() }
+    }
+
+    /// Returns the number of rows.
+    pub(crate) fn size(&self) -> usize {
+        self.size
     }
 
     /// Returns a copy of the table for a server that comes after those of `earlier` in the chain.
@@ -161,6 +128,18 @@ impl ResourceTable {
         before.groups.diff(&self.groups).map(name).collect()
     }
 
+    /// Returns the resources whose rows may differ from a table that this one was derived from. Fast regardless of the
+    /// number of groups and custom resources.
+    pub fn changed_resources(&self, before: &ResourceTable) -> Vec<GroupResource> {
+        let mut changed = Vec::new();
+        for group in self.changed_groups(before) {
+            let [now, before] = [self, before].map(|table| table.group(&group).cloned().unwrap_or_default());
+            let plurals = now.changed_resources(&before);
+            changed.extend(plurals.into_iter().map(|plural| GroupResource::new(group.clone(), plural)));
+        }
+        changed
+    }
+
     /// Returns the row of a resource.
     pub fn get(&self, resource: GvrRef<'_>) -> Option<&Arc<TableEntry>> {
         self.group(resource.group)?.get(resource.version, resource.resource)
@@ -183,7 +162,7 @@ impl ResourceTable {
 
     /// Returns whether any row belongs to this group version.
     pub fn has_version(&self, group: &str, version: &str) -> bool {
-        self.group(group).is_some_and(|rows| rows.entries.iter().any(|e| e.row.version == version))
+        self.group(group).is_some_and(|rows| rows.has_version(version))
     }
 
     /// Returns whether any row belongs to this group.
@@ -193,6 +172,6 @@ impl ResourceTable {
 
     /// Iterates over all rows, by group name and then in their original order.
     pub fn entries(&self) -> impl Iterator<Item = &Arc<TableEntry>> {
-        self.groups.values().flat_map(|rows| rows.entries.iter())
+        self.groups.values().flat_map(|rows| rows.entries())
     }
 }

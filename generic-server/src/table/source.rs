@@ -149,7 +149,7 @@ impl ResourceTable {
         let (Some(rows), Some(version)) = (lookup.group().and_then(|group| self.group(group)), lookup.version()) else {
             return false;
         };
-        rows.entries().iter().any(|entry| entry.row.built_in && entry.row.version == version)
+        rows.built_in().any(|entry| entry.row.version == version)
     }
 }
 
