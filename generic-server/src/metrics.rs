@@ -22,7 +22,7 @@ pub(crate) use steps::{Laps, PipelineStep, note as step_took};
 pub(crate) use watches::WatchMetrics;
 
 use crate::{
-    endpoint::Endpoint, negotiate::MetricsFormat, request::Request, response, response::Response,
+    endpoint::Endpoint, negotiate::MetricsFormat, offload, request::Request, response, response::Response,
     transport::HANDSHAKE_ERRORS,
 };
 
@@ -404,14 +404,16 @@ pub struct MetricsEndpoint(pub Arc<Metrics>, pub MetricsFilter);
 impl Endpoint for MetricsEndpoint {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         let format = MetricsFormat::of(request.header(http::header::ACCEPT).unwrap_or_default());
-        let (families, natives) = self.1.apply(self.0.registry.gather());
-        let out = if format.protobuf {
-            protobuf::encode(&families, &natives)
-        } else {
+        let scrape = || {
+            let (families, natives) = self.1.apply(self.0.registry.gather());
+            if format.protobuf {
+                return Ok(protobuf::encode(&families, &natives));
+            }
             let mut out = Vec::new();
-            TextEncoder::new().encode(&families, &mut out).map_err(Status::internal_error)?;
-            out
+            TextEncoder::new().encode(&families, &mut out).map(|()| out)
         };
+        // Even the smallest server has thousands of series.
+        let out = offload::sized(&request.user.name, usize::MAX, scrape).await?.map_err(Status::internal_error)?;
         Ok(response::bytes(StatusCode::OK, &format.name(), out.into()))
     }
 }

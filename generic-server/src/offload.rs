@@ -42,6 +42,7 @@ pub async fn run<T>(who: &str, mut work: Pin<&mut (impl Future<Output = T> + Sen
     if IS_OFF.get() {
         return Ok(work.await); // the caller already holds a slot for each poll
     }
+    leave_connection().await;
     loop {
         let turn = turn(who).await?;
         let polled = poll_fn(|context| {
@@ -67,6 +68,7 @@ pub async fn sized<T>(who: &str, size: usize, work: impl FnOnce() -> T + Send) -
     if size <= INLINE || IS_OFF.get() {
         return Ok(work());
     }
+    leave_connection().await;
     let turn = turn(who).await?;
     let done = blocking(work);
     drop(turn);
@@ -99,6 +101,13 @@ impl Drop for Off {
     fn drop(&mut self) {
         IS_OFF.set(false);
     }
+}
+
+/// Moves an HTTP/2 request to a task of its own. It starts in its connection's task, where slow work would hold up the
+/// connection's other requests even with the reactor handed over. After one yield it may still be polled there.
+async fn leave_connection() {
+    tokio::task::yield_now().await;
+    tokio::task::yield_now().await;
 }
 
 async fn turn(who: &str) -> Result<Turn, Status> {
@@ -274,6 +283,18 @@ mod tests {
         let large = tokio::spawn(async move { once(INLINE + 1, || waits.recv().is_ok()) });
         let other = tokio::spawn(async move { done.send(()).is_ok() });
         assert!(large.await.expect("it does not panic") && other.await.expect("it does not panic"));
+    }
+
+    #[tokio::test]
+    async fn large_work_leaves_the_connection_first() {
+        // A connection polls a request at most twice before it spawns it.
+        let mut sized = pin!(sized("a", INLINE + 1, || 1));
+        let work = pin!(async { 2 });
+        let mut run = pin!(run("a", work));
+        for _ in 0..2 {
+            assert!(sized.as_mut().now_or_never().is_none() && run.as_mut().now_or_never().is_none());
+        }
+        assert_eq!((sized.await, run.await), (Ok(1), Ok(2)));
     }
 
     #[tokio::test]

@@ -158,6 +158,12 @@ impl Documents {
         self.group_list.get(frame, self.named().map(|part| part.listed()))
     }
 
+    /// Returns whether `/apis` has been built, in its aggregated or its plain form.
+    pub(crate) fn has_listing(&self, aggregated: bool) -> bool {
+        let kept = if aggregated { &self.aggregated_groups } else { &self.group_list };
+        kept.now.get().is_some()
+    }
+
     /// Returns whether this non-core group is served.
     pub fn has_group(&self, name: &str) -> bool {
         !name.is_empty() && self.by_name.contains_key(name)

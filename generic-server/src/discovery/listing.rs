@@ -8,7 +8,10 @@ use apimachinery::{Str, Value};
 use aws_lc_rs::digest::{self, Digest};
 
 use super::document::etag;
-use crate::body::Piece;
+use crate::{
+    body::{Body, Piece},
+    offload,
+};
 
 /// The approximate average number of segments per block.
 const ABOUT: u32 = 32;
@@ -102,7 +105,12 @@ impl Listing {
         blocks.iter().for_each(|block| context.update(block.hash.as_ref()));
         let etag = etag(&context.finish()).into();
         let [head, tail] = [head, tail].map(|text| Piece::plain(text.as_bytes()));
-        Listing { head, blocks, tail, etag }
+        let listing = Listing { head, blocks, tail, etag };
+        // A large listing is built off the reactor, so its new blocks are compressed now rather than by a response.
+        if listing.blocks.iter().map(|block| block.piece.len()).sum::<usize>() > 2 * offload::INLINE {
+            drop(Body::pieces(listing.json()).gzip());
+        }
+        listing
     }
 
     /// Returns the document as JSON, with the newline that ends every JSON response.

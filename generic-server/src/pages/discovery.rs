@@ -20,11 +20,15 @@ use crate::{
     discovery::{Document, Documents, Group, Listing, in_old_version, merge},
     endpoint::{Endpoint, VersionEndpoints},
     negotiate::{Accepted, Form, Offer, asks_for_one_server},
+    offload,
     request::Request,
     response,
     response::Response,
     table::{Lookup, ResourceTable, confirm, loaded},
 };
+
+/// The work of describing one row, as the size of an object that takes as long to process.
+const ROW_BYTES: usize = 256;
 
 /// A source of API groups served by the aggregator's remote servers.
 pub trait RemoteGroups: Send + Sync {
@@ -60,6 +64,7 @@ pub struct Discovery {
     /// The address at which clients reach this server.
     address: Str,
     made: ArcSwapOption<Made>,
+    remote: ArcSwapOption<Remote>,
     /// The media types offered for `/api` and `/apis`.
     offer: Offer,
     /// Peer-aggregated discovery, served unless the client asks for this server alone.
@@ -69,14 +74,13 @@ pub struct Discovery {
 /// Cached documents and the state of the rows they were built from.
 struct Made {
     tables: Vec<Arc<ResourceTable>>,
-    remotes: u64,
     remote_groups: Arc<Remote>,
     documents: Documents,
 }
 
 /// Groups served by other servers, by name.
-#[derive(Default)]
 struct Remote {
+    generation: u64,
     groups: BTreeMap<Str, Vec<Group>>,
     /// Fallback groups, which contribute only what no other source serves.
     others: BTreeMap<Str, Vec<Group>>,
@@ -85,6 +89,10 @@ struct Remote {
 impl Remote {
     fn names(&self) -> impl Iterator<Item = &Str> {
         self.groups.keys().chain(self.others.keys())
+    }
+
+    fn named(&self, name: &str) -> impl Iterator<Item = &Group> {
+        self.groups.get(name).into_iter().chain(self.others.get(name)).flatten()
     }
 }
 
@@ -116,6 +124,7 @@ impl Discovery {
             remotes,
             address,
             made: ArcSwapOption::empty(),
+            remote: ArcSwapOption::empty(),
             offer: Offer::DISCOVERY,
             whole: None,
         })
@@ -138,27 +147,39 @@ impl Discovery {
             remotes: self.remotes.clone(),
             address: self.address.clone(),
             made: ArcSwapOption::empty(),
+            remote: ArcSwapOption::empty(),
             offer: self.offer,
             whole: self.whole.clone(),
         }
     }
 
+    /// Returns the groups that other servers serve now.
+    fn remote(&self) -> Arc<Remote> {
+        let generation = self.remotes.generation();
+        self.remote.load_full().filter(|remote| remote.generation == generation).unwrap_or_else(|| {
+            let (groups, others) = (by_name(self.remotes.groups()), by_name(self.remotes.others()));
+            let remote = Arc::new(Remote { generation, groups, others });
+            self.remote.store(Some(remote.clone()));
+            remote
+        })
+    }
+
+    /// Returns the cached documents, if they are those of the current rows.
+    fn cached(&self) -> Option<Arc<Made>> {
+        self.made.load_full().filter(|made| {
+            made.remote_groups.generation == self.remotes.generation()
+                && made.tables.iter().zip(&self.tables).all(|(own, now)| Arc::ptr_eq(own, &now.load()))
+        })
+    }
+
     /// Returns the documents for the current rows, and whether they had to be rebuilt. Examines only groups that may
     /// have changed.
     fn documents(&self) -> (Arc<Made>, bool) {
-        let tables: Vec<Arc<ResourceTable>> = self.tables.iter().map(|t| t.load_full()).collect();
-        let remotes = self.remotes.generation();
-        let before = self.made.load_full();
-        if let Some(made) = &before
-            && made.remotes == remotes
-            && made.tables.iter().zip(&tables).all(|(a, b)| Arc::ptr_eq(a, b))
-        {
-            return (made.clone(), false);
+        if let Some(made) = self.cached() {
+            return (made, false);
         }
-        let known = before.as_ref().filter(|made| made.remotes == remotes).map(|made| made.remote_groups.clone());
-        let remote_groups = known.unwrap_or_else(|| {
-            Arc::new(Remote { groups: by_name(self.remotes.groups()), others: by_name(self.remotes.others()) })
-        });
+        let tables: Vec<Arc<ResourceTable>> = self.tables.iter().map(|t| t.load_full()).collect();
+        let (before, remote_groups) = (self.made.load_full(), self.remote());
         let changed = match &before {
             Some(before) => before.differences(&tables, &remote_groups),
             None => tables.iter().flat_map(|t| t.group_names()).chain(remote_groups.names()).cloned().collect(),
@@ -177,7 +198,7 @@ impl Discovery {
         };
         let none = Documents::default();
         let documents = before.as_ref().map_or(&none, |made| &made.documents).with(changed.into_iter().map(of_name));
-        let made = Arc::new(Made { tables, remotes, remote_groups, documents });
+        let made = Arc::new(Made { tables, remote_groups, documents });
         self.made.store(Some(made.clone()));
         count(Event::Made);
         (made, true)
@@ -192,7 +213,7 @@ impl Discovery {
                 let lookup = Lookup::Version(group, version);
                 if self.tables.iter().any(|table| table.load().is_built_in(lookup)) {
                     Ok(())
-                } else if self.documents().0.documents.resources(group, version).is_some() {
+                } else if self.has_resources(group, version) {
                     loaded(&self.tables).map(drop)
                 } else {
                     confirm(&self.tables, lookup).await.map(drop)
@@ -225,10 +246,9 @@ impl Discovery {
                 let offer = if *aggregates { self.offer } else { Offer { routed: false, ..Offer::WITHOUT_CBOR } };
                 let accepted = response::accepted(request, &offer)?;
                 if let Form::Aggregated { beta } = accepted.form {
-                    let accept = request.header(header::ACCEPT).unwrap_or_default();
-                    if accept.contains("nopeer") && asks_for_one_server(accept) {
+                    if is_for_one_server(request) {
                         count(Event::Alone);
-                    } else if let Some(whole) = self.whole.as_ref().filter(|_| !beta) {
+                    } else if let Some(whole) = self.whole_for(request, accepted) {
                         let (all, is_new) = whole.documents();
                         count(if is_new { Event::Miss } else { Event::Hit });
                         return Ok(aggregated(request, all.documents.aggregated_groups(), accepted, beta));
@@ -254,7 +274,7 @@ impl Discovery {
 
     /// Returns whether the version is served or is in a built-in group, which has no other owner.
     fn answers_for(&self, group: &str, version: &str) -> bool {
-        self.documents().0.documents.resources(group, version).is_some() || self.is_built_in(group)
+        self.has_resources(group, version) || self.is_built_in(group)
     }
 
     fn is_built_in(&self, group: &str) -> bool {
@@ -262,7 +282,45 @@ impl Discovery {
     }
 
     fn knows_group(&self, group: &str) -> bool {
-        self.documents().0.documents.has_group(group)
+        let is_own = self.tables.iter().any(|table| table.load().has_group(group));
+        !group.is_empty() && (is_own || self.remote().named(group).next().is_some())
+    }
+
+    /// Returns whether the resources of a group version are known, without building any document.
+    fn has_resources(&self, group: &str, version: &str) -> bool {
+        let has = |remote: &Group| remote.versions.iter().any(|v| v.name == version && v.resources.is_some());
+        self.tables.iter().any(|table| table.load().has_version(group, version)) || self.remote().named(group).any(has)
+    }
+
+    /// Returns the most rows that may have to be described or encoded to answer a request.
+    fn rows_to_answer(&self, request: &Request, place: &Place) -> usize {
+        let tables = || self.tables.iter().map(|table| table.load());
+        let all = || tables().map(|table| table.size()).sum::<usize>();
+        match place {
+            Place::Groups { aggregates } if *aggregates && self.has_listing(request) => 0,
+            Place::Groups { .. } => all(),
+            _ if self.cached().is_none() => all(),
+            Place::Core | Place::Group(_) => 0,
+            Place::Version(of) => tables().filter_map(|table| table.group(&of.group).map(|rows| rows.size())).sum(),
+        }
+    }
+
+    /// Returns whether a request for `/apis` is answered with bytes that are already there.
+    fn has_listing(&self, request: &Request) -> bool {
+        let Ok(accepted) = response::accepted(request, &self.offer) else { return true };
+        let aggregated = matches!(accepted.form, Form::Aggregated { .. });
+        let has = |discovery: &Discovery| discovery.cached().is_some_and(|made| made.documents.has_listing(aggregated));
+        let is_built = match self.whole_for(request, accepted) {
+            Some(whole) => self.cached().is_some() && has(whole),
+            None => has(self),
+        };
+        is_built && accepted.media == Media::Json && !accepted.pretty
+    }
+
+    /// Returns the peer-aggregated discovery, if that is what a request for `/apis` gets.
+    fn whole_for(&self, request: &Request, accepted: Accepted) -> Option<&Discovery> {
+        let aggregates = matches!(accepted.form, Form::Aggregated { beta: false });
+        self.whole.as_deref().filter(|_| aggregates && !is_for_one_server(request))
     }
 }
 
@@ -291,6 +349,11 @@ impl Place {
             _ => None,
         }
     }
+}
+
+fn is_for_one_server(request: &Request) -> bool {
+    let accept = request.header(header::ACCEPT).unwrap_or_default();
+    accept.contains("nopeer") && asks_for_one_server(accept)
 }
 
 fn plain(document: &Document, accepted: Accepted) -> Response {
@@ -338,7 +401,9 @@ struct At {
 impl Endpoint for At {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         self.discovery.check_complete(&self.place).await?;
-        self.discovery.answer(&request, &self.place)
+        let size = self.discovery.rows_to_answer(&request, &self.place) * ROW_BYTES;
+        let who = request.user.name.clone();
+        offload::sized(&who, size, move || self.discovery.answer(&request, &self.place)).await?
     }
 }
 
