@@ -9,6 +9,7 @@ mod tests;
 mod topology;
 
 use std::{
+    collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -22,9 +23,9 @@ use metrics::Metrics;
 pub(super) use metrics::{Totals, counter, counts, registered};
 use reconcile::Plan;
 use slice::{MANAGED_BY, SERVICE_NAME, Slice};
-use storage::cache::{CacheEntry, Object, Snapshot};
+use storage::cache::{Object, Snapshot};
 use tokio::sync::Notify;
-use topology::Topology;
+use topology::{Capacity, Topology};
 
 use super::{
     SERVICES, SLICES, compute, labelled,
@@ -86,13 +87,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
             }
         }
     };
-    let nodes_changed = Arc::new(Notify::new());
-    let notified = nodes_changed.clone();
-    let node_changed = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        if node_differs(old, new) {
-            notified.notify_one();
-        }
-    };
+    let capacities = Capacities::default();
     let known = [services.clone(), pods.clone(), slices.clone(), nodes.clone()];
     let controller = Arc::new(Controller {
         events: shared.events("endpoint-slice-controller"),
@@ -118,13 +113,13 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
                 return;
             }
         }
-        tokio::join!(queue.work(WORKERS, sync), looking.look_at_nodes(&nodes_changed, &overloaded));
+        tokio::join!(queue.work(WORKERS, sync), looking.look_at_nodes(&capacities, &overloaded));
     };
     tokio::select! {
         () = follow(&services, service_changed, || ready.synced()) => {}
         () = follow(&pods, move |old, new| of_pod.pod_changed(old, new, &changed), || {}) => {}
         () = follow(&slices, slice_changed, || {}) => {}
-        () = follow(&nodes, node_changed, || {}) => {}
+        () = follow(&nodes, |old, new| capacities.node_changed(old, new), || capacities.synced.notify_one()) => {}
         () = work => {}
     }
 }
@@ -136,15 +131,41 @@ pub(super) fn service_of(slice: &Object, manager: &str) -> Option<Key> {
     Some(Key { namespace: slice.namespace().unwrap_or_default().into(), name: name.into() })
 }
 
-/// Returns whether a node change may affect zone capacity.
-fn node_differs(old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) -> bool {
-    let (Some(old), Some(new)) = (old, new) else { return true };
-    let is_ready = |node: &Object| {
-        let conditions =
-            scan::field(node.bytes(), &["status"]).and_then(|text| apimachinery::codec::json::decode(text).ok());
-        conditions.is_some_and(|status| topology::is_node_ready(&apimachinery::object! { "status" => status }))
-    };
-    old.labels().get(topology::ZONE) != new.labels().get(topology::ZONE) || is_ready(old) != is_ready(new)
+/// The capacity of the nodes that count toward their zones.
+#[derive(Default)]
+struct Capacities {
+    /// By the node's key.
+    nodes: Mutex<HashMap<Arc<str>, Capacity>>,
+    /// Signals that the initial nodes are all there.
+    synced: Notify,
+    changed: Notify,
+}
+
+impl Capacities {
+    fn nodes(&self) -> MutexGuard<'_, HashMap<Arc<str>, Capacity>> {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn node_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
+        let Some(key) = new.or(old).map(|node| node.key()) else { return };
+        let capacity = new.and_then(|node| {
+            // Most of a node is its images and managed fields, which are not parsed.
+            let mut parts = Value::object();
+            for path in [["metadata", "labels"], ["status", "allocatable"], ["status", "conditions"]] {
+                if let Some(Ok(part)) = scan::field(node.bytes(), &path).map(apimachinery::codec::json::decode) {
+                    parts.set(&path, part);
+                }
+            }
+            Capacity::of(&parts)
+        });
+        let before = match capacity.clone() {
+            Some(capacity) => self.nodes().insert(key.clone(), capacity),
+            None => self.nodes().remove(key),
+        };
+        if before != capacity {
+            self.changed.notify_one();
+        }
+    }
 }
 
 /// Returns a service's slices that are managed by `manager` and not terminating.
@@ -178,22 +199,16 @@ impl Controller {
     }
 
     /// Recomputes zone capacity whenever nodes change.
-    async fn look_at_nodes(&self, changed: &Notify, queue: &Queue<Key>) {
-        let nodes = self.shared.lister("", "nodes");
+    async fn look_at_nodes(&self, capacities: &Capacities, queue: &Queue<Key>) {
+        capacities.synced.notified().await;
         loop {
-            let (Ok(snapshot), lister) = (nodes.cache().synced(), nodes.clone()) else { return };
-            let read = compute(move || {
-                let nodes = snapshot.range("", None).filter_map(CacheEntry::object);
-                nodes.filter_map(|node| lister.decode(node.bytes()).ok()).collect::<Vec<Value>>()
-            });
-            let Ok(read) = read.await else { return };
             let overloaded = {
                 let mut topology = self.topology();
-                topology.set_nodes(&read);
+                topology.set_nodes(capacities.nodes().values());
                 topology.overloaded()
             };
             overloaded.into_iter().for_each(|key| queue.add(key));
-            changed.notified().await;
+            capacities.changed.notified().await;
         }
     }
 

@@ -243,14 +243,14 @@ fn zones_get_their_share_by_their_processors() {
         "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes, addressType: IPv4";
     assert_eq!(event, ("Warning", "TopologyAwareHintsDisabled", why.to_owned()));
 
-    topology.set_nodes(&[node("za", "2"), node("zb", "2")]);
+    topology.set_nodes([node("za", "2"), node("zb", "2")].map(|node| super::Capacity::of(&node)).iter().flatten());
     let mut even = fresh();
     let event = topology.apply(&key, &mut even, Family::V4).expect("an event");
     assert_eq!((event.1, zones(&even)), ("TopologyAwareHintsEnabled", 4));
     assert!(topology.apply(&key, &mut fresh(), Family::V4).is_none(), "it is said once");
     assert!(topology.overloaded().is_empty());
 
-    topology.set_nodes(&[node("za", "6"), node("zb", "2")]);
+    topology.set_nodes([node("za", "6"), node("zb", "2")].map(|node| super::Capacity::of(&node)).iter().flatten());
     assert_eq!(topology.overloaded(), std::slice::from_ref(&key));
     let mut uneven = fresh();
     topology.apply(&key, &mut uneven, Family::V4);

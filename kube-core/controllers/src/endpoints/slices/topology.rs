@@ -62,17 +62,14 @@ fn disabled(message: &str, family: Family) -> Event {
 
 impl Topology {
     /// Recomputes the zone ratios from the nodes.
-    pub(super) fn set_nodes(&mut self, nodes: &[Value]) {
+    pub(super) fn set_nodes<'a>(&mut self, nodes: impl IntoIterator<Item = &'a Capacity>) {
         let mut by_zone: BTreeMap<Str, i64> = BTreeMap::new();
-        for node in nodes.iter().filter(|node| is_capacity(node)) {
-            let zone = Meta::of(node).label(ZONE).unwrap_or_default();
-            let cpu = node.at(&["status", "allocatable", "cpu"]).and_then(|cpu| Quantity::from_value(cpu).ok());
-            let cpu = cpu.map_or(0, |cpu| cpu.milli_value());
-            if zone.is_empty() || cpu == 0 {
+        for Capacity { zone, cpu } in nodes {
+            if zone.is_empty() || *cpu == 0 {
                 self.ratios = None;
                 return;
             }
-            *by_zone.entry(zone.into()).or_default() += cpu;
+            *by_zone.entry(zone.clone()).or_default() += cpu;
         }
         let total: i64 = by_zone.values().sum();
         let ratio = |(zone, cpu): (Str, i64)| (zone, cpu as f64 / total as f64);
@@ -163,13 +160,28 @@ impl Topology {
     }
 }
 
-fn is_capacity(node: &Value) -> bool {
-    let is_excluded = EXCLUDED.iter().any(|label| Meta::of(node).label(label).is_some());
-    !is_excluded && is_node_ready(node)
+/// What a node adds to its zone.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Capacity {
+    zone: Str,
+    /// In thousandths of a core.
+    cpu: i64,
+}
+
+impl Capacity {
+    /// Reads a node's labels and status. Returns `None` if the node is excluded or not ready.
+    pub(super) fn of(node: &Value) -> Option<Self> {
+        if EXCLUDED.iter().any(|label| Meta::of(node).label(label).is_some()) || !is_node_ready(node) {
+            return None;
+        }
+        let cpu = node.at(&["status", "allocatable", "cpu"]).and_then(|cpu| Quantity::from_value(cpu).ok());
+        let zone = Meta::of(node).label(ZONE).unwrap_or_default().into();
+        Some(Capacity { zone, cpu: cpu.map_or(0, |cpu| cpu.milli_value()) })
+    }
 }
 
 /// Returns whether a node is ready.
-pub(super) fn is_node_ready(node: &Value) -> bool {
+fn is_node_ready(node: &Value) -> bool {
     let mut conditions = items(node, &["status", "conditions"]).iter();
     conditions.find(|c| text(c, &["type"]) == "Ready").is_some_and(|c| text(c, &["status"]) == "True")
 }
