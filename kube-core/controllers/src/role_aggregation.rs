@@ -66,15 +66,16 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     let Some(selectors) = role.at(&["aggregationRule", "clusterRoleSelectors"]).and_then(Value::as_array) else {
         return Ok(Outcome::Done);
     };
-    let mut rules = Rules::default();
+    let mut sources = Vec::new();
     for selector in selectors {
         let selector = LabelSelector::from_value(selector).map_err(Status::internal_error)?;
         let chosen = roles.iter().filter(|role| selector.matches_with(|label| role.labels().get(label)));
         for chosen in chosen.filter(|chosen| chosen.name() != name) {
-            rules.add(&lister.decode(chosen.bytes())?);
+            sources.push(lister.decode(chosen.bytes())?);
         }
     }
-    if role.get("rules").and_then(Value::as_array).unwrap_or_default() == rules.all {
+    let rules = distinct_rules(&sources);
+    if role.get("rules").and_then(Value::as_array).unwrap_or_default() == rules {
         return Ok(Outcome::Done);
     }
     // Without the preconditions, an apply would bring a deleted role back.
@@ -82,7 +83,7 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     let metadata = object! { "name" => name, "uid" => meta.uid(), "resourceVersion" => meta.resource_version() };
     let config = object! {
         "apiVersion" => format!("{RBAC}/v1"), "kind" => "ClusterRole",
-        "metadata" => metadata, "rules" => rules.all,
+        "metadata" => metadata, "rules" => rules,
     };
     let path = format!("/apis/{RBAC}/v1/clusterroles/{}?fieldManager={MANAGER}&force=true", segment(name));
     let body: Bytes = json::encode(&config).into();
@@ -90,25 +91,11 @@ async fn sync(shared: &ControllerContext, client: &Client, name: &str) -> Result
     objects::written(client.send(Method::PATCH, &path, types, body).await)
 }
 
-/// Deduplicated rules.
-#[derive(Default)]
-struct Rules {
-    all: Vec<Value>,
-}
-
-impl Rules {
-    fn add(&mut self, role: &Value) {
-        let rules = role.get("rules").and_then(Value::as_array).unwrap_or_default();
-        let known: HashSet<Content<'_>> = self.all.iter().map(Content).collect();
-        let mut seen = HashSet::new();
-        let new: Vec<Value> = rules
-            .iter()
-            .filter(|rule| !known.contains(&Content(rule)) && seen.insert(Content(rule)))
-            .cloned()
-            .collect();
-        drop(known);
-        self.all.extend(new);
-    }
+/// Returns the rules of these roles, each once, in the order in which they are met.
+fn distinct_rules(roles: &[Value]) -> Vec<Value> {
+    let rules = roles.iter().flat_map(|role| role.get("rules").and_then(Value::as_array).unwrap_or_default());
+    let mut seen = HashSet::new();
+    rules.filter(|rule| seen.insert(Content(rule))).cloned().collect()
 }
 
 #[cfg(test)]
@@ -120,10 +107,11 @@ mod tests {
     #[test]
     fn rules_stand_once_in_the_order_in_which_they_are_met() {
         let rule = |verb: &str| object! { "verbs" => array![verb] };
-        let mut rules = Rules::default();
-        rules.add(&object! { "rules" => array![rule("get"), rule("list"), rule("get")] });
-        rules.add(&object! { "rules" => array![rule("list"), rule("watch")] });
-        rules.add(&object! {});
-        assert_eq!(rules.all, [rule("get"), rule("list"), rule("watch")]);
+        let roles = [
+            object! { "rules" => array![rule("get"), rule("list"), rule("get")] },
+            object! { "rules" => array![rule("list"), rule("watch")] },
+            object! {},
+        ];
+        assert_eq!(distinct_rules(&roles), [rule("get"), rule("list"), rule("watch")]);
     }
 }
