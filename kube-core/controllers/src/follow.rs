@@ -32,11 +32,8 @@ impl Changes {
     pub(crate) fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
         let mut changes = Vec::new();
         let Ok(latest) = self.cache.synced() else { return changes };
-        match self.last.replace(latest.clone()) {
-            Some(last) if last.shares(&latest) => {}
-            Some(last) => last.changes(&latest, |old, new| changes.push((old.cloned(), new.cloned()))),
-            None => changes.extend(latest.range("", None).map(|entry| (None, Some(entry.clone())))),
-        }
+        let last = self.last.replace(latest.clone());
+        latest.changes_since(last.as_ref(), |old, new| changes.push((old.cloned(), new.cloned())));
         changes
     }
 }

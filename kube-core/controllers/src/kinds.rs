@@ -1,18 +1,19 @@
 //! The stored kinds of all servers in this process: built-in kinds and the current set of custom kinds.
 
 use std::{
-    collections::HashMap,
+    collections::BTreeSet,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use apimachinery::{
     Str,
-    meta::{GrRef, GroupKind, GroupResource, GvrRef, status::Status},
+    meta::{GrRef, GroupResource, GvrRef, status::Status},
     request::{Verb, Verbs},
 };
 use arc_swap::ArcSwap;
 use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm, loaded};
+use imbl::{OrdMap, ordmap::DiffItem};
 use registry::Lister;
 
 use crate::client::segment;
@@ -42,7 +43,37 @@ pub(crate) struct StoredKind {
     pub(crate) lister: Arc<Lister>,
 }
 
+/// Compares by identity, since a list shares the kinds that did not change with its predecessor.
+impl PartialEq for StoredKind {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
 impl StoredKind {
+    /// Describes a resource by its rows. Returns `None` if it is not stored.
+    fn of<'a>(rows: impl Iterator<Item = &'a Arc<TableEntry>>) -> Option<Self> {
+        let rows: Vec<_> = rows.filter(|entry| entry.registry.is_some() && entry.row.is_stored()).collect();
+        let chosen = rows.iter().find(|entry| entry.row.is_storage_version()).or(rows.first())?;
+        let row = &chosen.row;
+        Some(StoredKind {
+            group: row.group.clone(),
+            version: row.version.clone(),
+            versions: rows.iter().map(|entry| entry.row.version.clone()).collect(),
+            plural: row.plural.clone(),
+            kind: row.kind.clone(),
+            namespaced: row.namespaced,
+            verbs: row.verbs,
+            has_scale: row.subresource("scale").is_some(),
+            lister: chosen.registry.as_ref()?.lister().clone(),
+        })
+    }
+
+    /// Returns the key in [`List::by_name`].
+    fn name(&self) -> [Str; 3] {
+        [self.group.clone(), self.kind.clone(), self.plural.clone()]
+    }
+
     /// Returns the apiVersion, such as `v1` or `apps/v1`.
     pub(crate) fn api_version(&self) -> Str {
         if self.group.is_empty() { self.version.clone() } else { format!("{}/{}", self.group, self.version).into() }
@@ -75,52 +106,40 @@ pub(crate) fn collection(of: GvrRef<'_>, namespace: &str) -> String {
     }
 }
 
-/// A snapshot of the kinds.
-#[derive(Default)]
+/// A snapshot of the kinds. Cheap to clone and to change.
+#[derive(Clone, Default)]
 pub(crate) struct List {
-    kinds: Vec<Arc<StoredKind>>,
-    by_name: HashMap<GroupKind, Arc<StoredKind>>,
-    by_plural: HashMap<GroupResource, Arc<StoredKind>>,
+    /// By group, kind and plural, since two CRDs may briefly have one kind.
+    by_name: OrdMap<[Str; 3], Arc<StoredKind>>,
+    by_plural: OrdMap<GroupResource, Arc<StoredKind>>,
 }
 
+/// A kind as it was and as it is.
+pub(crate) type KindChange<'a> = (Option<&'a Arc<StoredKind>>, Option<&'a Arc<StoredKind>>);
+
 impl List {
-    fn of<'a>(entries: impl Iterator<Item = &'a Arc<TableEntry>>) -> Self {
-        let mut places: Vec<(&Arc<Lister>, Vec<&TableEntry>)> = Vec::new();
-        let mut at: HashMap<(usize, &str), usize> = HashMap::new();
-        for entry in entries {
-            let Some(registry) = entry.registry.as_ref().filter(|_| entry.row.is_stored()) else { continue };
-            let lister = registry.lister();
-            let place = *at.entry((Arc::as_ptr(lister) as usize, &entry.row.group)).or_insert_with(|| {
-                places.push((lister, Vec::new()));
-                places.len() - 1
-            });
-            places[place].1.push(entry);
+    fn set(&mut self, resource: GroupResource, kind: Option<StoredKind>) {
+        if let Some(old) = self.by_plural.remove(&resource) {
+            self.by_name.remove(&old.name());
         }
-        let mut list = List::default();
-        for (lister, rows) in places {
-            let chosen = rows.iter().find(|entry| entry.row.is_storage_version()).unwrap_or(&rows[0]);
-            let row = &chosen.row;
-            let kind = Arc::new(StoredKind {
-                group: row.group.clone(),
-                version: row.version.clone(),
-                versions: rows.iter().map(|entry| entry.row.version.clone()).collect(),
-                plural: row.plural.clone(),
-                kind: row.kind.clone(),
-                namespaced: row.namespaced,
-                verbs: row.verbs,
-                has_scale: row.subresource("scale").is_some(),
-                lister: lister.clone(),
-            });
-            list.by_name.insert(GroupKind::new(row.group.clone(), row.kind.clone()), kind.clone());
-            list.by_plural.insert(kind.group_resource(), kind.clone());
-            list.kinds.push(kind);
+        if let Some(kind) = kind.map(Arc::new) {
+            self.by_name.insert(kind.name(), kind.clone());
+            self.by_plural.insert(resource, kind);
         }
-        list
     }
 
-    /// Returns all kinds.
-    pub(crate) fn all(&self) -> &[Arc<StoredKind>] {
-        &self.kinds
+    /// Iterates over all kinds, by group and plural name.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<StoredKind>> {
+        self.by_plural.values()
+    }
+
+    /// Iterates over the kinds that differ from those of an earlier list, without visiting the others.
+    pub(crate) fn changes_since<'a>(&'a self, before: &'a List) -> impl Iterator<Item = KindChange<'a>> {
+        before.by_plural.diff(&self.by_plural).map(|item| match item {
+            DiffItem::Add(_, new) => (None, Some(new)),
+            DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
+            DiffItem::Remove(_, old) => (Some(old), None),
+        })
     }
 
     /// Resolves an owner reference's apiVersion and kind. The kind must be served in that version.
@@ -132,7 +151,8 @@ impl List {
 
     /// Returns a kind, in whichever versions it is served.
     pub(crate) fn kind(&self, group: &str, kind: &str) -> Option<&Arc<StoredKind>> {
-        self.by_name.get(&GroupKind::new(group, kind))
+        let (_, found) = self.by_name.get_next(&[Str::from(group), Str::from(kind), Str::default()])?;
+        (found.group == group && found.kind == kind).then_some(found)
     }
 
     /// Returns the kind for a resource.
@@ -145,7 +165,7 @@ impl List {
         let mut seen = std::collections::HashSet::new();
         let deletable = |kind: &&Arc<StoredKind>| kind.namespaced && kind.verbs.contains(Verb::Delete);
         let first = |kind: &&Arc<StoredKind>| seen.insert(kind.lister.prefix().to_owned());
-        self.kinds.iter().filter(deletable).filter(first).cloned().collect()
+        self.all().filter(deletable).filter(first).cloned().collect()
     }
 }
 
@@ -157,7 +177,8 @@ pub(crate) struct Kinds {
 
 impl Kinds {
     pub(crate) fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
-        Kinds { tables, last: Mutex::default() }
+        let empty = tables.iter().map(|_| Arc::default()).collect();
+        Kinds { tables, last: Mutex::new((empty, Arc::default())) }
     }
 
     /// Waits until the tables are loaded.
@@ -186,23 +207,25 @@ impl Kinds {
 
     /// Returns the kinds that are served now. Custom kinds may be missing: see [`Kinds::confirmed`].
     pub(crate) fn list(&self) -> Arc<List> {
-        let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let same = last.0.len() == tables.len() && last.0.iter().zip(&tables).all(|(a, b)| Arc::ptr_eq(a, b));
-        if !same {
-            let list = List::of(tables.iter().flat_map(|table| table.entries()));
-            *last = (tables, Arc::new(list));
+        let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
+        let differing = tables.iter().zip(&last.0).filter(|(now, before)| !Arc::ptr_eq(now, before));
+        let changed: BTreeSet<GroupResource> =
+            differing.flat_map(|(now, before)| now.changed_resources(before)).collect();
+        for resource in changed {
+            let mut groups = tables.iter().filter_map(|table| table.group(&resource.group));
+            let kind = groups.find_map(|rows| StoredKind::of(rows.resource(&resource.resource)));
+            Arc::make_mut(&mut last.1).set(resource, kind);
         }
+        last.0 = tables;
         last.1.clone()
     }
 
     /// Returns a served version of a resource, whether or not it is stored.
     pub(crate) fn version_of(&self, group: &str, plural: &str) -> Option<Str> {
-        let is_it = |row: &registry::resource::Resource| row.group == group && row.plural == plural;
         self.tables.iter().find_map(|table| {
-            let table = table.load();
-            let mut entries = table.entries();
-            entries.find(|entry| is_it(&entry.row)).map(|entry| entry.row.version.clone())
+            let rows = table.load().group(group)?.clone();
+            rows.resource(plural).next().map(|entry| entry.row.version.clone())
         })
     }
 

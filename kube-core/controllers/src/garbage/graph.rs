@@ -3,9 +3,15 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use apimachinery::Str;
+use apimachinery::{Str, meta::GrRef};
 
 use super::facts::{Facts, Reference};
+
+/// The kind of an object in the graph.
+pub(super) trait Kind {
+    /// Returns the group and resource.
+    fn name(&self) -> GrRef<'_>;
+}
 
 /// The location of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +42,34 @@ pub(super) struct Graph<K> {
     nodes: HashMap<Str, Node<K>>,
     /// Dependents by owner UID, whether or not the owner is known.
     dependents: HashMap<Str, Dependents>,
+    /// The waiting objects that are known to block no cycle of waiting owners. With an object, it holds all waiting
+    /// owners that the object blocks.
+    acyclic: HashSet<Str>,
+    /// The plural names of the nodes, so that a kind without nodes is forgotten without a search.
+    plurals: Counts,
+    /// The kinds that owner references name, likewise.
+    owner_kinds: Counts,
+}
+
+/// How often each name occurs.
+#[derive(Default)]
+struct Counts(HashMap<Str, usize>);
+
+impl Counts {
+    fn add(&mut self, name: &str) {
+        *self.0.entry(name.into()).or_default() += 1;
+    }
+
+    fn remove(&mut self, name: &str) {
+        match self.0.get_mut(name) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => drop(self.0.remove(name)),
+        }
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
 }
 
 /// The dependents of one owner.
@@ -48,11 +82,17 @@ struct Dependents {
 
 impl<K> Default for Graph<K> {
     fn default() -> Self {
-        Graph { nodes: HashMap::new(), dependents: HashMap::new() }
+        Graph {
+            nodes: HashMap::new(),
+            dependents: HashMap::new(),
+            acyclic: HashSet::new(),
+            plurals: Counts::default(),
+            owner_kinds: Counts::default(),
+        }
     }
 }
 
-impl<K: Clone + PartialEq> Graph<K> {
+impl<K: Kind> Graph<K> {
     /// Returns an object's node.
     pub(super) fn node(&self, uid: &str) -> Option<&Node<K>> {
         self.nodes.get(uid)
@@ -76,14 +116,50 @@ impl<K: Clone + PartialEq> Graph<K> {
     }
 
     /// Returns whether an object blocks its own deletion, directly or through owners that all wait for dependents.
-    pub(super) fn blocks_itself(&self, uid: &str) -> bool {
-        let (mut seen, mut pending) = (HashSet::new(), vec![uid]);
-        while let Some(next) = pending.pop() {
-            let Some(node) = self.nodes.get(next).filter(|node| node.facts.waits()) else { continue };
-            let blocked = node.facts.owners.iter().filter(|owner| owner.blocks).map(|owner| owner.uid.as_str());
-            pending.extend(blocked.filter(|owner| seen.insert(*owner)));
+    /// Owners that an earlier search found to lead to no cycle are not searched again, so a chain takes linear time.
+    pub(super) fn blocks_itself(&mut self, uid: &Str) -> bool {
+        let Graph { nodes, acyclic, .. } = self;
+        let waits = |uid: &Str| nodes.get(uid).is_some_and(|node| node.facts.waits());
+        let blocked = |uid: &Str| {
+            let owners = nodes.get(uid).into_iter().flat_map(|node| &node.facts.owners);
+            owners.filter(|owner| owner.blocks && waits(&owner.uid)).map(|owner| &owner.uid).collect::<Vec<_>>()
+        };
+        // A depth-first search, in which each object is pending twice: before its owners and after them.
+        let (mut seen, mut pending, mut is_reached) = (HashSet::new(), vec![(uid, false)], false);
+        while let Some((next, is_done)) = pending.pop() {
+            if is_done && blocked(next).into_iter().all(|owner| acyclic.contains(owner)) {
+                acyclic.insert(next.clone());
+            } else if waits(next) && !acyclic.contains(next) && seen.insert(next) {
+                let owners = blocked(next);
+                is_reached |= owners.contains(&uid);
+                pending.push((next, true));
+                pending.extend(owners.into_iter().map(|owner| (owner, false)));
+            }
         }
-        seen.contains(uid)
+        is_reached
+    }
+
+    /// Forgets that an object and those below it lead to no cycle.
+    fn doubt(&mut self, uid: &Str) {
+        self.acyclic.remove(uid);
+        let mut pending = vec![uid];
+        while let Some(next) = pending.pop() {
+            let dependents = self.dependents.get(next).into_iter().flat_map(|dependents| &dependents.uids);
+            pending.extend(dependents.filter(|dependent| self.acyclic.remove(*dependent)));
+        }
+    }
+
+    /// Removes an object's node, but not its edges.
+    fn take(&mut self, uid: &str) -> Option<Node<K>> {
+        self.nodes.remove(uid).inspect(|node| self.plurals.remove(node.place.kind.name().resource))
+    }
+
+    /// Removes an object's node and the edges to its owners.
+    fn forget(&mut self, uid: &str, work: &mut Vec<Work>) {
+        if let Some(node) = self.take(uid) {
+            self.acyclic.remove(uid);
+            self.change_owners(&node.facts.uid, &node.facts.owners, &[], work);
+        }
     }
 
     /// Records an added or updated object. `is_known` returns whether an owner definitely exists; other owners are
@@ -96,10 +172,15 @@ impl<K: Clone + PartialEq> Graph<K> {
         work: &mut Vec<Work>,
     ) {
         let uid = facts.uid.clone();
-        let before = self.nodes.remove(&uid);
+        let before = self.take(&uid);
         let (old_orphans, old_waits) = before.as_ref().map_or((false, false), |n| (n.facts.orphans(), n.facts.waits()));
         let old_owners = before.map(|node| node.facts.owners).unwrap_or_default();
         self.change_owners(&uid, &old_owners, &facts.owners, work);
+        if facts.waits() && (!old_waits || old_owners != facts.owners) {
+            self.doubt(&uid);
+        } else if old_waits && !facts.waits() {
+            self.acyclic.remove(&uid);
+        }
         let old_owners: HashSet<&Reference> = old_owners.iter().collect();
         let waited_for = |owner: &Reference| self.nodes.get(&owner.uid).is_some_and(|node| node.facts.waits());
         let mut new_owners = facts.owners.iter().filter(|owner| !old_owners.contains(owner));
@@ -108,6 +189,7 @@ impl<K: Clone + PartialEq> Graph<K> {
         }
         let (orphans, waits) = (facts.orphans(), facts.waits());
         if !facts.owners.is_empty() || orphans || waits {
+            self.plurals.add(place.kind.name().resource);
             self.nodes.insert(uid.clone(), Node { place, facts });
         }
         if orphans {
@@ -125,6 +207,8 @@ impl<K: Clone + PartialEq> Graph<K> {
         if old == new {
             return;
         }
+        old.iter().for_each(|owner| self.owner_kinds.remove(&owner.kind));
+        new.iter().for_each(|owner| self.owner_kinds.add(&owner.kind));
         let (old, new) = (blocks_by_owner(old), blocks_by_owner(new));
         for (owner, blocked) in &old {
             let blocks = new.get(owner);
@@ -152,26 +236,28 @@ impl<K: Clone + PartialEq> Graph<K> {
 
     /// Records an object's deletion, whether or not it was in the graph.
     pub(super) fn remove(&mut self, uid: &str, work: &mut Vec<Work>) {
-        if let Some((uid, node)) = self.nodes.remove_entry(uid) {
-            self.change_owners(&uid, &node.facts.owners, &[], work);
-        }
+        self.forget(uid, work);
         work.extend(self.dependents(uid).map(|(dependent, _)| Work::Delete(dependent.clone())));
     }
 
     /// Forgets the objects of a kind that is no longer served.
-    pub(super) fn forget_kind(&mut self, is_kind: impl Fn(&K) -> bool, work: &mut Vec<Work>) {
-        let gone: Vec<Str> =
-            self.nodes.iter().filter(|(_, node)| is_kind(&node.place.kind)).map(|(uid, _)| uid.clone()).collect();
-        for uid in gone {
-            if let Some(node) = self.nodes.remove(&uid) {
-                self.change_owners(&uid, &node.facts.owners, &[], work);
-            }
+    pub(super) fn forget_kind(&mut self, name: GrRef<'_>, work: &mut Vec<Work>) {
+        if !self.plurals.has(name.resource) {
+            return;
+        }
+        let of_kind = self.nodes.iter().filter(|(_, node)| node.place.kind.name() == name);
+        for uid in of_kind.map(|(uid, _)| uid.clone()).collect::<Vec<_>>() {
+            self.forget(&uid, work);
         }
     }
 
-    /// Queues the objects with unknown owners, after changes were missed.
-    pub(super) fn recheck(&self, is_known: impl Fn(&Reference, &Place<K>) -> bool, work: &mut Vec<Work>) {
-        let unsure = |node: &Node<K>| node.facts.owners.iter().any(|owner| !is_known(owner, &node.place));
+    /// Queues the objects with unknown owners of a kind, after its changes were missed.
+    pub(super) fn recheck(&self, kind: &str, is_known: impl Fn(&Reference, &Place<K>) -> bool, work: &mut Vec<Work>) {
+        if !self.owner_kinds.has(kind) {
+            return;
+        }
+        let unsure =
+            |node: &Node<K>| node.facts.owners.iter().any(|owner| owner.kind == kind && !is_known(owner, &node.place));
         work.extend(self.nodes.iter().filter(|(_, node)| unsure(node)).map(|(uid, _)| Work::Delete(uid.clone())));
     }
 }
@@ -196,12 +282,18 @@ mod tests {
         work: Vec<Work>,
     }
 
-    fn owner(uid: &'static str, blocks: bool) -> Reference {
+    impl Kind for &'static str {
+        fn name(&self) -> GrRef<'_> {
+            GrRef::new("", self)
+        }
+    }
+
+    fn owner(uid: &str, blocks: bool) -> Reference {
         Reference { uid: uid.into(), name: uid.into(), kind: "Map".into(), api_version: "v1".into(), blocks }
     }
 
     impl Fixture {
-        fn observe(&mut self, uid: &'static str, owners: &[Reference], finalizer: &str, known: bool) -> String {
+        fn observe(&mut self, uid: &str, owners: &[Reference], finalizer: &str, known: bool) -> String {
             let facts = Facts {
                 uid: uid.into(),
                 owners: owners.to_vec(),
@@ -217,6 +309,10 @@ mod tests {
         fn remove(&mut self, uid: &str) -> String {
             self.graph.remove(uid, &mut self.work);
             self.said()
+        }
+
+        fn blocks_itself(&mut self, uid: &str) -> bool {
+            self.graph.blocks_itself(&uid.into())
         }
 
         fn said(&mut self) -> String {
@@ -244,7 +340,8 @@ mod tests {
         assert_eq!(t.observe("d3", &[owner("gone", false)], "", false), "delete d3");
         assert_eq!(t.observe("d3", &[owner("gone", false)], "", false), "", "once");
         assert_eq!(t.remove("o"), "delete d1, delete d2");
-        t.graph.recheck(|reference, _| reference.uid != "p", &mut t.work);
+        t.graph.recheck("Other", |_, _| panic!("no owner is of that kind"), &mut t.work);
+        t.graph.recheck("Map", |reference, _| reference.uid != "p", &mut t.work);
         assert_eq!(t.said(), "delete d2");
     }
 
@@ -271,10 +368,32 @@ mod tests {
         let mut t = Fixture::default();
         t.observe("a", &[owner("b", true)], "foreground", true);
         t.observe("b", &[owner("a", true)], "", true);
-        assert!(!t.graph.blocks_itself("a"));
+        assert!(!t.blocks_itself("a"));
         t.observe("b", &[owner("a", true)], "foreground", true);
         t.observe("outside", &[owner("a", true)], "foreground", true);
-        assert!(t.graph.blocks_itself("a") && !t.graph.blocks_itself("outside"));
+        assert!(t.blocks_itself("a") && !t.blocks_itself("outside"));
+    }
+
+    #[test]
+    fn chain_is_searched_once_until_it_changes() {
+        let mut t = Fixture::default();
+        t.observe("0", &[], "foreground", true);
+        for n in 1..100 {
+            t.observe(&n.to_string(), &[owner(&(n - 1).to_string(), true)], "foreground", true);
+            assert_eq!(t.graph.acyclic.len(), if n == 1 { 0 } else { n }, "a search stops at these");
+            assert!(!t.blocks_itself(&n.to_string()));
+        }
+        t.observe("0", &[owner("closer", true)], "foreground", true);
+        t.observe("closer", &[owner("99", true)], "", true);
+        assert!(!t.blocks_itself("99"));
+        t.observe("closer", &[owner("99", true)], "foreground", true);
+        assert!(t.blocks_itself("closer") && t.blocks_itself("50") && t.blocks_itself("0"));
+        t.remove("closer");
+        assert!(!t.blocks_itself("99"));
+        for n in 0..100 {
+            t.remove(&n.to_string());
+        }
+        assert!(t.graph.acyclic.is_empty() && t.graph.plurals.0.is_empty() && t.graph.owner_kinds.0.is_empty());
     }
 
     #[test]
@@ -290,7 +409,7 @@ mod tests {
     fn objects_of_a_kind_that_is_gone_are_forgotten() {
         let mut t = Fixture::default();
         t.observe("d", &[owner("o", true)], "", true);
-        t.graph.forget_kind(|kind| *kind == "maps", &mut t.work);
+        t.graph.forget_kind(GrRef::new("", "maps"), &mut t.work);
         assert_eq!((t.graph.len(), t.graph.dependents.len(), t.remove("o").as_str()), (0, 0, ""));
     }
 }

@@ -46,6 +46,17 @@ struct Monitor {
     told: tokio::sync::Mutex<Told>,
 }
 
+/// The tasks of the monitors.
+#[derive(Default)]
+struct Following {
+    /// The kinds that they were last adapted to.
+    list: Arc<List>,
+    /// Each ends when its monitor's cache stops.
+    tasks: JoinSet<Arc<Monitor>>,
+    /// The monitors whose task has ended and that have not been replaced yet.
+    stopped: Vec<Arc<Monitor>>,
+}
+
 /// What the graph has been told about a kind.
 #[derive(Default)]
 struct Told {
@@ -82,7 +93,9 @@ impl Monitors {
     /// # Errors
     /// An object that may be a dependent, or its CRD, cannot be read.
     pub(super) async fn catch_up(&self, namespace: &str) -> Result<bool, Status> {
-        for kind in self.kinds.confirmed(Lookup::All).await?.all().iter().filter(|kind| is_monitored(kind)) {
+        let list = self.kinds.confirmed(Lookup::All).await?;
+        let kinds: Vec<&Arc<StoredKind>> = list.all().filter(|kind| is_monitored(kind)).collect();
+        for kind in kinds {
             let monitor = self.running().get(&kind.group_resource()).cloned();
             let Some(monitor) = monitor.filter(|monitor| Arc::ptr_eq(&monitor.kind.lister, &kind.lister)) else {
                 self.outdated.notify_one();
@@ -115,7 +128,7 @@ impl Monitors {
     /// Forgets a kind that is no longer served.
     pub(super) fn forget_kind(&self, name: GrRef<'_>) {
         let mut work = Vec::new();
-        self.graph().forget_kind(|source| source.name() == name, &mut work);
+        self.graph().forget_kind(name, &mut work);
         self.queues.add(work);
     }
 
@@ -128,11 +141,12 @@ impl Monitors {
 
     /// Monitors all kinds as CRDs are added and removed. Calls `synced` once all objects are in the graph.
     pub(super) async fn run(self: &Arc<Self>, definitions: &Lister, synced: impl FnOnce()) {
-        for kind in self.kinds.list().all().iter().filter(|kind| is_monitored(kind)) {
+        let kinds: Vec<Arc<StoredKind>> = self.kinds.list().all().filter(|kind| is_monitored(kind)).cloned().collect();
+        for kind in kinds {
             let _ = kind.lister.cache().ready().await; // a stopped cache has a successor
         }
-        let mut tasks = JoinSet::new();
-        self.adapt(&mut tasks);
+        let mut following = Following::default();
+        self.adapt(&mut following);
         let monitors: Vec<_> = self.running().values().cloned().collect();
         for monitor in monitors {
             let _ = self.pull(&monitor).await; // a stopped cache has a successor
@@ -146,63 +160,61 @@ impl Monitors {
         };
         tokio::select! {
             () = changed => {}
-            () = self.keep_adapting(&mut tasks) => {}
+            () = self.keep_adapting(&mut following) => {}
         }
     }
 
     /// Adapts the monitors after each change, repeatedly until the resource tables have caught up with it.
-    async fn keep_adapting(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+    async fn keep_adapting(self: &Arc<Self>, following: &mut Following) {
         let mut pause = BACKOFF;
         loop {
             let is_complete = self.kinds.confirmed(Lookup::All).await.is_ok();
-            self.adapt(tasks);
-            while tasks.try_join_next().is_some() {}
-            let is_stopped =
-                |monitor: &Arc<Monitor>| matches!(monitor.kind.lister.cache().synced(), Err(CacheError::Stopped));
-            let is_settled = is_complete && !self.running().values().any(is_stopped);
+            self.adapt(following);
+            let is_settled = is_complete && following.stopped.is_empty();
             tokio::select! {
                 () = self.outdated.notified() => pause = BACKOFF,
+                Some(ended) = following.tasks.join_next() => {
+                    following.stopped.extend(ended.ok());
+                    pause = BACKOFF;
+                }
                 () = sleep(pause), if !is_settled => pause = (pause * 2).min(MAX_BACKOFF),
             }
         }
     }
 
-    /// Starts monitors for new kinds and stops those for removed kinds.
-    fn adapt(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+    /// Starts monitors for new kinds and stops those for removed kinds. Visits only the kinds that have changed.
+    fn adapt(self: &Arc<Self>, following: &mut Following) {
         let list = self.kinds.list();
-        let mut running = self.running();
-        let gone: Vec<GroupResource> = running
-            .iter()
-            .filter(|(name, monitor)| {
-                let now = list.resource(name.as_ref());
-                now.is_none_or(|now| !is_monitored(now) || !Arc::ptr_eq(&now.lister, &monitor.kind.lister))
-            })
-            .map(|(name, _)| name.clone())
-            .collect();
-        let has_gap = !gone.is_empty();
-        for name in gone {
-            running.remove(&name);
-            if list.resource(name.as_ref()).is_none() {
-                self.forget_kind(name.as_ref());
-            }
-        }
-        for kind in list.all().iter().filter(|kind| is_monitored(kind)) {
-            let name = kind.group_resource();
-            if running.contains_key(&name) {
+        let before = std::mem::replace(&mut following.list, list.clone());
+        for (old, new) in list.changes_since(&before) {
+            let is_gone = new.is_none();
+            let [old, new] = [old, new].map(|kind| kind.filter(|kind| is_monitored(kind)));
+            if old.zip(new).is_some_and(|(old, new)| Arc::ptr_eq(&old.lister, &new.lister)) {
                 continue;
             }
-            let monitor = Arc::new(Monitor { kind: kind.clone(), told: tokio::sync::Mutex::default() });
-            running.insert(name, monitor.clone());
-            let monitors = self.clone();
-            tasks.spawn(async move {
-                monitors.follow(&monitor).await;
-                monitors.outdated.notify_one();
-            });
+            if let Some(old) = old {
+                let name = old.group_resource();
+                self.running().remove(&name);
+                if is_gone {
+                    self.forget_kind(name.as_ref());
+                }
+                self.recheck(old); // the last deletions in a stopped cache are not delivered
+            }
+            if let Some(new) = new {
+                let monitor = Arc::new(Monitor { kind: new.clone(), told: tokio::sync::Mutex::default() });
+                self.running().insert(new.group_resource(), monitor.clone());
+                let monitors = self.clone();
+                following.tasks.spawn(async move {
+                    monitors.follow(&monitor).await;
+                    monitor
+                });
+            }
         }
-        drop(running);
-        if has_gap {
-            self.recheck(); // the last deletions in a stopped cache are not delivered
-        }
+        following.stopped.extend(std::iter::from_fn(|| following.tasks.try_join_next()).flatten());
+        let running = self.running();
+        following
+            .stopped
+            .retain(|old| running.get(&old.kind.group_resource()).is_some_and(|now| Arc::ptr_eq(now, old)));
     }
 
     async fn follow(&self, monitor: &Monitor) {
@@ -217,7 +229,11 @@ impl Monitors {
                 }
                 Followed::Event(_) => {}
                 Followed::Reset(_) if std::mem::take(&mut is_first) => {}
-                Followed::Reset(_) => self.recheck(),
+                Followed::Reset(_) => {
+                    // The kind's accepted name may have changed since the monitor was started.
+                    let now = self.kinds.list().resource(monitor.kind.group_resource().as_ref()).cloned();
+                    self.recheck(now.as_ref().unwrap_or(&monitor.kind));
+                }
             }
             if self.pull(monitor).await.is_err() {
                 return; // the cache has stopped
@@ -225,9 +241,10 @@ impl Monitors {
         }
     }
 
-    fn recheck(&self) {
+    /// Queues the dependents of a kind's objects that are not in the cache, after its changes were missed.
+    fn recheck(&self, kind: &StoredKind) {
         let (list, mut work) = (self.kinds.list(), Vec::new());
-        self.graph().recheck(|reference, place| is_known(&list, reference, place), &mut work);
+        self.graph().recheck(&kind.kind, |reference, place| is_known(&list, reference, place), &mut work);
         self.queues.add(work);
     }
 
@@ -236,11 +253,10 @@ impl Monitors {
         let mut told = monitor.told.lock().await;
         let latest = monitor.kind.lister.cache().synced()?;
         let mut changes: Vec<(Option<CacheEntry>, Option<CacheEntry>)> = Vec::new();
-        match &told.snapshot {
-            Some(last) if last.shares(&latest) => return Ok(()),
-            Some(last) => last.changes(&latest, |old, new| changes.push((old.cloned(), new.cloned()))),
-            None => changes.extend(latest.range("", None).map(|entry| (None, Some(entry.clone())))),
+        if told.snapshot.as_ref().is_some_and(|last| last.shares(&latest)) {
+            return Ok(());
         }
+        latest.changes_since(told.snapshot.as_ref(), |old, new| changes.push((old.cloned(), new.cloned())));
         let list = self.kinds.list();
         for batch in changes.chunks(BATCH) {
             let mut work = Vec::new();

@@ -16,7 +16,8 @@ use apimachinery::{
     meta::{GrRef, GroupResource, Meta, status::Status},
     request::Verb,
 };
-use storage::cache::{CacheEntry, Everything, Scope};
+use registry::{Derived, Lister};
+use storage::cache::{Everything, Followed, Follower, Scope, Snapshot};
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
@@ -53,6 +54,31 @@ pub(super) struct Remotes {
     kinds: Arc<Kinds>,
     monitors: Arc<Monitors>,
     running: Mutex<HashMap<GroupResource, Running>>,
+    others: Mutex<Others>,
+}
+
+/// The APIServices that point to another server, or may do so because they are unreadable.
+#[derive(Default)]
+struct Others(Derived<()>);
+
+impl Others {
+    /// Returns whether any of them has changed.
+    fn update(&mut self, services: &Lister, snapshot: &Snapshot) -> bool {
+        self.0.update(services, snapshot, |object, _| {
+            Ok(scan::field(object.bytes(), &["spec", "service"]).filter(|service| service.starts_with(b"{")).map(drop))
+        })
+    }
+
+    /// Waits until one of them changes, which the APIServices of CRDs do not cause. Returns `None` once the cache has
+    /// stopped. Cancel safe.
+    async fn changed(&mut self, services: &Lister, changes: &mut Follower) -> Option<()> {
+        loop {
+            let is_reset = matches!(changes.next().await?, Followed::Reset(_));
+            if services.cache().synced().is_ok_and(|snapshot| self.update(services, &snapshot)) || is_reset {
+                return Some(());
+            }
+        }
+    }
 }
 
 struct Running {
@@ -63,7 +89,7 @@ struct Running {
 
 impl Remotes {
     pub(super) fn new(client: Client, kinds: Arc<Kinds>, monitors: Arc<Monitors>) -> Self {
-        Remotes { client, kinds, monitors, running: Mutex::default() }
+        Remotes { client, kinds, monitors, running: Mutex::default(), others: Mutex::default() }
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<GroupResource, Running>> {
@@ -76,19 +102,18 @@ impl Remotes {
 
     /// Returns whether any APIService points to another server, or may do so because it is unreadable.
     async fn has_others(&self) -> Result<bool, Status> {
-        let is_other = |entry: &CacheEntry| {
-            let service = entry.object().map(|object| scan::field(object.bytes(), &["spec", "service"]));
-            service.is_none_or(|service| service.is_some_and(|service| service.starts_with(b"{")))
-        };
         let Some(services) = self.services() else { return Ok(false) };
-        Ok(services.lister.current().await?.range("", None).any(is_other))
+        let snapshot = services.lister.current().await?;
+        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        others.update(&services.lister, &snapshot);
+        Ok(others.0.keys().next().is_some())
     }
 
     /// Follows the resources of aggregated servers as they are added and removed.
     pub(super) async fn run(self: &Arc<Self>) {
         let Some(services) = self.services() else { return std::future::pending().await };
         let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
-        let mut tasks = JoinSet::new();
+        let (mut tasks, mut seen) = (JoinSet::new(), Others::default());
         loop {
             let others = self.has_others().await.unwrap_or(true);
             if others || !self.running().is_empty() {
@@ -101,7 +126,7 @@ impl Remotes {
                 }
             };
             tokio::select! {
-                next = changes.next() => if next.is_none() { return },
+                next = seen.changed(&services.lister, &mut changes) => if next.is_none() { return },
                 () = again => {}
                 Some(_) = tasks.join_next() => {}
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{Str, meta::GrRef};
 
+use super::graph::Kind;
 use crate::{kinds::StoredKind, remote::Resource};
 
 /// A kind whose objects are collected.
@@ -22,15 +23,16 @@ impl PartialEq for Source {
     }
 }
 
-impl Source {
-    /// Returns the group and resource.
-    pub(super) fn name(&self) -> GrRef<'_> {
+impl Kind for Source {
+    fn name(&self) -> GrRef<'_> {
         match self {
             Source::Own(kind) => GrRef::new(&kind.group, &kind.plural),
             Source::Remote(resource) => GrRef::new(&resource.group, &resource.plural),
         }
     }
+}
 
+impl Source {
     /// Returns the kind.
     pub(super) fn kind(&self) -> &Str {
         match self {
