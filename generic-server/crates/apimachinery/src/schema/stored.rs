@@ -8,7 +8,7 @@ use std::{panic::AssertUnwindSafe, ptr, sync::Arc};
 use super::{Schema, Shape};
 use crate::{
     Map, Str, Value,
-    json::{self, JsonError, plain_end},
+    json::{self, JsonError, simd::plain_end},
     value::{MAX_DEFERRED_DEPTH, Source},
 };
 
