@@ -259,8 +259,10 @@ fn field_set() -> impl Strategy<Value = FieldSet> {
     fields.prop_map(|fields| FieldSet::from_value(&fields).expect("its elements are well formed"))
 }
 
+type Patch<'a> = &'a dyn Fn(&Value) -> Option<Value>;
+
 /// Patches a stored pod as the server does, and returns the JSON to store.
-fn patched(old: &Value, patch: impl FnOnce(&Value) -> Option<Value>) -> Option<(String, Vec<String>)> {
+fn patched(old: &Value, patch: Patch<'_>) -> Option<(String, Vec<String>)> {
     let (mut new, unknown) = schema::decode(schema(), patch(old)?).ok()?;
     schema::apply_defaults(schema(), &mut new);
     as_manager("patcher", |write| apply::track_update(Some(old), &mut new, schema(), write));
@@ -326,9 +328,9 @@ proptest! {
     #[test]
     fn lazy_parsing_changes_no_result(config in pod(), patch in document(), moves in moves()) {
         let created = apply_pod(None, &config, "a", false).expect("it fits the type");
-        let (stored, _) = patched(&created, |pod| Some(pod.clone())).expect("it fits the type");
+        let (stored, _) = patched(&created, &|pod| Some(pod.clone())).expect("it fits the type");
         let eager = json::decode(stored.as_bytes()).expect("JSON");
-        let patches: [&dyn Fn(&Value) -> Option<Value>; 4] = [
+        let patches: [Patch<'_>; 4] = [
             &|old| strategic::apply(old, &patch, schema()).ok(),
             &|old| merge::apply(old, &patch).ok(),
             &|old| json_patch::apply(old, &moves).ok(),
