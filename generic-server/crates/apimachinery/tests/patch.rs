@@ -351,7 +351,7 @@ proptest! {
         let mut gives_up = live.clone();
         let managers = gives_up.at_mut(&["metadata", "managedFields"]).as_array_mut().into_iter().flatten();
         for entry in managers.filter(|entry| entry.str_at(&["manager"]) == Some("a")) {
-            entry.set(&["fieldsV1", "f:spec", "f:hostname"], object! {});
+            entry.set(&["fieldsV1", "f:status"], object! {});
         }
         let applied = |live| apply_pod(Some(live), &config, "a", true).map(without_managers);
         prop_assert_eq!(applied(&live), applied(&gives_up));
