@@ -1,9 +1,6 @@
 //! Metrics for unavailable APIServices, computed at scrape time.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, LazyLock},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{Value, codec::json};
 use prometheus::{
@@ -11,33 +8,35 @@ use prometheus::{
     core::{Collector, Desc},
     proto::MetricFamily,
 };
+use server_local::ServerLocal;
 use storage::cache::Cache;
 
 const NAME: &str = "aggregator_unavailable_apiservice";
 const HELP: &str = "1 for each APIService that is not available, 0 for the others.";
 
-/// The process-wide count of APIServices becoming unavailable, by reason.
-static LOST: LazyLock<IntCounterVec> = LazyLock::new(|| {
+/// The count of APIServices becoming unavailable, by reason.
+static LOST: ServerLocal<IntCounterVec> = ServerLocal::new(|| {
     let opts = Opts::new("aggregator_unavailable_apiservice_total", "Times that an APIService became unavailable.");
     IntCounterVec::new(opts, &["name", "reason"]).expect("constant names are valid")
 });
 
 /// Records that an APIService became unavailable.
 pub(crate) fn lost(name: &str, reason: &str) {
-    LOST.with_label_values(&[name, reason]).inc();
+    LOST.get().with_label_values(&[name, reason]).inc();
 }
 
 /// A metrics collector for the availability of all APIServices.
 pub struct Availability {
     services: Arc<Cache>,
     described: Desc,
+    lost: IntCounterVec,
 }
 
 impl Availability {
     /// Creates a collector for the APIServices in this cache.
     pub fn new(services: Arc<Cache>) -> Self {
         let described = Desc::new(NAME.to_owned(), HELP.to_owned(), vec!["name".to_owned()], HashMap::new());
-        Availability { services, described: described.expect("constant names are valid") }
+        Availability { services, described: described.expect("constant names are valid"), lost: LOST.get().clone() }
     }
 }
 
@@ -51,7 +50,7 @@ fn is_unavailable(service: &Value) -> bool {
 impl Collector for Availability {
     fn desc(&self) -> Vec<&Desc> {
         let mut all = vec![&self.described];
-        all.extend(LOST.desc());
+        all.extend(self.lost.desc());
         all
     }
 
@@ -64,7 +63,7 @@ impl Collector for Availability {
             gauges.with_label_values(&[service.name()]).set(unavailable.into());
         }
         let mut all = gauges.collect();
-        all.extend(LOST.collect().into_iter().filter(|family| !family.get_metric().is_empty()));
+        all.extend(self.lost.collect().into_iter().filter(|family| !family.get_metric().is_empty()));
         all
     }
 }

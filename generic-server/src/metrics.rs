@@ -53,7 +53,7 @@ impl Metrics {
     /// Creates empty metrics.
     pub fn new() -> Arc<Self> {
         let registry = Registry::new();
-        register(&registry, Ok(HANDSHAKE_ERRORS.clone()));
+        register(&registry, Ok(HANDSHAKE_ERRORS.get().clone()));
         registry::register_timestamp_comparisons(&registry);
         registry.register(Box::new(steps::StepTimes::new())).expect("each name is registered once");
         registry.register(platform::process_collector()).expect("each name is registered once");

@@ -1,11 +1,12 @@
 //! Latency metrics for CEL validation rules and for ratcheting comparisons, under upstream's names.
 
-use std::{sync::LazyLock, time::Duration};
+use std::time::Duration;
 
 use prometheus::{Histogram, HistogramOpts, Registry, exponential_buckets};
+use server_local::ServerLocal;
 
-/// The process-wide metric families.
-static FAMILIES: LazyLock<[Histogram; 3]> = LazyLock::new(|| {
+/// The metric families.
+static FAMILIES: ServerLocal<[Histogram; 3]> = ServerLocal::new(|| {
     let compilations =
         HistogramOpts::new("apiserver_cel_compilation_duration_seconds", "Time to compile rules, in seconds.");
     let evaluations =
@@ -20,22 +21,22 @@ static FAMILIES: LazyLock<[Histogram; 3]> = LazyLock::new(|| {
 
 /// Registers the metrics with the server.
 pub(crate) fn register(registry: &Registry) {
-    for family in &*FAMILIES {
+    for family in &*FAMILIES.get() {
         registry.register(Box::new(family.clone())).expect("each name is registered once");
     }
 }
 
 /// Records the time taken to compile a schema's rules.
 pub(super) fn compiled(took: Duration) {
-    FAMILIES[0].observe(took.as_secs_f64());
+    FAMILIES.get()[0].observe(took.as_secs_f64());
 }
 
 /// Records the time taken to evaluate a schema's rules on a value.
 pub(super) fn evaluated(took: Duration) {
-    FAMILIES[1].observe(took.as_secs_f64());
+    FAMILIES.get()[1].observe(took.as_secs_f64());
 }
 
 /// Records the time taken to ratchet an update's errors against the old object.
 pub(crate) fn compared(took: Duration) {
-    FAMILIES[2].observe(took.as_secs_f64());
+    FAMILIES.get()[2].observe(took.as_secs_f64());
 }

@@ -8,6 +8,7 @@ use std::{
 use apimachinery::meta::status::Status;
 use audit::Layer;
 use registry::{Registry, read_error, resource::Resource};
+use server_local::ServerLocal;
 use storage::cache::{CacheEntry, CacheError, Filter, FoundBy, Object, ReadAt, Snapshot, Term};
 
 use super::{
@@ -22,12 +23,12 @@ use crate::response::Response;
 
 type Resources = Box<dyn Fn(&Resource) -> bool + Send + Sync>;
 
-static UNCACHED: OnceLock<Resources> = OnceLock::new();
+static UNCACHED: ServerLocal<OnceLock<Resources>> = ServerLocal::new(OnceLock::new);
 
 /// Sets the resources that upstream would serve without its watch cache (`--watch-cache`, `--watch-cache-sizes`). Their
-/// lists honor `limit` at resourceVersion "0" too. Only the first call in a process takes effect.
+/// lists honor `limit` at resourceVersion "0" too. Only a server's first call takes effect.
 pub fn set_uncached(is_uncached: impl Fn(&Resource) -> bool + Send + Sync + 'static) {
-    UNCACHED.get_or_init(|| Box::new(is_uncached));
+    UNCACHED.get().get_or_init(|| Box::new(is_uncached));
 }
 
 /// Serves the request.
@@ -92,7 +93,7 @@ fn select(
     at: ReadAt,
 ) -> Result<Page, Status> {
     // A list at any state (resourceVersion "0") is not paginated, matching upstream's cache.
-    let is_uncached = || UNCACHED.get().is_some_and(|is_uncached| is_uncached(&registry.row));
+    let is_uncached = || UNCACHED.get().get().is_some_and(|is_uncached| is_uncached(&registry.row));
     let limit = if options.resource_version == "0" && !is_uncached() { 0 } else { options.limit };
     let prefix = registry.namespace_prefix(namespace);
     let shard = options.selection.shard();

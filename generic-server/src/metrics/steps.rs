@@ -14,6 +14,7 @@ use prometheus::{
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType},
 };
+use server_local::ServerLocal;
 
 /// The timed steps, which correspond to upstream's filters.
 #[derive(Clone, Copy)]
@@ -102,33 +103,35 @@ fn add(to: &AtomicU64, more: u64) {
 }
 
 /// The counts of live threads, and the totals of exited ones.
+#[derive(Default)]
 struct All {
     threads: Vec<Arc<Counted>>,
     gone: Option<Counted>,
 }
 
-static ALL: Mutex<All> = Mutex::new(All { threads: Vec::new(), gone: None });
+static ALL: ServerLocal<Arc<Mutex<All>>> = ServerLocal::new(Arc::default);
 
-fn all() -> std::sync::MutexGuard<'static, All> {
-    ALL.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-struct Own(Arc<Counted>);
+/// A thread's counts, and those of its server.
+struct Own(Arc<Counted>, Arc<Mutex<All>>);
 
 impl Own {
     fn begin() -> Self {
-        let own = Arc::<Counted>::default();
-        all().threads.push(own.clone());
-        Own(own)
+        let (own, all) = (Arc::<Counted>::default(), ALL.get().clone());
+        lock(&all).threads.push(own.clone());
+        Own(own, all)
     }
 }
 
 impl Drop for Own {
     fn drop(&mut self) {
-        let mut all = all();
+        let mut all = lock(&self.1);
         all.threads.retain(|thread| !Arc::ptr_eq(thread, &self.0));
         all.gone.get_or_insert_default().take_over(&self.0);
     }
+}
+
+fn lock(all: &Mutex<All>) -> std::sync::MutexGuard<'_, All> {
+    all.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 thread_local! {
@@ -141,7 +144,7 @@ pub(crate) fn note(step: PipelineStep, took: Duration) {
     let _ = OWN.try_with(|own| own.0.note(step, took));
 }
 
-/// The process-wide metric family.
+/// The metric family.
 pub(super) struct StepTimes(Desc);
 
 impl StepTimes {
@@ -158,7 +161,8 @@ impl Collector for StepTimes {
     fn collect(&self) -> Vec<MetricFamily> {
         let sum = Counted::default();
         {
-            let all = all();
+            let all = ALL.get();
+            let all = lock(&all);
             all.threads.iter().map(|thread| &**thread).chain(&all.gone).for_each(|counted| sum.take_over(counted));
         }
         let series = NAMES.iter().zip(&sum.steps).filter_map(|(name, step)| {

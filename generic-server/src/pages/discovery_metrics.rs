@@ -1,8 +1,7 @@
 //! Metrics for discovery rebuilds and the requests that cause them, under upstream's names.
 
-use std::sync::LazyLock;
-
 use prometheus::{IntCounter, Registry};
+use server_local::ServerLocal;
 
 /// A counted discovery event.
 #[derive(Clone, Copy)]
@@ -17,8 +16,8 @@ pub(super) enum Event {
     Miss,
 }
 
-/// The process-wide metric families, in [`Event`] order.
-static FAMILIES: LazyLock<[IntCounter; 4]> = LazyLock::new(|| {
+/// The metric families, in [`Event`] order.
+static FAMILIES: ServerLocal<[IntCounter; 4]> = ServerLocal::new(|| {
     [
         ("aggregation_count", "Times that discovery was made anew."),
         ("nopeer_requests", "Requests for discovery of this server alone."),
@@ -31,12 +30,12 @@ static FAMILIES: LazyLock<[IntCounter; 4]> = LazyLock::new(|| {
 });
 
 pub(super) fn count(event: Event) {
-    FAMILIES[event as usize].inc();
+    FAMILIES.get()[event as usize].inc();
 }
 
 /// Registers the discovery metrics.
 pub fn register_discovery(registry: &Registry) {
-    for family in &*FAMILIES {
+    for family in &*FAMILIES.get() {
         histograms::register(registry, Ok(family.clone()));
     }
 }

@@ -6,7 +6,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::pin,
-    sync::{Arc, LazyLock, OnceLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus::IntCounter;
 use rustls::{ServerConfig, server::Acceptor};
 use rustls_pki_types::CertificateDer;
+use server_local::ServerLocal;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -105,8 +106,8 @@ pub struct Peer(Arc<PeerInfo>);
 /// A slot for a value computed once per connection.
 pub type Memo = ArcSwapOption<Box<dyn Any + Send + Sync>>;
 
-/// Failed handshakes across all listeners.
-pub(crate) static HANDSHAKE_ERRORS: LazyLock<IntCounter> = LazyLock::new(|| {
+/// Failed handshakes.
+pub(crate) static HANDSHAKE_ERRORS: ServerLocal<IntCounter> = ServerLocal::new(|| {
     let counter = IntCounter::new("apiserver_tls_handshake_errors_total", "TLS handshakes that failed.");
     counter.expect("a constant name is valid")
 });
@@ -245,7 +246,7 @@ where
     // Boxed because the handshake state is large and not needed afterward.
     let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, shake_hands(tls, stream, guest.clone()))).await;
     let failed = |why: BodyError| {
-        HANDSHAKE_ERRORS.inc();
+        HANDSHAKE_ERRORS.get().inc();
         why
     };
     let handshake = handshake.map_err(|_| failed("TLS handshake timeout".into()))?;

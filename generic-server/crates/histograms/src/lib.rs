@@ -22,18 +22,19 @@ use prometheus::{
     core::{Collector, Desc},
     proto::{self, Metric, MetricFamily, MetricType},
 };
+use server_local::ServerLocal;
 
 use self::families::{Members, bucket, describe, lock, of_histogram};
 
-/// Whether new histograms have native buckets. Process-wide, like the storage metric families.
-static NATIVE: AtomicBool = AtomicBool::new(false);
+/// Whether new histograms have native buckets.
+static NATIVE: ServerLocal<AtomicBool> = ServerLocal::new(AtomicBool::default);
 
 /// The name suffix unique to families that carry native buckets.
 const CARRIES: char = '\u{1}';
 
-/// Enables native buckets for histograms created from now on (feature gate NativeHistograms).
+/// Enables native buckets for the histograms that this server creates from now on (feature gate NativeHistograms).
 pub fn enable_native() {
-    NATIVE.store(true, Relaxed);
+    NATIVE.get().store(true, Relaxed);
 }
 
 /// Upstream's bucket bounds for request and storage latencies, in seconds.
@@ -72,7 +73,7 @@ impl HistogramVec {
     /// # Errors
     /// A name is invalid.
     pub fn new(opts: HistogramOpts, labels: &[&str]) -> Result<Self> {
-        Self::with(opts, labels, NATIVE.load(Relaxed))
+        Self::with(opts, labels, NATIVE.get().load(Relaxed))
     }
 
     fn with(opts: HistogramOpts, labels: &[&str], native: bool) -> Result<Self> {

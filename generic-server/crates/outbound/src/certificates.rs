@@ -1,8 +1,9 @@
 //! Reports servers with deprecated kinds of certificates in metrics and the audit log, so that operators can find them.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use prometheus::{IntCounter, Registry};
+use server_local::ServerLocal;
 use x509::{Flaws, X509Error};
 
 /// The component that calls the server.
@@ -14,8 +15,8 @@ pub enum Asker {
     Aggregator,
 }
 
-/// The process-wide counters, by caller, of certificates without names and certificates signed with SHA-1.
-static FAMILIES: LazyLock<[[IntCounter; 2]; 2]> = LazyLock::new(|| {
+/// The counters, by caller, of certificates without names and certificates signed with SHA-1.
+static FAMILIES: ServerLocal<[[IntCounter; 2]; 2]> = ServerLocal::new(|| {
     let counter = |asker: &str, name: &str, help: &str| {
         IntCounter::new(format!("apiserver_{asker}_x509_{name}_total"), help).expect("constant names are valid")
     };
@@ -28,7 +29,7 @@ static FAMILIES: LazyLock<[[IntCounter; 2]; 2]> = LazyLock::new(|| {
 });
 
 pub(crate) fn register(registry: &Registry) {
-    for family in FAMILIES.iter().flatten() {
+    for family in FAMILIES.get().iter().flatten() {
         // Another server in the same process (in tests) may have registered its own.
         let _ = registry.register(Box::new(family.clone()));
     }
@@ -62,7 +63,7 @@ impl ServerCertificates {
             let (id, why) = KINDS[place];
             tracing::info!(host, reason = why, "server certificate has no SAN or a SHA-1 signature; reissue it");
             annotate(format!("{id}.invalid-cert.kubernetes.io/{host}"), why);
-            FAMILIES[self.asker as usize][place].inc();
+            FAMILIES.get()[self.asker as usize][place].inc();
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Metrics for outbound requests, under the names of upstream's client.
 
-use std::{sync::LazyLock, time::Duration};
+use std::time::Duration;
 
 use http::{Method, StatusCode};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, core::Collector};
+use server_local::ServerLocal;
 
 use crate::certificates;
 
-/// The process-wide metric families.
+/// The metric families.
 struct Families {
     requests: IntCounterVec,
     durations: HistogramVec,
@@ -20,7 +21,7 @@ const SECONDS: [f64; 12] = [0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 15
 const BYTES: [f64; 11] =
     [64.0, 256.0, 512.0, 1024.0, 4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0];
 
-static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
+static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     let histogram = |name: &str, help: &str, buckets: &[f64]| {
         let opts = HistogramOpts::new(format!("rest_client_{name}"), help).buckets(buckets.to_vec());
         HistogramVec::new(opts, &["verb", "host"]).expect("constant names are valid")
@@ -36,7 +37,8 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
 
 /// Registers the metrics for outbound requests and server certificates.
 pub fn register_requests(registry: &Registry) {
-    let Families { requests, durations, request_sizes, response_sizes } = &*FAMILIES;
+    let families = FAMILIES.get();
+    let Families { requests, durations, request_sizes, response_sizes } = &*families;
     let all: [Box<dyn Collector>; 4] = [
         Box::new(requests.clone()),
         Box::new(durations.clone()),
@@ -53,18 +55,18 @@ pub fn register_requests(registry: &Registry) {
 /// Records a request's body size and its response status, if any.
 pub(crate) fn sent(method: &Method, host: &str, bytes: usize, answer: Option<StatusCode>) {
     let code = answer.as_ref().map_or("<error>", StatusCode::as_str);
-    FAMILIES.requests.with_label_values(&[code, method.as_str(), host]).inc();
+    FAMILIES.get().requests.with_label_values(&[code, method.as_str(), host]).inc();
     if bytes > 0 {
-        FAMILIES.request_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
+        FAMILIES.get().request_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
     }
 }
 
 /// Records the duration of a call, including all its requests.
 pub(crate) fn took(method: &Method, host: &str, time: Duration) {
-    FAMILIES.durations.with_label_values(&[method.as_str(), host]).observe(time.as_secs_f64());
+    FAMILIES.get().durations.with_label_values(&[method.as_str(), host]).observe(time.as_secs_f64());
 }
 
 /// Records a response's size in bytes.
 pub(crate) fn received(method: &Method, host: &str, bytes: usize) {
-    FAMILIES.response_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
+    FAMILIES.get().response_sizes.with_label_values(&[method.as_str(), host]).observe(bytes as f64);
 }

@@ -1,9 +1,11 @@
-//! Process-wide storage and encryption counters: plain numbers that the server exports under upstream's names.
+//! A server's storage and encryption counters: plain numbers that the server exports under upstream's names.
 
 use std::sync::{
     Mutex, PoisonError,
     atomic::{AtomicU64, Ordering},
 };
+
+use server_local::ServerLocal;
 
 /// The number of keys attached to a lease when it was superseded.
 pub static LEASE_KEYS: Tally = Tally::new(&[10.0, 50.0, 100.0, 500.0, 1000.0, 2500.0, 5000.0]);
@@ -20,29 +22,30 @@ pub static DATA_KEY_FAILURES: Count = Count::new();
 pub static DATA_KEY_MISSES: Count = Count::new();
 
 /// A monotonic counter.
-pub struct Count(AtomicU64);
+pub struct Count(ServerLocal<AtomicU64>);
 
 impl Count {
     const fn new() -> Self {
-        Count(AtomicU64::new(0))
+        Count(ServerLocal::new(AtomicU64::default))
     }
 
     pub(crate) fn add(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.0.get().fetch_add(1, Ordering::Relaxed);
     }
 
     /// Returns the count.
     pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+        self.0.get().load(Ordering::Relaxed)
     }
 }
 
 /// A histogram.
 pub struct Tally {
     bounds: &'static [f64],
-    noted: Mutex<Noted>,
+    noted: ServerLocal<Mutex<Noted>>,
 }
 
+#[derive(Default)]
 struct Noted {
     counts: Vec<u64>,
     sum: f64,
@@ -61,11 +64,12 @@ pub struct Spread {
 
 impl Tally {
     const fn new(bounds: &'static [f64]) -> Self {
-        Tally { bounds, noted: Mutex::new(Noted { counts: Vec::new(), sum: 0.0 }) }
+        Tally { bounds, noted: ServerLocal::new(Mutex::default) }
     }
 
     pub(crate) fn note(&self, value: f64) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = self.noted.get();
+        let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
         noted.counts.resize(self.bounds.len() + 1, 0);
         noted.counts[self.bounds.partition_point(|bound| *bound < value)] += 1;
         noted.sum += value;
@@ -73,7 +77,8 @@ impl Tally {
 
     /// Returns the recorded distribution.
     pub fn read(&self) -> Spread {
-        let noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = self.noted.get();
+        let noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
         Spread { bounds: self.bounds, counts: noted.counts.clone(), sum: noted.sum }
     }
 }

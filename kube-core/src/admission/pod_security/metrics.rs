@@ -1,16 +1,15 @@
 //! Counts Pod Security evaluations, exemptions and errors.
 
-use std::sync::LazyLock;
-
 use prometheus::{IntCounter, IntCounterVec, Opts};
 use registry::{
     admission::{Attributes, Operation},
     features::BINARY,
 };
+use server_local::ServerLocal;
 
 use super::policy::{Demand, Level, Version};
 
-/// The process-wide families.
+/// The families.
 struct Families {
     evaluations: IntCounterVec,
     exemptions: IntCounterVec,
@@ -19,7 +18,7 @@ struct Families {
     privileged: [IntCounter; 2],
 }
 
-static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
+static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     let family = |name: &str, help: &str, own: &[&str]| {
         let labels = [own, &["request_operation", "resource", "subresource"]].concat();
         IntCounterVec::new(Opts::new(name, help), &labels).expect("constant names are valid")
@@ -42,7 +41,7 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
 
 /// Registers the families.
 pub(crate) fn register(metrics: &prometheus::Registry) {
-    for family in [&FAMILIES.evaluations, &FAMILIES.exemptions, &FAMILIES.errors] {
+    for family in [&FAMILIES.get().evaluations, &FAMILIES.get().exemptions, &FAMILIES.get().errors] {
         histograms::register(metrics, Ok(family.clone()));
     }
 }
@@ -50,7 +49,7 @@ pub(crate) fn register(metrics: &prometheus::Registry) {
 /// Counts an evaluation in one mode.
 pub(super) fn evaluated(a: &Attributes<'_>, mode: &str, demand: Demand, is_allowed: bool) {
     if is_allowed && demand.level == Level::Privileged && a.subresource.is_empty() {
-        return FAMILIES.privileged[usize::from(a.operation == Operation::Update)].inc();
+        return FAMILIES.get().privileged[usize::from(a.operation == Operation::Update)].inc();
     }
     let shown = demand.to_string();
     let (level, version) = shown.split_once(':').unwrap_or_default();
@@ -60,22 +59,22 @@ pub(super) fn evaluated(a: &Attributes<'_>, mode: &str, demand: Demand, is_allow
         Version::Minor(minor) if minor > BINARY => "future",
         _ => version,
     };
-    count(&FAMILIES.evaluations, &[if is_allowed { "allow" } else { "deny" }, level, version, mode], a);
+    count(&FAMILIES.get().evaluations, &[if is_allowed { "allow" } else { "deny" }, level, version, mode], a);
 }
 
 /// Counts an exempt request.
 pub(super) fn exempted(a: &Attributes<'_>) {
-    count(&FAMILIES.exemptions, &[], a);
+    count(&FAMILIES.get().exemptions, &[], a);
 }
 
 /// Counts an error that prevented the evaluation.
 pub(super) fn failed(a: &Attributes<'_>) {
-    count(&FAMILIES.errors, &["true"], a);
+    count(&FAMILIES.get().errors, &["true"], a);
 }
 
 /// Counts an evaluation under a policy whose labels are invalid.
 pub(super) fn mislabeled(a: &Attributes<'_>) {
-    count(&FAMILIES.errors, &["false"], a);
+    count(&FAMILIES.get().errors, &["false"], a);
 }
 
 fn count(family: &IntCounterVec, own: &[&str], a: &Attributes<'_>) {

@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use server_local::ServerLocal;
+
 use crate::{Value, value::MAX_DEFERRED_DEPTH};
 
 /// The maximum nesting depth of objects and lists, unless [`allow_upstream_depth`] raises it. It fits any thread's
@@ -17,22 +19,22 @@ const ENVELOPE: usize = 16;
 /// The stack size that upstream's depth needs. It costs address space, and memory only as far as it is used.
 pub const DEEP_STACK: usize = 64 << 20;
 
-static DEEP: AtomicBool = AtomicBool::new(false);
+static DEEP: ServerLocal<AtomicBool> = ServerLocal::new(AtomicBool::default);
 
-/// Raises the limit to upstream's 10,000 levels, for the whole process. Every thread that handles values must then have
-/// a stack of [`DEEP_STACK`] bytes.
+/// Raises the limit to upstream's 10,000 levels, for the caller's [`server_local::Scope`] or else the process. Every
+/// thread there that handles values must then have a stack of [`DEEP_STACK`] bytes.
 pub fn allow_upstream_depth() {
-    DEEP.store(true, Relaxed);
+    DEEP.get().store(true, Relaxed);
 }
 
 /// Returns the maximum nesting depth of an object.
 pub fn max_depth() -> usize {
-    if DEEP.load(Relaxed) { UPSTREAM_DEPTH } else { MAX_DEPTH }
+    if DEEP.get().load(Relaxed) { UPSTREAM_DEPTH } else { MAX_DEPTH }
 }
 
 /// Returns the maximum nesting depth of a document that may contain objects.
 pub(super) fn max_enveloped_depth() -> usize {
-    if DEEP.load(Relaxed) { UPSTREAM_DEPTH + ENVELOPE } else { MAX_DEPTH }
+    if DEEP.get().load(Relaxed) { UPSTREAM_DEPTH + ENVELOPE } else { MAX_DEPTH }
 }
 
 /// Returns the nesting depth of a value; 0 for a scalar.

@@ -158,7 +158,7 @@ impl Log {
             metrics: metrics.clone(),
         });
         let of_thread = shared.clone();
-        thread::Builder::new().name("audit-log".to_owned()).spawn(move || of_thread.run())?;
+        server_local::spawn(thread::Builder::new().name("audit-log".to_owned()), move || of_thread.run())?;
         Ok(Log { format, _owned: Arc::new(Owned(shared.clone())), shared })
     }
 

@@ -169,9 +169,8 @@ impl Rotating {
         // One pending request is enough, since it covers all files rotated in the meantime.
         let (tidy, requests) = sync_channel(1);
         let of_thread = options.clone();
-        thread::Builder::new()
-            .name("audit-log-tidy".to_owned())
-            .spawn(move || tidy_when_asked(&of_thread, &requests))?;
+        let thread = thread::Builder::new().name("audit-log-tidy".to_owned());
+        server_local::spawn(thread, move || tidy_when_asked(&of_thread, &requests))?;
         let max = options.max_bytes.unwrap_or(u64::MAX);
         Ok(Rotating { options, max, file: None, is_regular: false, size: 0, tidy })
     }

@@ -2,7 +2,7 @@
 
 use std::{
     array::from_fn,
-    sync::{Arc, LazyLock, OnceLock},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -11,20 +11,21 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use histograms::{Histogram, HistogramVec, LATENCY_BUCKETS, register};
 use prometheus::{HistogramOpts, IntCounter, IntCounterVec, Opts, Registry as Prometheus};
+use server_local::ServerLocal;
 use storage::{Error, Expect, KeyValue, Layer, Range, RangeResult, Revision, Store};
 
 use crate::resource::Resource;
 
 const LABELS: [&str; 3] = ["operation", "group", "resource"];
 
-/// The process-wide metric families. They use etcd's names for every store, because dashboards query those.
+/// The metric families. They use etcd's names for every store, because dashboards query those.
 struct Families {
     requests: IntCounterVec,
     errors: IntCounterVec,
     durations: HistogramVec,
 }
 
-static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
+static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     let requests = Opts::new("etcd_requests_total", "Operations of the storage by operation and resource.");
     let errors = Opts::new("etcd_request_errors_total", "Storage operations that failed or were abandoned.");
     let durations =
@@ -39,9 +40,9 @@ static FAMILIES: LazyLock<Families> = LazyLock::new(|| {
 
 /// Registers the storage operation metrics.
 pub fn register_storage_operations(registry: &Prometheus) {
-    register(registry, Ok(FAMILIES.requests.clone()));
-    register(registry, Ok(FAMILIES.errors.clone()));
-    register(registry, Ok(FAMILIES.durations.clone()));
+    register(registry, Ok(FAMILIES.get().requests.clone()));
+    register(registry, Ok(FAMILIES.get().errors.clone()));
+    register(registry, Ok(FAMILIES.get().durations.clone()));
 }
 
 /// The operations that metrics distinguish.
@@ -106,9 +107,9 @@ impl Measured {
         let series = self.operations[place].get_or_init(|| {
             let labels = self.labels(place);
             Series {
-                requests: FAMILIES.requests.with_label_values(&labels),
-                errors: FAMILIES.errors.with_label_values(&labels),
-                durations: FAMILIES.durations.with_label_values(&labels),
+                requests: FAMILIES.get().requests.with_label_values(&labels),
+                errors: FAMILIES.get().errors.with_label_values(&labels),
+                durations: FAMILIES.get().durations.with_label_values(&labels),
             }
         });
         let mut running = Running { series, since: Instant::now(), is_answered: false };
@@ -129,9 +130,9 @@ impl Drop for Measured {
     fn drop(&mut self) {
         for place in (0..NAMES.len()).filter(|place| self.operations[*place].get().is_some()) {
             // Another version of the same resource may have removed them.
-            let _ = FAMILIES.requests.remove_label_values(&self.labels(place));
-            let _ = FAMILIES.errors.remove_label_values(&self.labels(place));
-            let _ = FAMILIES.durations.remove_label_values(&self.labels(place));
+            let _ = FAMILIES.get().requests.remove_label_values(&self.labels(place));
+            let _ = FAMILIES.get().errors.remove_label_values(&self.labels(place));
+            let _ = FAMILIES.get().durations.remove_label_values(&self.labels(place));
         }
     }
 }

@@ -208,7 +208,7 @@ impl Checkpoints {
                 let _ = shared.queue.push_now(Request::Checked);
             }
         };
-        let thread = Builder::new().name("storage-settle".into()).spawn(work);
+        let thread = server_local::spawn(Builder::new().name("storage-settle".into()), work);
         let thread =
             thread.map_err(|error| Error::Unavailable(format!("cannot start the checkpoint thread: {error}")))?;
         Ok(Checkpoints {

@@ -199,7 +199,7 @@ impl Writer {
 
     fn start_copy(&mut self) {
         let shared = self.shared.clone();
-        let copier = std::thread::Builder::new().name("storage-copy".into()).spawn(move || {
+        let copier = server_local::spawn(std::thread::Builder::new().name("storage-copy".into()), move || {
             // A stopped store does not adopt the copy.
             let _ = shared.queue.push_now(Request::Adopt(copy_safely(&shared)));
         });

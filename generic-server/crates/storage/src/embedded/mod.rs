@@ -226,8 +226,7 @@ impl Embedded {
         writer.begin()?;
         // Sinks decode values on this thread, and recurse as deeply as those nest.
         let thread = std::thread::Builder::new().name("storage-writer".into()).stack_size(64 << 20);
-        thread
-            .spawn(move || writer.run())
+        server_local::spawn(thread, move || writer.run())
             .map_err(|error| Error::Unavailable(format!("cannot start the writer thread: {error}")))?;
         Ok(Arc::new(Embedded { shared }))
     }

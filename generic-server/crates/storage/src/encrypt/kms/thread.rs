@@ -69,7 +69,7 @@ impl Thread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| EncryptionFault::Client { what: "runtime", error })?;
         let thread = std::thread::Builder::new().name("storage-kms".into());
-        let started = thread.spawn(move || runtime.block_on(run(socket, timeout, meter, poll, asked)));
+        let started = server_local::spawn(thread, move || runtime.block_on(run(socket, timeout, meter, poll, asked)));
         started.map_err(|error| EncryptionFault::Client { what: "thread", error })?;
         Ok(Thread { name: name.into(), endpoint: endpoint.into(), timeout, jobs, probed: Mutex::new(Instant::now()) })
     }
