@@ -29,17 +29,17 @@ pub(super) const COMMAND: Command = Command {
                   certificate cannot be revoked, so keep --ttl short.",
     operands: &[],
     flags: &[
-        Flag::own("user", ValueKind::String, "", "The user name. Required."),
-        Flag::own("group", ValueKind::StringArray, "", "A group of the user. Repeat the flag for several groups."),
-        Flag::own("ttl", ValueKind::Duration, "720h0m0s", "How long the certificate is valid, such as 8h."),
-        Flag::own(
+        Flag::new("user", ValueKind::String, "", "The user name. Required."),
+        Flag::new("group", ValueKind::StringArray, "", "A group of the user. Repeat the flag for several groups."),
+        Flag::new("ttl", ValueKind::Duration, "720h0m0s", "How long the certificate is valid, such as 8h."),
+        Flag::new(
             "server",
             ValueKind::String,
             "",
             "The server's URL, such as https://api.example.com:6443. Unset: from --external-hostname or \
              --advertise-address, or else as in admin.kubeconfig.",
         ),
-        Flag::own("output", ValueKind::String, "", "A new file to write, with mode 0600. Unset: standard output."),
+        Flag::new("output", ValueKind::String, "", "A new file to write, with mode 0600. Unset: standard output."),
     ],
     run,
 };

@@ -28,7 +28,7 @@ pub(super) const COMMAND: Command = Command {
         is not copied.\n\nThe target must be empty, and is verified against the source. The source is not changed. If \
         the command is interrupted, run it again: no server starts on an unfinished target.",
     operands: &[],
-    flags: &[Flag::own("to", ValueKind::String, "", "The store to copy to: etcd or embedded. Required.")],
+    flags: &[Flag::new("to", ValueKind::String, "", "The store to copy to: etcd or embedded. Required.")],
     run,
 };
 

@@ -84,7 +84,7 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
     // `check` lists mistaken arguments with its other findings.
     let flags = if command.name == check::COMMAND.name { Ok(flags) } else { flags.valid() };
     let flags = flags.map_err(|error| match error {
-        FlagError::Leftover(argument) => anyhow!("unexpected argument {argument:?}; usage: {}", command.usage()),
+        FlagError::Leftover { argument, .. } => anyhow!("unexpected argument {argument:?}; usage: {}", command.usage()),
         error => error.into(),
     })?;
     let missing = &command.operands[flags.operands.len()..];
@@ -107,7 +107,7 @@ fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
 
 /// Returns the end of the message for an argument that looks like a mistyped or misplaced subcommand.
 fn suggestion(error: &FlagError) -> String {
-    let FlagError::Leftover(argument) = error else { return String::new() };
+    let FlagError::Leftover { argument, .. } = error else { return String::new() };
     let names = COMMANDS.iter().map(|command| command.name).chain(["help", "version"]);
     match flags::similar(argument, names) {
         Some(flag @ ("help" | "version")) => format!("; did you mean --{flag}?"),

@@ -86,7 +86,7 @@ const MAN: Format = Format {
         // The longest names of feature gates need a place to break.
         let value = |line: &String| format!(".br\n{}", roff(line).replacen('=', "=\\:", 1));
         let entry = |flag: &Flag| {
-            let values: String = flag.value_lines().iter().map(value).collect();
+            let values: String = flags::value_lines(flag).iter().map(value).collect();
             format!(".TP 4\n.B {}{}{values}", roff(&flag.usage()), roff(&flag.description()))
         };
         flags.iter().map(entry).collect()
@@ -105,7 +105,7 @@ const MARKDOWN: Format = Format {
     literal: |lines| format!("\n```text\n{}\n```\n", lines.join("\n")),
     flags: |flags| {
         let entry = |flag: &Flag| {
-            let values: String = flag.value_lines().iter().map(|line| format!("  - `{line}`\n")).collect();
+            let values: String = flags::value_lines(flag).iter().map(|line| format!("  - `{line}`\n")).collect();
             wrap("- ", &format!("`{}`: {}", flag.usage(), markdown(&flag.description())), WIDTH) + &values
         };
         if flags.is_empty() { String::new() } else { format!("\n{}", flags.iter().map(entry).collect::<String>()) }

@@ -24,13 +24,13 @@ pub(super) const COMMAND: Command = Command {
         owner of the data directory.",
     operands: &["FILE"],
     flags: &[
-        Flag::own(
+        Flag::new(
             "force",
             ValueKind::Bool,
             "",
             "Restore into a directory that is not empty. The existing installation moves to replaced-TIME inside it.",
         ),
-        Flag::own("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
+        Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
     ],
     run,
 };

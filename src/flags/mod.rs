@@ -1,47 +1,34 @@
-//! Command-line flags: a declarative table, a pflag-compatible parser, and generated help.
+//! The server's flags: their table, and the help that is generated from it.
 
-mod go;
 mod help;
-mod parse;
-mod suggest;
 mod table;
-mod value;
-mod wrap;
-
-pub(crate) use help::{entry, help, sections};
-pub(crate) use parse::{FlagError, Parsed, parse, parse_all};
-pub(crate) use suggest::similar;
-pub(crate) use table::{FLAGS, Flag};
-pub(crate) use value::ValueKind;
-pub(crate) use wrap::{width, wrap};
-
 #[cfg(test)]
-mod tests {
-    use super::{table::Section, *};
+mod tests;
 
-    /// The flags of kube-apiserver v1.36.2: section, flag, type, default.
-    const UPSTREAM: &str = include_str!("upstream.tsv");
+use std::ffi::OsString;
 
-    #[test]
-    fn the_table_has_every_flag_of_upstream_with_its_type_and_default() {
-        let ours: Vec<_> =
-            FLAGS.iter().filter(|flag| !matches!(flag.section, Section::Ours | Section::Deprecated)).collect();
-        let theirs: Vec<_> = UPSTREAM.lines().skip(1).collect();
-        assert_eq!(ours.len(), theirs.len());
-        for (flag, line) in ours.iter().zip(theirs) {
-            let mut columns = line.split('\t');
-            let mut next = || columns.next().unwrap_or_default();
-            assert_eq!(flag.section.title(), next(), "{line}");
-            assert_eq!(flag.name, next(), "{line}");
-            assert_eq!(flag.kind.label(), next(), "{line}");
-            assert_eq!(flag.default, next().trim_matches('"'), "{line}");
-        }
+use flags::Parser;
+pub(crate) use flags::{Flag, FlagError, Parsed, ValueKind, similar, width, wrap};
+pub(crate) use help::{entry, help, sections, value_lines};
+pub(crate) use table::FLAGS;
+
+/// Parses the server's arguments, excluding the program name.
+///
+/// # Errors
+/// Returns the first mistake.
+pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Parsed, FlagError> {
+    parse_all(arguments, &[], 0).valid()
+}
+
+/// Parses a subcommand's arguments: the server's flags, its `own`, and up to `most` positional arguments. Mistaken
+/// arguments are skipped, and listed in [`Parsed::errors`].
+pub(crate) fn parse_all(arguments: impl IntoIterator<Item = OsString>, own: &'static [Flag], most: usize) -> Parsed {
+    let mut parsed = Parser::new("kube-apiserver", FLAGS).with(own).operands(most).parse(arguments);
+    let value = parsed.text("version");
+    if value.starts_with('v')
+        && let Err(reason) = crate::version::check(&value)
+    {
+        parsed.errors.push(FlagError::Invalid { flag: "version", value, reason });
     }
-
-    #[test]
-    fn every_default_is_a_value_of_its_kind() {
-        for flag in FLAGS {
-            flag.kind.default_value(flag.default).expect(flag.name);
-        }
-    }
+    parsed
 }

@@ -1,7 +1,11 @@
 //! The flag table: every flag of upstream's kube-apiserver v1.36, and the few of our own. The parser, the help and the
 //! warnings all read it; `config` reads the values by name.
 
-use super::ValueKind::{self, *};
+use flags::{
+    Effect::{self, Ignored, Used},
+    Flag,
+    ValueKind::{self, *},
+};
 
 /// The help section of a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,31 +30,28 @@ pub(crate) enum Section {
     Global,
 }
 
-/// Whether setting a flag changes anything.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    Used,
-    /// Accepted and validated, but not applicable to this server, as its help explains. The server warns once that it
-    /// has no effect.
-    NotHere,
-}
-
-/// A flag definition.
-#[derive(Debug)]
-pub(crate) struct Flag {
-    pub(crate) section: Section,
-    pub(crate) name: &'static str,
-    pub(crate) kind: ValueKind,
-    /// The default as shown in the help; empty means the kind's zero value.
-    pub(crate) default: &'static str,
-    pub(crate) effect: Effect,
-    pub(crate) help: &'static str,
-}
-
-impl Flag {
-    /// Defines a flag of a subcommand.
-    pub(crate) const fn own(name: &'static str, kind: ValueKind, default: &'static str, help: &'static str) -> Self {
-        row(Ours, name, kind, default, Used, help)
+impl Section {
+    /// Returns the section heading.
+    pub(crate) const fn title(self) -> &'static str {
+        match self {
+            Self::Ours => "Standalone",
+            Self::Generic => "Generic",
+            Self::Etcd => "Etcd",
+            Self::SecureServing => "Secure serving",
+            Self::Auditing => "Auditing",
+            Self::Features => "Features",
+            Self::Authentication => "Authentication",
+            Self::Authorization => "Authorization",
+            Self::ApiEnablement => "API enablement",
+            Self::EgressSelector => "Egress selector",
+            Self::Admission => "Admission",
+            Self::Metrics => "Metrics",
+            Self::Logs => "Logs",
+            Self::Traces => "Traces",
+            Self::Misc => "Misc",
+            Self::Deprecated => "Deprecated",
+            Self::Global => "Global",
+        }
     }
 }
 
@@ -62,16 +63,9 @@ const fn row(
     effect: Effect,
     help: &'static str,
 ) -> Flag {
-    Flag { section, name, kind, default, effect, help }
+    Flag { section: section.title(), name, kind, default, effect, help }
 }
 
-/// Finds a flag by name, spelled with `-` or `_`, among a subcommand's `own` and the server's.
-pub(crate) fn find(own: &'static [Flag], name: &str) -> Option<&'static Flag> {
-    let dashed = name.replace('_', "-");
-    own.iter().chain(FLAGS).find(|flag| flag.name == dashed)
-}
-
-use Effect::*;
 use Section::*;
 
 /// All flags, in help order.
@@ -145,7 +139,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(SecureServing, "cert-dir", String, "/var/run/kubernetes", Used, "Directory for the generated serving certificate. Unlike the Go server, this one uses --data-dir unless the flag is set."),
     row(SecureServing, "disable-http2-serving", Bool, "", Used, "Disable HTTP/2 and serve only HTTP/1.1."),
     row(SecureServing, "http2-max-streams-per-connection", Int, "", Used, "Maximum number of concurrent streams on an HTTP/2 connection; 0 means 100."),
-    row(SecureServing, "permit-address-sharing", Bool, "", NotHere, "Set SO_REUSEADDR on the port. This server always sets it."),
+    row(SecureServing, "permit-address-sharing", Bool, "", Ignored, "Set SO_REUSEADDR on the port. This server always sets it."),
     row(SecureServing, "permit-port-sharing", Bool, "", Used, "Set SO_REUSEPORT, so that several servers can listen on the same port."),
     row(SecureServing, "secure-port", Int, "6443", Used, "HTTPS port to listen on. Unlike in the Go server, 0 picks a free port."),
     row(SecureServing, "tls-cert-file", String, "", Used, "PEM file with the serving certificate, followed by any intermediate CAs. Reloaded when it changes. If unset, a certificate is generated."),
@@ -187,7 +181,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Auditing, "audit-webhook-truncate-max-event-size", Int, "102400", Used, "Maximum size in bytes of an event for the audit webhook, if truncation is enabled."),
     row(Auditing, "audit-webhook-version", String, "audit.k8s.io/v1", Used, "API version of the events sent to the audit webhook."),
     // Features
-    row(Features, "contention-profiling", Bool, "", NotHere, "Enable block profiling of the Go runtime, which this server does not have."),
+    row(Features, "contention-profiling", Bool, "", Ignored, "Enable block profiling of the Go runtime, which this server does not have."),
     row(Features, "debug-socket-path", String, "", Used, "Unix socket that serves /debug/pprof and /debug/flags without authentication or authorization."),
     row(Features, "enable-priority-and-fairness", Bool, "true", Used, "Enable API Priority and Fairness, which queues requests by FlowSchema and priority level instead of applying the two in-flight limits separately."),
     row(Features, "profiling", Bool, "true", Used, "Serve CPU and heap profiles at /debug/pprof."),
@@ -271,7 +265,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     row(Misc, "kubelet-client-certificate", String, "", Used, "PEM file with the client certificate for kubelets. If unset, one is generated."),
     row(Misc, "kubelet-client-key", String, "", Used, "PEM file with the private key for --kubelet-client-certificate."),
     row(Misc, "kubelet-preferred-address-types", Strings, "[Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP]", Used, "Node address types for connections to kubelets, in order of preference."),
-    row(Misc, "kubelet-timeout", Duration, "5s", NotHere, "Timeout for kubelet requests. As in the Go server, they last as long as the client's request instead."),
+    row(Misc, "kubelet-timeout", Duration, "5s", Ignored, "Timeout for kubelet requests. As in the Go server, they last as long as the client's request instead."),
     row(Misc, "kubernetes-service-node-port", Int, "", Used, "NodePort of the kubernetes Service. If 0, the Service has type ClusterIP."),
     row(Misc, "max-connection-bytes-per-sec", Int, "", Used, "Bandwidth limit in bytes per second for each direction of an exec, attach, port-forward or upgraded proxy connection; 0 for no limit."),
     row(Misc, "peer-advertise-ip", String, "", Used, "IP address at which peer API servers reach this one. Takes effect with --peer-advertise-port. If unset, --advertise-address and --secure-port are used."),
@@ -286,9 +280,9 @@ pub(crate) static FLAGS: &[Flag] = &[
     // Deprecated
     row(Deprecated, "apiserver-count", Int, "1", Used, "Number of API servers, for --endpoint-reconciler-type=master-count."),
     row(Deprecated, "audit-webhook-batch-initial-backoff", Duration, "10s", Used, "Former name of --audit-webhook-initial-backoff, which takes precedence."),
-    row(Deprecated, "default-watch-cache-size", Int, "100", NotHere, "Default watch cache size. Caches are sized automatically."),
+    row(Deprecated, "default-watch-cache-size", Int, "100", Ignored, "Default watch cache size. Caches are sized automatically."),
     row(Deprecated, "kubelet-port", Int, "10250", Used, "Kubelet port for nodes that do not report one."),
-    row(Deprecated, "kubelet-read-only-port", Int, "10255", NotHere, "Read-only kubelet port, which the server never uses."),
+    row(Deprecated, "kubelet-read-only-port", Int, "10255", Ignored, "Read-only kubelet port, which the server never uses."),
     // Global
     row(Global, "help", Help, "", Used, "Print this help and exit."),
     row(Global, "version", Version, "", Used, "Print the version and exit; --version=raw prints build details."),

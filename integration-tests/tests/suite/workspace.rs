@@ -13,7 +13,7 @@ use serde_json::Value;
 const LAYERS: [&[&str]; 13] = [
     &["platform", "server-local", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
-    &["flowcontrol", "traces", "x509"],
+    &["flags", "flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],
     &["outbound", "etcd-server"],
     &["auth"],

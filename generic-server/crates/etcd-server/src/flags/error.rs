@@ -74,6 +74,19 @@ pub enum FlagError {
 }
 
 impl FlagError {
+    /// Words a mistake as Go's `flag` package does.
+    pub(super) fn of_syntax(error: flags::FlagError) -> Self {
+        match error {
+            flags::FlagError::Unknown(name, _) => FlagError::Unknown(name),
+            flags::FlagError::UnknownShort(letter, _) => FlagError::Unknown(letter.to_string()),
+            flags::FlagError::NeedsArgument(flag) => FlagError::NoValue(flag),
+            flags::FlagError::Invalid { flag, value, .. } => FlagError::Bool { flag, value },
+            flags::FlagError::Leftover { argument, .. } | flags::FlagError::Syntax(argument) => {
+                FlagError::NoFlag(argument)
+            }
+        }
+    }
+
     pub(super) fn invalid(flag: &'static str, value: &str) -> Self {
         FlagError::Invalid { flag, value: value.to_owned() }
     }

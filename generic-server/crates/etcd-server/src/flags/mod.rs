@@ -3,13 +3,14 @@
 mod error;
 mod table;
 
-use std::{collections::HashMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use flags::{Effect, Flag, Parsed, Parser, ValueKind};
 use storage::embedded::{EmbeddedOptions, UnsyncedFiles};
 use tracing::level_filters::LevelFilter;
 
 pub use self::error::{FlagError, UrlFault};
-use self::table::{Effect, FLAGS, Kind, Row};
+use self::table::FLAGS;
 use crate::{
     compaction::{self, Retention},
     database::Limits,
@@ -43,16 +44,13 @@ pub struct Flags {
 
 /// Returns the help text for all flags.
 pub fn help() -> String {
-    let row = |row: &Row| {
-        let value = if row.kind == Kind::Value { " VALUE" } else { "" };
-        let refused = if row.effect == Effect::Refused { "Refused. " } else { "" };
-        format!("  --{}{value}\n        {refused}{}", row.name, row.help)
+    let entry = |flag: &Flag| {
+        let value = if flag.kind == ValueKind::Bool { "" } else { " VALUE" };
+        format!("  --{}{value}\n        {}\n", flag.name, flag.description())
     };
-    let rows: Vec<String> = FLAGS.iter().map(row).collect();
-    format!(
-        "Usage: etcd [FLAGS]\n\nEvery flag can be given by the environment too: --data-dir is ETCD_DATA_DIR.\n\n{}",
-        rows.join("\n")
-    )
+    let entries: String = FLAGS.iter().map(entry).collect();
+    let usage = "Usage: etcd [FLAGS]\n\nEvery flag can be given by the environment too: --data-dir is ETCD_DATA_DIR.";
+    format!("{usage}\n\n{}", entries.trim_end())
 }
 
 impl Flags {
@@ -64,33 +62,19 @@ impl Flags {
         arguments: impl Iterator<Item = String>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Asked, FlagError> {
-        let mut given = Given::default();
-        let by_variable: HashMap<String, &Row> = FLAGS.iter().map(|row| (variable(row.name), row)).collect();
-        for (name, value) in environment {
-            if let Some(row) = by_variable.get(&name) {
-                given.set(row, value)?;
-            }
+        let settings = || FLAGS.iter().filter(|flag| !["help", "version"].contains(&flag.name));
+        let from_environment = environment.filter_map(|(name, value)| {
+            settings().find(|flag| variable(flag.name) == name).map(|flag| format!("--{}={value}", flag.name))
+        });
+        let parsed = Parser::new("etcd", FLAGS).single_dash().parse(from_environment.chain(arguments).map(Into::into));
+        if parsed.bool("version") {
+            return Ok(Asked::Version);
         }
-        let mut arguments = arguments.peekable();
-        while let Some(argument) = arguments.next() {
-            let Some(text) = argument.strip_prefix("--").or_else(|| argument.strip_prefix('-')) else {
-                return Err(FlagError::NoFlag(argument));
-            };
-            let (name, value) = text.split_once('=').map_or((text, None), |(name, value)| (name, Some(value)));
-            match name {
-                "version" => return Ok(Asked::Version),
-                "help" | "h" => return Ok(Asked::Help),
-                _ => {}
-            }
-            let row = FLAGS.iter().find(|row| row.name == name);
-            let row = row.ok_or_else(|| FlagError::Unknown(name.to_owned()))?;
-            let value = match (value, row.kind) {
-                (Some(value), _) => value.to_owned(),
-                (None, Kind::Bool) => "true".into(),
-                (None, Kind::Value) => arguments.next().ok_or(FlagError::NoValue(row.name))?,
-            };
-            given.set(row, value)?;
+        if parsed.bool("help") {
+            return Ok(Asked::Help);
         }
+        let given = Given(parsed.valid().map_err(FlagError::of_syntax)?);
+        settings().try_for_each(|flag| given.check_supported(flag))?;
         given.flags().map(|flags| Asked::Run(Box::new(flags)))
     }
 }
@@ -100,39 +84,30 @@ fn variable(flag: &str) -> String {
 }
 
 /// The raw flag values.
-#[derive(Default)]
-struct Given(HashMap<&'static str, String>);
+struct Given(Parsed);
 
 impl Given {
-    fn set(&mut self, row: &Row, value: String) -> Result<(), FlagError> {
-        if row.kind == Kind::Bool {
-            parse_bool(row.name, &value)?;
-        }
+    fn check_supported(&self, flag: &Flag) -> Result<(), FlagError> {
+        let value =
+            if flag.kind == ValueKind::Bool { self.0.bool(flag.name).to_string() } else { self.0.text(flag.name) };
         // A disabled or default value requests nothing.
-        let is_nothing = matches!(&*value, "" | "0" | "false" | "0s");
-        if row.effect == Effect::Refused && !is_nothing {
-            return Err(FlagError::Refused { flag: row.name, value, why: row.help });
+        if flag.effect == Effect::Refused && !matches!(&*value, "" | "0" | "false" | "0s") {
+            return Err(FlagError::Refused { flag: flag.name, value, why: flag.help });
         }
-        self.0.insert(row.name, value);
         Ok(())
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
-        debug_assert!(FLAGS.iter().any(|row| row.name == name && row.effect == Effect::Used), "{name} is Used");
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    fn is_on(&self, name: &'static str) -> Result<bool, FlagError> {
-        self.get(name).map_or(Ok(false), |value| parse_bool(name, value))
+    fn get(&self, name: &str) -> Option<String> {
+        Some(self.0.text(name)).filter(|value| !value.is_empty())
     }
 
     fn number<T: std::str::FromStr>(&self, name: &'static str, default: T) -> Result<T, FlagError> {
         let Some(text) = self.get(name) else { return Ok(default) };
-        text.parse().map_err(|_| FlagError::invalid(name, text))
+        text.parse().map_err(|_| FlagError::invalid(name, &text))
     }
 
     fn flags(&self) -> Result<Flags, FlagError> {
-        let name = self.get("name").unwrap_or("default").to_owned();
+        let name = self.get("name").unwrap_or_else(|| "default".to_owned());
         let peer_urls = self.urls("initial-advertise-peer-urls", PEERS)?;
         self.urls("listen-peer-urls", PEERS)?;
         self.check_cluster(&name)?;
@@ -148,7 +123,7 @@ impl Given {
         let config = Config {
             data_dir: self.get("data-dir").map_or_else(|| format!("{name}.etcd").into(), PathBuf::from),
             from_snapshot: self.get("from-snapshot").map(PathBuf::from),
-            store: self.store()?,
+            store: self.store(),
             limits,
             listen: self.listen()?,
             tls: self.tls()?,
@@ -161,17 +136,17 @@ impl Given {
         Ok(Flags { config, log_level: self.log_level()? })
     }
 
-    fn store(&self) -> Result<EmbeddedOptions, FlagError> {
-        Ok(match self.is_on("unsafe-no-fsync")? {
+    fn store(&self) -> EmbeddedOptions {
+        match self.0.bool("unsafe-no-fsync") {
             true => EmbeddedOptions { relaxed: true, files: Arc::new(UnsyncedFiles), ..EmbeddedOptions::default() },
             false => EmbeddedOptions::default(),
-        })
+        }
     }
 
     /// Rejects a cluster that excludes this member or has several members.
     fn check_cluster(&self, name: &str) -> Result<(), FlagError> {
-        if let Some(state) = self.get("initial-cluster-state").filter(|state| !matches!(*state, "new" | "existing")) {
-            return Err(FlagError::invalid("initial-cluster-state", state));
+        if let Some(state) = self.get("initial-cluster-state").filter(|state| !matches!(&**state, "new" | "existing")) {
+            return Err(FlagError::invalid("initial-cluster-state", &state));
         }
         let Some(cluster) = self.get("initial-cluster") else { return Ok(()) };
         let mut names: Vec<&str> =
@@ -180,7 +155,7 @@ impl Given {
         match &*names {
             [one] if *one == name => Ok(()),
             [_] => Err(FlagError::NotOfCluster(name.to_owned())),
-            _ => Err(FlagError::Cluster(cluster.to_owned())),
+            _ => Err(FlagError::Cluster(cluster.clone())),
         }
     }
 
@@ -199,7 +174,7 @@ impl Given {
         let ca = self.get("trusted-ca-file");
         match (self.get("cert-file"), self.get("key-file")) {
             (Some(certificate), Some(key)) => {
-                let wanted = self.is_on("client-cert-auth")?;
+                let wanted = self.0.bool("client-cert-auth");
                 // etcd requires client certificates whenever a CA is configured.
                 if wanted && ca.is_none() {
                     return Err(FlagError::NoClientAuthority);
@@ -217,17 +192,18 @@ impl Given {
         let Some((name, text)) = names.iter().find_map(|name| Some((name, self.get(name)?))) else {
             return Ok(Duration::from_secs(600));
         };
-        let interval = parse_duration(text).filter(|interval| *interval >= Duration::from_millis(1));
-        interval.ok_or_else(|| FlagError::invalid(name, text))
+        let interval = parse_duration(&text).filter(|interval| *interval >= Duration::from_millis(1));
+        interval.ok_or_else(|| FlagError::invalid(name, &text))
     }
 
     fn retention(&self) -> Result<Option<Retention>, FlagError> {
-        let mode = self.get("auto-compaction-mode").unwrap_or("periodic");
-        Ok(compaction::parse(mode, self.get("auto-compaction-retention").unwrap_or("0"), parse_duration)?)
+        let (mode, retention) = (self.get("auto-compaction-mode"), self.get("auto-compaction-retention"));
+        let (mode, retention) = (mode.as_deref().unwrap_or("periodic"), retention.as_deref().unwrap_or("0"));
+        Ok(compaction::parse(mode, retention, parse_duration)?)
     }
 
     fn log_level(&self) -> Result<LevelFilter, FlagError> {
-        match self.get("log-level").unwrap_or("info") {
+        match self.get("log-level").as_deref().unwrap_or("info") {
             "debug" => Ok(LevelFilter::DEBUG),
             "info" => Ok(LevelFilter::INFO),
             "warn" => Ok(LevelFilter::WARN),
@@ -237,9 +213,9 @@ impl Given {
     }
 
     fn urls(&self, name: &'static str, default: &str) -> Result<Vec<Url>, FlagError> {
-        let text = self.get(name).unwrap_or(default);
+        let text = self.get(name).unwrap_or_else(|| default.to_owned());
         let urls = text.split(',').filter(|url| !url.is_empty());
-        let wrong = |why| FlagError::Url { flag: name, value: text.to_owned(), why };
+        let wrong = |why| FlagError::Url { flag: name, value: text.clone(), why };
         urls.map(|url| Url::parse(url).map_err(wrong)).collect()
     }
 }
@@ -273,10 +249,6 @@ impl Url {
     fn into_text(self) -> String {
         self.text
     }
-}
-
-fn parse_bool(name: &'static str, text: &str) -> Result<bool, FlagError> {
-    apimachinery::go_text::parse_bool(text).ok_or_else(|| FlagError::Bool { flag: name, value: text.to_owned() })
 }
 
 /// Parses a Go duration that is not negative.

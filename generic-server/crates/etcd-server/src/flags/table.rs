@@ -1,49 +1,24 @@
 //! The table of etcd's flags, shared by the parser and the help text.
 
-/// The kind of argument that a flag takes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// No argument, `=true` or `=false`.
-    Bool,
-    /// A value.
-    Value,
+use flags::{
+    Effect::{self, Ignored, Refused, Used},
+    Flag,
+    ValueKind::{self, Bool, String as Value},
+};
+
+/// Defines a flag. Values other than booleans are parsed later, for etcd's messages.
+const fn row(name: &'static str, kind: ValueKind, effect: Effect, help: &'static str) -> Flag {
+    Flag { effect, ..Flag::new(name, kind, "", help) }
 }
 
-/// How this server treats a flag.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// The same effect as in etcd.
-    Used,
-    /// No effect: it configures something that is absent here (peers, raft, another storage engine) or fixed.
-    Ignored,
-    /// A startup error unless the value changes nothing, so that nobody relies on a missing feature.
-    Refused,
-}
-
-/// One flag.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Row {
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
-    pub(super) effect: Effect,
-    pub(super) help: &'static str,
-}
-
-const fn row(name: &'static str, kind: Kind, effect: Effect, help: &'static str) -> Row {
-    Row { name, kind, effect, help }
-}
-
-use Effect::{Ignored, Refused, Used};
-use Kind::{Bool, Value};
-
-const PEERS: &str = "Of no effect: there are no peers.";
-const RAFT: &str = "Of no effect: there is no raft.";
-const STORE: &str = "Of no effect: the store looks after that.";
-const FIXED: &str = "Of no effect: always as it is.";
+const PEERS: &str = "There are no peers.";
+const RAFT: &str = "There is no raft.";
+const STORE: &str = "The store manages this itself.";
+const FIXED: &str = "This setting is fixed.";
 
 /// All flags.
 #[rustfmt::skip]
-pub(super) const FLAGS: &[Row] = &[
+pub(super) const FLAGS: &[Flag] = &[
     row("name", Value, Used, "How the member is called."),
     row("data-dir", Value, Used, "The folder with the data; by default NAME.etcd."),
     row("auto-compaction-mode", Value, Used, "What --auto-compaction-retention counts: 'periodic' (default) or 'revision'."),
@@ -104,7 +79,7 @@ pub(super) const FLAGS: &[Row] = &[
     row("feature-gates", Value, Ignored, FIXED),
     row("logger", Value, Ignored, FIXED),
     row("log-format", Value, Ignored, FIXED),
-    row("log-outputs", Value, Ignored, "Of no effect: logs go to standard error."),
+    row("log-outputs", Value, Ignored, "Logs go to standard error."),
     row("enable-log-rotation", Bool, Ignored, FIXED),
     row("log-rotation-config-json", Value, Ignored, FIXED),
     row("metrics", Value, Ignored, FIXED),
@@ -124,9 +99,9 @@ pub(super) const FLAGS: &[Row] = &[
     row("experimental-warning-apply-duration", Value, Ignored, FIXED),
     row("warning-unary-request-duration", Value, Ignored, FIXED),
     row("experimental-warning-unary-request-duration", Value, Ignored, FIXED),
-    row("enable-grpc-gateway", Bool, Ignored, "Of no effect: ranges, puts, deletes and compaction are served as JSON."),
-    row("auth-token", Value, Ignored, "Of no effect: there are no users."),
-    row("bcrypt-cost", Value, Ignored, "Of no effect: there are no users."),
+    row("enable-grpc-gateway", Bool, Ignored, "Ranges, puts, deletes and compaction are served as JSON."),
+    row("auth-token", Value, Ignored, "There are no users."),
+    row("bcrypt-cost", Value, Ignored, "There are no users."),
     row("config-file", Value, Refused, "Flags alone are read."),
     row("auto-tls", Bool, Refused, "Certificates are not made here."),
     row("client-crl-file", Value, Refused, "Revoked certificates are not known here."),
@@ -140,4 +115,6 @@ pub(super) const FLAGS: &[Row] = &[
     row("experimental-enable-distributed-tracing", Bool, Refused, "No traces are sent."),
     row("enable-distributed-tracing", Bool, Refused, "No traces are sent."),
     row("enable-v2", Bool, Refused, "There is the v3 API alone."),
+    row("help", Bool, Used, "Print this help and exit."),
+    row("version", Bool, Used, "Print the version and exit."),
 ];

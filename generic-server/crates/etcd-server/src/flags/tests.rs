@@ -83,6 +83,14 @@ fn the_environment_counts_less_than_arguments() {
 }
 
 #[test]
+fn one_dash_is_as_good_as_two() {
+    let config = parse(&["-name=a=b", "-unsafe-no-fsync", "-data-dir", "-x"], &[]).unwrap().config;
+    assert_eq!((&*config.name, config.store.relaxed, config.data_dir), ("a=b", true, "-x".into()));
+    assert_eq!(parse(&["-h"], &[("ETCD_VERSION", "3.6.0")]).map(drop).unwrap_err(), "Help");
+    assert_eq!(parse(&["-version"], &[]).map(drop).unwrap_err(), "Version");
+}
+
+#[test]
 fn what_cannot_be_served_stops_the_start() {
     let check = |arguments: &[&str], expect: &str| {
         let refused = parse(arguments, &[]).map(drop).unwrap_err();

@@ -6,7 +6,7 @@ const MIN_SIMILARITY: f64 = 0.6;
 const MAX_LENGTH: usize = 100;
 
 /// Returns the most similar name. Edit distance finds typos; shared words and letter pairs find shortened names.
-pub(crate) fn similar<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn similar<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if given.len() > MAX_LENGTH {
         return None;
     }
@@ -19,26 +19,4 @@ pub(crate) fn similar<'a>(given: &str, known: impl IntoIterator<Item = &'a str>)
     };
     let scored = known.into_iter().map(|name| (similarity(name), name)).filter(|(score, _)| *score >= MIN_SIMILARITY);
     scored.max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, name)| name)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{super::FLAGS, *};
-
-    #[test]
-    fn mistyped_flags_are_matched() {
-        for (given, meant) in [
-            ("secure-prot", Some("secure-port")),
-            ("etcd-server", Some("etcd-servers")),
-            ("datadir", Some("data-dir")),
-            ("authorisation_mode", Some("authorization-mode")),
-            ("etcd-ca-file", Some("etcd-cafile")),
-            ("encryption-config", Some("encryption-provider-config")),
-            ("tls-key-file", Some("tls-private-key-file")),
-            ("nosuch", None),
-            ("", None),
-        ] {
-            assert_eq!(similar(given, FLAGS.iter().map(|flag| flag.name)), meant, "{given}");
-        }
-    }
 }

@@ -5,14 +5,14 @@ const DEFAULT_WIDTH: usize = 80;
 const WIDTHS: (usize, usize) = (40, 100);
 
 /// Returns the width of help text: `$COLUMNS` within readable limits, or 80.
-pub(crate) fn width() -> usize {
+pub fn width() -> usize {
     let columns = std::env::var("COLUMNS").ok().and_then(|columns| columns.parse::<usize>().ok());
     columns.map_or(DEFAULT_WIDTH, |columns| columns.clamp(WIDTHS.0, WIDTHS.1))
 }
 
 /// Fills lines of `width` columns with the words of `text`. The first line starts with `first`, and the others are
 /// indented as far. A word that is too long has a line to itself.
-pub(crate) fn wrap(first: &str, text: &str, width: usize) -> String {
+pub fn wrap(first: &str, text: &str, width: usize) -> String {
     let indent = first.chars().count();
     let (mut lines, mut column) = (first.to_owned(), indent);
     for word in text.split_whitespace() {

@@ -8,13 +8,20 @@ use super::go::{parse_bool, parse_float, parse_int};
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueKind {
+pub enum ValueKind {
+    /// `true` or `false`; `true` if the flag has no value.
     Bool,
+    /// Any text.
     String,
+    /// A 64-bit integer.
     Int,
+    /// A number.
     Float,
+    /// A number that Go holds in 32 bits.
     Float32,
+    /// A duration such as `1m30s`.
     Duration,
+    /// An IP address.
     Ip,
     /// Comma-separated; repeated flags accumulate.
     Strings,
@@ -30,30 +37,40 @@ pub(crate) enum ValueKind {
     StringToString,
     /// `Name=bool,component:Name=bool`.
     FeatureGates,
+    /// Comma-separated integers.
     Int32Slice,
     /// `cert,key` or `cert,key:name,name`.
     NamedCertKey,
+    /// A log verbosity.
     Level,
+    /// A quantity such as `64Ki`.
     Quantity,
     /// `module=level,module=level`.
     Pattern,
+    /// The help flag.
     Help,
+    /// A boolean, `raw`, or a version that starts with `v`.
     Version,
 }
 
 /// An inclusive port range; 0-0 when unset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PortRange {
-    pub(crate) first: u16,
-    pub(crate) last: u16,
+pub struct PortRange {
+    /// The first port.
+    pub first: u16,
+    /// The last port.
+    pub last: u16,
 }
 
 /// One `--tls-sni-cert-key`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SniPair {
-    pub(crate) certificate: String,
-    pub(crate) key: String,
-    pub(crate) names: Vec<String>,
+pub struct SniPair {
+    /// The certificate file.
+    pub certificate: String,
+    /// The key file.
+    pub key: String,
+    /// The server names.
+    pub names: Vec<String>,
 }
 
 /// A parsed flag value.
@@ -96,7 +113,7 @@ impl std::fmt::Display for Value {
 
 impl ValueKind {
     /// Returns the kind's name in the help; empty for booleans.
-    pub(crate) fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Bool | Self::Help => "",
             Self::String => "string",
@@ -121,7 +138,7 @@ impl ValueKind {
     }
 
     /// Returns the value of a flag given without an argument; `None` if it requires one.
-    pub(crate) fn bare(self) -> Option<&'static str> {
+    pub fn bare(self) -> Option<&'static str> {
         matches!(self, Self::Bool | Self::Help | Self::Version).then_some("true")
     }
 
@@ -342,7 +359,7 @@ fn read_quantity(text: &str) -> Result<String, String> {
 fn read_version(text: &str) -> Result<String, String> {
     match text {
         "" | "raw" => Ok(text.to_owned()),
-        _ if text.starts_with('v') => crate::version::check(text).map(|()| text.to_owned()),
+        _ if text.starts_with('v') => Ok(text.to_owned()),
         _ => Ok(if parse_bool(text)? { "true".to_owned() } else { String::new() }),
     }
 }
@@ -386,7 +403,6 @@ mod tests {
         check(ValueKind::Pattern, "server=high");
         check(ValueKind::Quantity, "12X");
         check(ValueKind::Version, "maybe");
-        check(ValueKind::Version, "v1.35.0");
     }
 
     #[test]
