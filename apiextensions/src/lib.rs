@@ -1,15 +1,14 @@
 //! CustomResourceDefinitions and the resources they define.
 //!
 //! A CRD is an ordinary object (`definition`). The `controller` accepts its names, establishes it and cleans up after
-//! it; `cel_validation` handles its CEL expressions; `serving` turns it into rows of the resource table, one per served
-//! version, sharing one registry. All of this completes before the write that changed the CRD returns.
+//! it; `serving` turns it into rows of the resource table, one per served version, sharing one registry.
+//! All of this completes before the write that changed the CRD returns.
 //!
 //! ```
 //! let row = apiextensions::row();
 //! assert_eq!((row.api_version().as_str(), row.kind.as_str()), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"));
 //! ```
 
-mod cel_validation;
 mod controller;
 mod definition;
 mod server;

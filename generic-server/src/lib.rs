@@ -11,6 +11,7 @@
 
 mod activity;
 mod body;
+pub mod custom;
 pub mod discovery;
 pub mod endpoint;
 pub mod flow_control;

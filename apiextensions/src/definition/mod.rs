@@ -13,7 +13,7 @@ pub(crate) use conditions::{
 };
 pub use row::row;
 pub(crate) use validate::{Approval, approval_of, approval_problem, has_bad_ca_bundle};
-pub(crate) use view::{Definition, Names, Version, storage_hash};
+pub(crate) use view::{Definition, Names, Version};
 
 /// The finalizer of a CRD whose objects have not been cleaned up yet.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";

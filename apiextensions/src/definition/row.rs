@@ -31,7 +31,7 @@ pub fn row() -> Resource {
         namespaced: false,
         verbs: Verbs::STANDARD,
         // Hash the version that upstream reports as its preferred storage version.
-        storage_version_hash: Some(super::storage_hash(GvkRef::new(GROUP, "v1beta1", KIND))),
+        storage_version_hash: Some(generic_server::custom::storage_hash(GvkRef::new(GROUP, "v1beta1", KIND))),
         subresources: vec![Subresource {
             name: Str::new_static("status"),
             kind: SubresourceKind::Status,

@@ -1,11 +1,6 @@
 //! A typed view of a CRD.
 
-use apimachinery::{
-    Str, Value,
-    meta::{GvkRef, Meta},
-};
-use aws_lc_rs::digest;
-use base64::{Engine, engine::general_purpose::STANDARD};
+use apimachinery::{Str, Value, meta::Meta};
 
 use super::CLEANUP;
 
@@ -158,22 +153,5 @@ impl<'a> Version<'a> {
 
     pub(crate) fn list(self, key: &str) -> &'a [Value] {
         self.0.get(key).and_then(Value::as_array).unwrap_or_default()
-    }
-}
-
-/// Returns the hash that identifies the storage version in discovery.
-pub(crate) fn storage_hash(GvkRef { group, version, kind }: GvkRef<'_>) -> Str {
-    let digest = digest::digest(&digest::SHA256, format!("{group}/{version}/{kind}").as_bytes());
-    STANDARD.encode(&digest.as_ref()[..8]).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_storage_hash_is_upstreams() {
-        assert_eq!(storage_hash(GvkRef::new("crd-create.example.dev", "v1", "Gear")), "E+zMBSBIsDY=");
-        assert_eq!(storage_hash(GvkRef::new("group-crd.test", "v1", "Gadget")), "bXdS8KWgAkU=");
     }
 }

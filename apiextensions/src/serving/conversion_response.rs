@@ -12,7 +12,7 @@ use apimachinery::{
 };
 use outbound::{MemberType, ReviewKind, check_response, read_review, stated_kind};
 
-use super::strategy::go_type;
+use generic_server::custom::go_type;
 
 /// An error in a converted object.
 #[derive(Debug, PartialEq)]

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use apimachinery::{Value, codec::json, meta::GroupResource};
+use generic_server::custom::cel::RuleTree;
 use registry::{Backing, Lister};
 
-use super::{BUILT_IN_PATHS, CreateGate, rows, schemas::Schemas, strategy::CustomStrategy};
-use crate::{
-    cel_validation::RuleTree,
-    definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, is_true},
-};
+use super::{BUILT_IN_PATHS, CreateGate, rows, schemas::Schemas, strategy};
+use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, is_true};
 
 /// What a server would make of a stored CRD.
 #[non_exhaustive]
@@ -33,7 +31,7 @@ pub fn inspect(definition: &Value, backing: &Backing) -> Inspection {
         rule_errors.extend(faults.into_iter().map(|fault| format!("version {name}: {fault}")));
     }
     let creates = CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
-    let strategy = Arc::new(CustomStrategy::new(view, &schemas, creates));
+    let strategy = strategy::of(view, &schemas, creates);
     let rows = rows::rows(view, &view.accepted_names(), false, &strategy, None);
     let is_accepted = is_true(definition, NAMES_ACCEPTED) || is_true(definition, ESTABLISHED);
     let stored = rows.iter().find(|row| row.is_storage_version());

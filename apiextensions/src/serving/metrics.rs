@@ -5,8 +5,6 @@ use std::time::Duration;
 use apimachinery::Str;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 
-use crate::cel_validation;
-
 /// The kind of a conversion failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
@@ -56,7 +54,7 @@ impl ConversionMetrics {
 
     /// Registers these metrics and those of custom resource rules with the server.
     pub fn register(&self, registry: &Registry) {
-        cel_validation::register_metrics(registry);
+        generic_server::custom::cel::register_metrics(registry);
         let collectors: [Box<dyn prometheus::core::Collector>; 3] =
             [Box::new(self.requests.clone()), Box::new(self.latencies.clone()), Box::new(self.by_definition.clone())];
         for collector in collectors {

@@ -18,14 +18,14 @@ use std::sync::Arc;
 use apimachinery::{Str, meta::GroupResource};
 use bytes::Bytes;
 pub(crate) use create_gate::CreateGate;
-use generic_server::table::TableEntry;
+use generic_server::{custom::CustomStrategy, table::TableEntry};
 pub use inspect::{Inspection, inspect};
 pub use metrics::ConversionMetrics;
 use outbound::Resolver;
 use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
 pub(crate) use tables::Tables;
 
-use self::{schemas::Schemas, strategy::CustomStrategy, webhook::Webhook};
+use self::{schemas::Schemas, webhook::Webhook};
 use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, Names, TERMINATING, is_true};
 
 /// The storage paths of built-in resources that have the form of a custom resource's.
@@ -74,7 +74,7 @@ impl Served {
         let creates = previous.map_or_else(gate, |previous| previous.creates.clone());
         creates.set_closed(terminating);
         let schemas = Schemas::new(view, text.clone());
-        let strategy = Arc::new(CustomStrategy::new(view, &schemas, creates.clone()));
+        let strategy = strategy::of(view, &schemas, creates.clone());
         let webhook = Webhook::of(view, &strategy, &dependencies.services, &dependencies.metrics);
         let rows = shown(rows::rows(view, &names, terminating, &strategy, webhook.as_ref()), dependencies);
         let stored = rows.iter().find(|row| row.is_storage_version())?;

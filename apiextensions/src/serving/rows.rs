@@ -12,19 +12,18 @@ use apimachinery::{
     request::{Verb, Verbs},
 };
 use generic_server::{
+    custom::{CustomStrategy, storage_hash},
     discovery::compare_versions,
     openapi::{Published, RowParts},
     table::TableEntry,
 };
 use registry::{
     Registry,
-    resource::{
-        Availability, Converter, Deprecation, Resource, SelectableField, Subresource, SubresourceKind, UnknownField,
-    },
+    resource::{Availability, Converter, Deprecation, Resource, SelectableField, UnknownField},
 };
 
-use super::{columns::Columns, conversion::Rename, schemas::Schemas, strategy::CustomStrategy, webhook::Webhook};
-use crate::definition::{Definition, Names, Version, storage_hash};
+use super::{columns::Columns, conversion::Rename, schemas::Schemas, webhook::Webhook};
+use crate::definition::{Definition, Names, Version};
 
 /// The grace period for in-flight requests on a replaced registry.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
@@ -68,7 +67,7 @@ pub(super) fn rows(
             namespaced: definition.namespaced(),
             verbs: if terminating { TERMINATING } else { Verbs::STANDARD },
             storage_version_hash: Some(storage_hash(GvkRef::new(&group, &stored_version, &names.kind))),
-            subresources: subresources(version, (&group, &name, &names.kind)),
+            subresources: strategy.subresources(GroupVersionKind::new(group.clone(), name.clone(), names.kind.clone())),
             schema: schema(&name),
             built_in: false,
             storage_path: format!("{group}/{plural}").into(),
@@ -104,39 +103,6 @@ pub(super) fn entries(
     };
     let served = definition.versions().zip(rows).filter(|(version, _)| version.is_served());
     served.map(|(_, row)| Arc::new(entry(row))).collect()
-}
-
-fn subresources(version: Version<'_>, (group, name, kind): (&Str, &Str, &Str)) -> Vec<Subresource> {
-    let mut subresources = Vec::new();
-    if version.has_status() {
-        subresources.push(Subresource {
-            name: Str::new_static("status"),
-            kind: SubresourceKind::Status,
-            response_kind: GroupVersionKind::new(group.clone(), name.clone(), kind.clone()),
-            verbs: Verbs::STATUS,
-            gate: None,
-        });
-    }
-    if let Some(scale) = version.scale() {
-        let path = |key: &str| scale.str_at(&[key]).filter(|p| !p.is_empty()).map(split);
-        subresources.push(Subresource {
-            name: Str::new_static("scale"),
-            kind: SubresourceKind::Scale {
-                spec_replicas: path("specReplicasPath").unwrap_or_default(),
-                status_replicas: path("statusReplicasPath").unwrap_or_default(),
-                selector: path("labelSelectorPath"),
-            },
-            response_kind: GroupVersionKind::new("autoscaling", "v1", "Scale"),
-            verbs: Verbs::STATUS,
-            gate: None,
-        });
-    }
-    subresources
-}
-
-/// Splits a simple path such as `.spec.replicas` into segments.
-pub(super) fn split(path: &str) -> Vec<Str> {
-    path.strip_prefix('.').unwrap_or(path).split('.').map(Str::from).collect()
 }
 
 /// Returns the selectable fields of all versions as one list, since the versions share their objects.

@@ -11,6 +11,7 @@ use std::{
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
 use async_trait::async_trait;
+use generic_server::custom::CustomStrategy;
 use outbound::{Call, Resolver};
 use registry::resource::RemoteConversion;
 use tokio::sync::Semaphore;
@@ -18,7 +19,6 @@ use tokio::sync::Semaphore;
 use super::{
     conversion_response,
     metrics::{ConversionMetrics, Failure},
-    strategy::CustomStrategy,
 };
 use crate::definition::Definition;
 

@@ -9,13 +9,10 @@ use apimachinery::{
     },
     value::Path,
 };
+use generic_server::custom::{cel as cel_rules, cel::RuleTree};
 
 use super::{Rules, columns, parts::Parts};
-use crate::{
-    cel_validation as cel_rules,
-    cel_validation::RuleTree,
-    definition::view::{Definition, Version},
-};
+use crate::definition::view::{Definition, Version};
 
 /// Validates a version's deprecation.
 pub(super) fn deprecation(version: Version<'_>, at: &Path<'_>) -> Vec<FieldError> {

@@ -20,7 +20,7 @@ static FAMILIES: ServerLocal<[Histogram; 3]> = ServerLocal::new(|| {
 });
 
 /// Registers the metrics with the server.
-pub(crate) fn register(registry: &Registry) {
+pub fn register(registry: &Registry) {
     for family in &*FAMILIES.get() {
         registry.register(Box::new(family.clone())).expect("each name is registered once");
     }

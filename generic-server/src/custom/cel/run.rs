@@ -17,16 +17,16 @@ use apimachinery::{
     value::{Path, Segment},
 };
 use cel::{Error, Program, Value as CelValue, from_json};
-use generic_server::offload;
 
 use super::{CALL_LIMIT, LONG, OBJECT_LIMIT, Rule, RuleTree, metrics};
+use crate::offload;
 
 /// The maximum length of a message produced by an expression, in bytes.
 const MAX_MESSAGE: usize = 5 * 1024;
 
 /// Returns the rule violations of an object or part of one. `old` is the value being replaced; violations carried over
 /// from it are tolerated.
-pub(crate) fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
+pub fn run(tree: &RuleTree, new: &Value, old: Option<&Value>, at: &Path<'_>) -> Vec<FieldError> {
     let within = |left: u64, call_limit: u64| {
         let mut run = Run { left, call_limit, findings: Vec::new() };
         (run.node(tree, new, old, false, at), run.findings)

@@ -20,10 +20,12 @@ use apimachinery::{
     value::Segment,
 };
 use cel::{Decl, Env, Program, Type};
-pub(crate) use definition::errors as definition_errors;
-use generic_server::offload;
-pub(crate) use metrics::{compared, register as register_metrics};
-pub(crate) use run::run;
+pub use definition::errors as definition_errors;
+pub(super) use metrics::compared;
+pub use metrics::register as register_metrics;
+pub use run::run;
+
+use crate::offload;
 
 /// The cost limit of one evaluation (upstream's PerCallLimit).
 const CALL_LIMIT: u64 = 1_000_000;
@@ -36,7 +38,7 @@ const OLD_SELF: usize = 1;
 
 /// The rules of a schema and its descendants, omitting nodes that have none.
 #[derive(Debug, Default)]
-pub(crate) struct RuleTree {
+pub struct RuleTree {
     rules: Vec<Rule>,
     /// The type of the values. Without one, rules cannot be evaluated.
     decl: Option<Arc<Decl>>,
@@ -146,13 +148,13 @@ impl Rule {
 
 impl RuleTree {
     /// Builds the rules of a schema, or `None` if there are none. `root` means the schema describes a whole object.
-    pub(crate) fn of(schema: &Schema, root: bool) -> Option<RuleTree> {
+    pub fn of(schema: &Schema, root: bool) -> Option<RuleTree> {
         RuleTree::counted(schema, &Value::Null, root, 1)
     }
 
     /// Like [`RuleTree::of`], for a whole object. `props` is the schema as written, in which a node that is no list may
     /// have `items` too.
-    pub(crate) fn of_object(schema: &Schema, props: &Value) -> Option<RuleTree> {
+    pub fn of_object(schema: &Schema, props: &Value) -> Option<RuleTree> {
         RuleTree::counted(schema, props, true, 1)
     }
 
@@ -169,7 +171,7 @@ impl RuleTree {
     }
 
     /// Returns whether evaluation is expected to be slow even on a small object.
-    pub(crate) fn takes_long(&self) -> bool {
+    pub fn takes_long(&self) -> bool {
         self.has_been_slow.load(Relaxed)
     }
 

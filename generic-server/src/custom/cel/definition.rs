@@ -25,7 +25,7 @@ const MAX_REQUEST: u64 = 3 * 1024 * 1024;
 
 /// Validates the rule expressions of a well-formed schema at `at`. `kept` means the schema is unchanged, which skips
 /// cost checks. `faulty` holds the nodes with an invalid schema; rules at and above them are skipped.
-pub(crate) fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
+pub fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
     let mut check = Check { kept, faulty, errors: Vec::new(), total: 0, dearest: Vec::new() };
     check.node(schema, true, Scope { count: Some(1), uncorrelatable: None }, at);
     check.sum(at);

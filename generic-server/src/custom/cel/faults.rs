@@ -4,7 +4,7 @@ use super::RuleTree;
 
 impl RuleTree {
     /// Appends the text and the compile error of every rule that would reject all writes.
-    pub(crate) fn faults(&self, found: &mut Vec<String>) {
+    pub fn faults(&self, found: &mut Vec<String>) {
         for rule in &self.rules {
             let programs = [Some(&rule.compiled.rule), rule.compiled.message.as_ref()].into_iter().flatten();
             let errors = programs.filter_map(|program| program.as_ref().err());

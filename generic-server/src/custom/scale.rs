@@ -1,0 +1,97 @@
+//! The fields of a custom object that its scale subresource reads and writes.
+
+use apimachinery::{Str, Value, meta::field_error::FieldError};
+use registry::resource::SubresourceKind;
+
+/// The paths of the fields, such as `.spec.replicas`.
+#[derive(Clone, Debug)]
+pub struct ScalePaths {
+    /// The desired replica count.
+    pub replicas: Str,
+    /// The current replica count.
+    pub status_replicas: Str,
+    /// The label selector, as a string.
+    pub selector: Option<Str>,
+}
+
+fn split(path: &str) -> Vec<Str> {
+    path.strip_prefix('.').unwrap_or(path).split('.').map(Str::from).collect()
+}
+
+impl ScalePaths {
+    pub(super) fn subresource_kind(&self) -> SubresourceKind {
+        let segments = |path: &str| if path.is_empty() { Vec::new() } else { split(path) };
+        SubresourceKind::Scale {
+            spec_replicas: segments(&self.replicas),
+            status_replicas: segments(&self.status_replicas),
+            selector: self.selector.as_deref().map(split),
+        }
+    }
+
+    pub(super) fn spec_errors(&self, object: &Value) -> Option<FieldError> {
+        replicas_error(object, &self.replicas)
+    }
+
+    pub(super) fn status_errors(&self, object: &Value) -> Vec<FieldError> {
+        let mut errors: Vec<FieldError> = replicas_error(object, &self.status_replicas).into_iter().collect();
+        if let Some(path) = &self.selector {
+            let wrong = match nested(object, path) {
+                Ok(None | Some(Value::String(_))) => None,
+                Ok(Some(other)) => Some(accessor_error(path, other, "string")),
+                Err(why) => Some(why),
+            };
+            errors.extend(wrong.map(|why| FieldError::invalid(path, "", why)));
+        }
+        errors
+    }
+}
+
+/// Returns the value at a path, or an error if an intermediate value is not an object.
+fn nested<'a>(object: &'a Value, path: &str) -> Result<Option<&'a Value>, String> {
+    let (mut value, mut at) = (object, String::new());
+    for key in split(path) {
+        at.push('.');
+        at.push_str(&key);
+        let Some(members) = value.as_object() else {
+            return Err(accessor_error(&at, value, "map[string]interface{}"));
+        };
+        match members.get(&key) {
+            Some(found) => value = found,
+            None => return Ok(None),
+        }
+    }
+    Ok(Some(value))
+}
+
+fn accessor_error(path: &str, value: &Value, expected: &str) -> String {
+    let shown = apimachinery::json::encode_text(value);
+    format!("{path} accessor error: {} is of the type {}, expected {expected}", shown.trim_matches('"'), go_type(value))
+}
+
+/// Returns the Go type that upstream decodes a value into.
+pub fn go_type(value: &Value) -> &'static str {
+    match value {
+        Value::Null => "<nil>",
+        Value::Bool(_) => "bool",
+        Value::Int(_) => "int64",
+        Value::Float(_) => "float64",
+        Value::String(_) => "string",
+        Value::Array(_) => "[]interface {}",
+        Value::Object(_) => "map[string]interface {}",
+    }
+}
+
+fn replicas_error(object: &Value, path: &str) -> Option<FieldError> {
+    let wrong = |why: String| Some(FieldError::invalid(path, 0, why));
+    let number = match nested(object, path) {
+        Ok(None) => return None,
+        Ok(Some(Value::Int(number))) => *number,
+        Ok(Some(other)) => return wrong(accessor_error(path, other, "int64")),
+        Err(why) => return wrong(why),
+    };
+    let max = i64::from(i32::MAX);
+    if number < 0 {
+        return Some(FieldError::invalid(path, number, "should be a non-negative integer"));
+    }
+    (number > max).then(|| FieldError::invalid(path, number, format!("should be less than or equal to {max}")))
+}

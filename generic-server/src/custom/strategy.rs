@@ -1,0 +1,336 @@
+//! The strategy of custom resources.
+
+use std::{
+    collections::HashSet,
+    sync::{Arc, OnceLock},
+};
+
+use apimachinery::{
+    Str, Value,
+    meta::{
+        GroupVersionKind, Meta,
+        field_error::{FieldError, FieldErrorKind},
+    },
+    patch::apply::ResetFields,
+    request::Verbs,
+    schema,
+    schema::{LazySchema, Schema},
+    value::Path,
+};
+use registry::resource::{Generation, KindTraits, Strategy, Subresource, SubresourceKind, WriteContext};
+
+use super::{ScalePaths, cel, cel::RuleTree};
+
+/// The strategy for one resource's objects, in all versions.
+pub struct CustomStrategy {
+    traits: KindTraits,
+    versions: Vec<CustomVersion>,
+    refuse_create: Box<dyn Fn() -> Option<&'static str> + Send + Sync>,
+}
+
+/// The rules of one version.
+pub struct CustomVersion {
+    version: Str,
+    schema: LazySchema,
+    /// The schema that objects are decoded, pruned and merged by, if it differs from the one that validates them.
+    pub row_schema: LazySchema,
+    /// Whether only the status subresource writes the status.
+    pub has_status: bool,
+    /// The scale subresource.
+    pub scale: Option<ScalePaths>,
+    /// The rules that are code.
+    pub hooks: Option<Arc<dyn Hooks>>,
+    props: Box<dyn Fn() -> Option<Value> + Send + Sync>,
+    /// Its `x-kubernetes-validations`, compiled on first use.
+    rules: OnceLock<Option<RuleTree>>,
+}
+
+/// Defaulting and validation in code, after the schema's.
+pub trait Hooks: Send + Sync {
+    /// Completes an object that is about to be validated.
+    fn default(&self, object: &mut Value);
+
+    /// Appends to the errors that the schema found. `old` is set for updates.
+    fn validate(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>);
+
+    /// Converts an object to the storage version, if this is another one. That version's rules then apply too.
+    fn to_storage(&self, object: &Value) -> Option<Value>;
+}
+
+impl CustomStrategy {
+    /// Creates the strategy. `refuse_create` says why objects cannot be created at the moment.
+    pub fn new(
+        versions: Vec<CustomVersion>,
+        refuse_create: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
+    ) -> Self {
+        let traits = KindTraits {
+            has_status: versions.iter().any(|version| version.has_status),
+            generation: Generation::Content,
+            allows_unconditional_update: false,
+            ..KindTraits::PLAIN
+        };
+        CustomStrategy { traits, versions, refuse_create: Box::new(refuse_create) }
+    }
+
+    /// Returns the status and scale subresources of a kind in one version.
+    pub fn subresources(&self, kind: GroupVersionKind) -> Vec<Subresource> {
+        let Some(version) = self.rules(&kind.version) else { return Vec::new() };
+        let subresource = |name, kind, response_kind| Subresource {
+            name: Str::new_static(name),
+            kind,
+            response_kind,
+            verbs: Verbs::STATUS,
+            gate: None,
+        };
+        let status = version.has_status.then(|| subresource("status", SubresourceKind::Status, kind));
+        let scale = version.scale.as_ref().map(ScalePaths::subresource_kind);
+        let scale = scale.map(|kind| subresource("scale", kind, GroupVersionKind::new("autoscaling", "v1", "Scale")));
+        status.into_iter().chain(scale).collect()
+    }
+
+    /// Returns the schema of a version's row.
+    pub fn schema(&self, version: &str) -> Option<LazySchema> {
+        self.rules(version).map(|r| r.row_schema.clone())
+    }
+
+    fn rules(&self, version: &str) -> Option<&CustomVersion> {
+        self.versions.iter().find(|r| r.version == version)
+    }
+
+    /// Returns the errors under the request's version or, if there are none, under the storage version.
+    fn errors(&self, cx: &WriteContext<'_>, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+        let check = |rules: &CustomVersion, new: &Value, old: Option<&Value>| match old {
+            None => rules.create(new),
+            Some(old) if cx.subresource == "status" => rules.status(new, old),
+            Some(old) => rules.update(new, old),
+        };
+        let Some(rules) = self.rules(cx.version) else { return Vec::new() };
+        let errors = check(rules, new, old);
+        let to_storage = |object| rules.hooks.as_ref()?.to_storage(object);
+        let Some(stored) = errors.is_empty().then(|| to_storage(new)).flatten() else { return errors };
+        let version =
+            stored.str_at(&["apiVersion"]).and_then(|api_version| self.rules(api_version.rsplit('/').next()?));
+        version.map_or(errors, |rules| check(rules, &stored, old.and_then(to_storage).as_ref()))
+    }
+
+    fn apply_hooks(&self, cx: &WriteContext<'_>, object: &mut Value) {
+        if let Some(hooks) = self.rules(cx.version).and_then(|rules| rules.hooks.as_ref()) {
+            hooks.default(object);
+        }
+    }
+
+    /// Returns whether the requested version's status is writable only through the subresource.
+    fn guards_status(&self, cx: &WriteContext<'_>) -> bool {
+        self.rules(cx.version).is_some_and(|r| r.has_status)
+    }
+}
+
+impl CustomVersion {
+    /// Creates a version without subresources. `props` returns the schema as written, or `None` if it has no CEL rules.
+    pub fn new(version: Str, schema: LazySchema, props: impl Fn() -> Option<Value> + Send + Sync + 'static) -> Self {
+        CustomVersion {
+            version,
+            row_schema: schema.clone(),
+            schema,
+            has_status: false,
+            scale: None,
+            hooks: None,
+            props: Box::new(props),
+            rules: OnceLock::new(),
+        }
+    }
+
+    fn embedded(&self, object: &Value) -> Vec<FieldError> {
+        schema::validate_embedded(&self.schema, object, &Path::ROOT)
+    }
+
+    fn lists(&self, object: &Value) -> Vec<FieldError> {
+        schema::validate_lists(&self.schema, object, &Path::ROOT)
+    }
+
+    fn scale_errors(&self, object: &Value) -> Vec<FieldError> {
+        let scale = self.scale.iter();
+        scale.flat_map(|scale| scale.spec_errors(object).into_iter().chain(scale.status_errors(object))).collect()
+    }
+
+    /// Validates a new object.
+    fn create(&self, object: &Value) -> Vec<FieldError> {
+        let mut errors = schema::validate(&self.schema, object, &Path::ROOT);
+        errors.extend(self.scale_errors(object));
+        errors.extend(self.embedded(object));
+        errors.extend(self.lists(object));
+        self.run_rules(object, None, &mut errors);
+        errors
+    }
+
+    /// Appends what the CEL rules and the hooks find.
+    fn run_rules(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        self.run_cel(new, old, errors);
+        if let Some(hooks) = &self.hooks {
+            hooks.validate(new, old, errors);
+        }
+    }
+
+    /// Appends rule violations, unless the existing errors prevent evaluation.
+    fn run_cel(&self, new: &Value, old: Option<&Value>, errors: &mut Vec<FieldError>) {
+        let compile = || RuleTree::of_object(&self.schema, &(self.props)()?);
+        let Some(tree) = self.rules.get_or_init(compile) else { return };
+        use FieldErrorKind::{NotSupported, Required, TooLong, TooMany, TypeInvalid};
+        let blocks = |e: &FieldError| matches!(e.kind, NotSupported | Required | TooLong | TooMany | TypeInvalid);
+        if errors.iter().any(blocks) {
+            let why = "some validation rules were not checked because the object was invalid; correct the existing errors to \
+                       complete validation";
+            errors.push(FieldError::invalid("", Value::Null, why));
+            return;
+        }
+        errors.extend(cel::run(tree, new, old, &Path::ROOT));
+    }
+
+    /// Returns the errors that an update introduces.
+    fn update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let mut errors = ratchet(&self.schema, old, new, &Path::ROOT);
+        errors.extend(self.scale_errors(new));
+        errors.extend(self.embedded(new));
+        if self.lists(old).is_empty() {
+            errors.extend(self.lists(new));
+        }
+        self.run_rules(new, Some(old), &mut errors);
+        errors
+    }
+
+    /// Returns the errors that a status update introduces.
+    fn status(&self, new: &Value, old: &Value) -> Vec<FieldError> {
+        let mut errors = Vec::new();
+        if let (Some(status), Some(schema)) = (new.get("status"), self.status_schema()) {
+            let at = Path::ROOT.field("status");
+            errors.extend(match old.get("status") {
+                Some(old) => ratchet(schema, old, status, &at),
+                None => schema::validate(schema, status, &at),
+            });
+        }
+        errors.extend(self.scale.iter().flat_map(|scale| scale.status_errors(new)));
+        if self.lists(old).is_empty() {
+            errors.extend(self.lists(new));
+        }
+        self.run_rules(new, Some(old), &mut errors);
+        errors
+    }
+
+    fn status_schema(&self) -> Option<&Schema> {
+        self.schema.as_object()?.field("status").map(|f| &f.schema)
+    }
+}
+
+/// Returns the errors that are new in an update, and records the ratcheting metric.
+fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> Vec<FieldError> {
+    let (errors, compared) = schema::ratchet(schema, old, new, at);
+    cel::compared(compared);
+    errors
+}
+
+impl Strategy for CustomStrategy {
+    fn traits(&self) -> &KindTraits {
+        &self.traits
+    }
+
+    fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {
+        self.apply_hooks(cx, object);
+        if self.guards_status(cx) {
+            object.make_object().remove("status");
+        }
+    }
+
+    fn validate(&self, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
+        self.errors(cx, object, None)
+    }
+
+    fn prepare_update(&self, cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+        self.apply_hooks(cx, new);
+        if !self.guards_status(cx) {
+            return;
+        }
+        let object = new.make_object();
+        match old.get("status") {
+            Some(status) => object.insert("status", status.clone()),
+            None => object.remove("status"),
+        };
+    }
+
+    fn validate_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.errors(cx, new, Some(old))
+    }
+
+    /// Keeps only the status and the managed fields from a status update.
+    fn prepare_status_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+        let status = new.get("status").cloned();
+        let managed = new.at(&["metadata", "managedFields"]).cloned();
+        *new = old.clone();
+        match managed {
+            Some(managed) => new.set(&["metadata", "managedFields"], managed),
+            None => {
+                new.remove_at(&["metadata", "managedFields"]);
+            }
+        }
+        let object = new.make_object();
+        match status {
+            Some(status) => object.insert("status", status),
+            None => object.remove("status"),
+        };
+    }
+
+    fn prepare_subresource_update(&self, cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
+        self.apply_hooks(cx, new);
+    }
+
+    fn validate_status_update(&self, cx: &WriteContext<'_>, new: &Value, old: &Value) -> Vec<FieldError> {
+        self.errors(cx, new, Some(old))
+    }
+
+    /// Treats uncompiled rules as slow: their cost is unknown until compilation, which is itself slow.
+    fn takes_long(&self, version: &str) -> bool {
+        self.rules(version).is_some_and(|rules| match rules.rules.get() {
+            Some(tree) => tree.as_ref().is_some_and(RuleTree::takes_long),
+            None => true,
+        })
+    }
+
+    fn warnings(&self, new: &Value, old: Option<&Value>) -> Vec<String> {
+        finalizer_warnings(new, old)
+    }
+
+    /// Returns whether readers see the schema's default in place of a status dropped from a write.
+    fn leaves_defaults_to_readers(&self, version: &str) -> bool {
+        let guarded = self.rules(version).filter(|r| r.has_status);
+        guarded.and_then(CustomVersion::status_schema).is_some_and(|s| s.default.as_ref().is_some_and(|d| !d.is_null()))
+    }
+
+    fn reset_fields(&self, version: &str, subresource: &str) -> ResetFields {
+        match subresource {
+            "" if self.rules(version).is_some_and(|r| r.has_status) => ResetFields::exclude(&[&["status"]]),
+            "status" => ResetFields::exclude(&[&["metadata"], &["spec"]]),
+            _ => ResetFields::None,
+        }
+    }
+
+    fn refuse_create(&self) -> Option<&'static str> {
+        (self.refuse_create)()
+    }
+}
+
+/// Returns warnings for finalizers without a domain.
+fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
+    let known: HashSet<&str> = old.into_iter().flat_map(|o| Meta::of(o).finalizers()).collect();
+    let mut added: Vec<&str> = Meta::of(new).finalizers().filter(|f| !known.contains(f)).collect();
+    added.sort_unstable();
+    added.dedup();
+    let bare =
+        added.into_iter().filter(|f| !f.contains('/') && !matches!(*f, "orphan" | "foregroundDeletion" | "kubernetes"));
+    bare.map(|f| {
+        let path = if f.contains('.') { " including a path (/)" } else { "" };
+        format!(
+            "metadata.finalizers: {f:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts with \
+             other finalizer writers"
+        )
+    })
+    .collect()
+}
