@@ -134,11 +134,12 @@ impl Folder {
         }
         let database = open_database(&*self.files, &path, cache, &self.unsynced_database())?;
         let loaded = load(&database)?;
-        let number = match loaded.state.journal {
-            Some(number) => number,
-            None => self.add_journal(&database, loaded.index.revision, None)?,
+        let journal = match loaded.state.journal {
+            Some(number) => Files::open(&self.dir, &*self.files, number)?,
+            None => {
+                Files::open_new(&self.dir, &*self.files, self.add_journal(&database, loaded.index.revision, None)?)?
+            }
         };
-        let journal = Files::open(&self.dir, &*self.files, number)?;
         if format != Some(VERSION) {
             self.write_format()?;
             if let Some(from) = format {

@@ -75,6 +75,15 @@ pub(crate) struct Files {
 impl Files {
     /// Opens and reads the files. Fails with [`Error::Corrupt`] if one is missing or truncated.
     pub(crate) fn open(dir: &Path, files: &dyn FileSystem, store: u64) -> Result<Files, Error> {
+        Self::open_reading(dir, files, store, SEGMENT)
+    }
+
+    /// Opens files that [`make`] has just created, in which there is nothing to read.
+    pub(crate) fn open_new(dir: &Path, files: &dyn FileSystem, store: u64) -> Result<Files, Error> {
+        Self::open_reading(dir, files, store, 0)
+    }
+
+    fn open_reading(dir: &Path, files: &dyn FileSystem, store: u64, length: usize) -> Result<Files, Error> {
         let read = |name: &str| {
             let path = dir.join(name);
             let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
@@ -86,7 +95,7 @@ impl Files {
             if file.len().map_err(tell)? != SEGMENT as u64 {
                 return Err(refuse("has the wrong size"));
             }
-            let mut content = vec![0; SEGMENT];
+            let mut content = vec![0; length];
             file.read(0, &mut content).map_err(tell)?;
             Ok((file, Bytes::from(content)))
         };
