@@ -1,29 +1,21 @@
-//! The parts of the kube-apiserver binary: flags, the configuration made from them, certificates, logging, and the run
-//! from start to shutdown.
+//! The parts of the kube-apiserver binary.
+//!
+//! | Cargo feature | Adds | Default |
+//! |---|---|---|
+//! | `etcd` | `--etcd-servers` and `migrate`. etcd-client then needs `protoc`, or the patch in `docs/library.md` | on |
+//! | `jemalloc` | The binary's allocator, and the profiles at `/debug/pprof` | on |
 
-mod admission_chain;
-mod auditing;
-mod authorization;
 mod backup;
 pub mod chain;
 mod commands;
 pub mod config;
-mod controllers;
-mod encryption;
 mod files;
 mod flags;
-mod health;
 mod host;
-mod identity;
-mod logging;
-mod pages;
+mod instance;
 mod pem_files;
 pub mod pki;
-mod remotes;
 mod run;
-mod stores;
-mod tracer;
-mod uncached;
 mod version;
 
 pub use commands::main;

@@ -1,5 +1,6 @@
 //! The kube-apiserver binary.
 
+#[cfg(feature = "jemalloc")]
 platform::use_jemalloc!();
 
 fn main() -> std::process::ExitCode {

@@ -3,13 +3,13 @@
 use std::{io::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use generic_server::logging::escaped;
 
 use super::{Command, progress};
 use crate::{
     backup::{self, Verified},
     config::Config,
     flags::Parsed,
-    logging::escaped,
 };
 
 pub(super) const COMMAND: Command = Command {

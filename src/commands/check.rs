@@ -36,7 +36,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let (config, errors) = Config::with_errors(flags);
     errors.into_iter().for_each(|error| report.error(error));
     config.warnings.iter().for_each(|warning| report.warning(warning));
-    crate::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
+    crate::chain::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
     for flag in &config.without_effect {
         report.warning(format!("--{flag} has no effect in this server"));
     }

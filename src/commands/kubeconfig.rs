@@ -121,7 +121,7 @@ fn cluster(flags: &Parsed, config: &Config, pki: &Pki) -> Result<Cluster> {
         cluster = Cluster { server: cluster.server, ..recorded };
     }
     if !serving.external_hostname.is_empty() || serving.advertise_address.is_some() {
-        cluster.server = format!("https://{}", crate::identity::public_address(config, address));
+        cluster.server = format!("https://{}", crate::chain::identity::public_address(config, address));
     }
     ensure!(
         !cluster.authorities.is_empty(),

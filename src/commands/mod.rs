@@ -5,6 +5,7 @@ mod check;
 mod completion;
 mod help;
 mod kubeconfig;
+#[cfg(feature = "etcd")]
 mod migrate;
 mod progress;
 mod reference;
@@ -44,6 +45,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     kubeconfig::COMMAND,
     backup::COMMAND,
     restore::COMMAND,
+    #[cfg(feature = "etcd")]
     migrate::COMMAND,
     completion::COMMAND,
     reference::COMMAND,
@@ -61,7 +63,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // One line: what was attempted, then why it failed.
-            let _ = writeln!(io::stderr(), "Error: {}", crate::logging::escaped(&format!("{error:#}")));
+            let _ = writeln!(io::stderr(), "Error: {}", generic_server::logging::escaped(&format!("{error:#}")));
             ExitCode::FAILURE
         }
     }

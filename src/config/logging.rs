@@ -1,66 +1,36 @@
 //! Configuration of logging.
 
-use std::{collections::BTreeMap, time::Duration};
-
 use apimachinery::meta::Quantity;
+use generic_server::logging::{LogFormat, Logging};
 use registry::features::GateState;
 
 use super::Findings;
 use crate::flags::Parsed;
 
-/// The log line format.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LogFormat {
-    /// A line of text with key=value fields.
-    #[default]
-    Text,
-    /// One JSON object per line.
-    Json,
-}
-
-/// Logging settings.
-#[derive(Clone, Debug, Default)]
-pub struct Logging {
-    /// `--v`.
-    pub verbosity: i64,
-    /// `--vmodule`: per-module levels.
-    pub modules: BTreeMap<String, i64>,
-    /// `--logging-format`.
-    pub format: LogFormat,
-    /// `--log-text-split-stream`, `--log-json-split-stream`: errors go to standard error, the rest to standard output.
-    pub split: bool,
-    /// `--log-text-info-buffer-size`, `--log-json-info-buffer-size`: buffer size for non-error lines, in bytes.
-    pub buffer: usize,
-    /// `--log-flush-frequency`: maximum time that lines stay buffered.
-    pub flush_every: Duration,
-}
-
-impl Logging {
-    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
-        let format = match flags.text("logging-format").as_str() {
-            "text" => LogFormat::Text,
-            "json" => LogFormat::Json,
-            other => {
-                findings.error(format!("format: Invalid value: {other:?}: Unsupported log format"));
-                LogFormat::Text
-            }
-        };
-        // The parser has checked that the levels are numbers.
-        let level = |(module, level): (String, String)| Some((module, level.parse().ok()?));
-        let flush_every = flags.duration("log-flush-frequency");
-        if flush_every.nanoseconds <= 0 {
-            findings.error(format!("flushFrequency: Invalid value: \"{flush_every}\": Must be greater than zero"));
+pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Logging {
+    let format = match flags.text("logging-format").as_str() {
+        "text" => LogFormat::Text,
+        "json" => LogFormat::Json,
+        other => {
+            findings.error(format!("format: Invalid value: {other:?}: Unsupported log format"));
+            LogFormat::Text
         }
-        let streams = ["text", "json"].map(|name| streams(name, flags, features, findings));
-        let (split, buffer) = streams[usize::from(format == LogFormat::Json)];
-        Self {
-            verbosity: flags.int("v"),
-            modules: flags.map("vmodule").into_iter().filter_map(level).collect(),
-            format,
-            split,
-            buffer,
-            flush_every: flush_every.positive(),
-        }
+    };
+    // The parser has checked that the levels are numbers.
+    let level = |(module, level): (String, String)| Some((module, level.parse().ok()?));
+    let flush_every = flags.duration("log-flush-frequency");
+    if flush_every.nanoseconds <= 0 {
+        findings.error(format!("flushFrequency: Invalid value: \"{flush_every}\": Must be greater than zero"));
+    }
+    let streams = ["text", "json"].map(|name| streams(name, flags, features, findings));
+    let (split, buffer) = streams[usize::from(format == LogFormat::Json)];
+    Logging {
+        verbosity: flags.int("v"),
+        modules: flags.map("vmodule").into_iter().filter_map(level).collect(),
+        format,
+        split,
+        buffer,
+        flush_every: flush_every.positive(),
     }
 }
 

@@ -23,7 +23,6 @@ mod plugin_files;
 mod requests;
 mod serving;
 mod storage;
-mod tracer;
 
 use std::{collections::BTreeMap, path::PathBuf};
 
@@ -39,16 +38,18 @@ pub(crate) use early_log::collect as collect_warnings;
 pub use egress::Selections as EgressSelections;
 pub(crate) use egress::ca_files as egress_ca_files;
 use generic_server::metrics::MetricsFilter;
+pub use generic_server::{
+    logging::{LogFormat, Logging},
+    tracer::Tracing,
+};
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;
-pub use logging::{LogFormat, Logging};
 pub use network::{Kubelet, Proxying, Services};
 pub use peers::Peers;
 use registry::features::{GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
 pub use storage::{Encryption, Etcd, Override, Storage};
-pub use tracer::Tracing;
 
 use crate::{VERSION, flags::Parsed};
 
@@ -196,6 +197,13 @@ fn data_dir(flags: &Parsed) -> PathBuf {
     PathBuf::from(flags.text(if beside_certificates { "cert-dir" } else { "data-dir" }))
 }
 
+/// Reads `--tracing-config-file`, which is ignored if the feature is disabled.
+fn tracing_config(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Tracing> {
+    let path = Some(flags.text("tracing-config-file"))
+        .filter(|path| !path.is_empty() && features.is_on("APIServerTracing"))?;
+    Tracing::load(path.as_ref()).map_err(|error| findings.error(error.to_string())).ok()
+}
+
 impl Config {
     /// Validates the flags and builds a configuration, checking that named files can be opened.
     ///
@@ -226,7 +234,7 @@ impl Config {
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
         let authentication = Authentication::from_flags(flags, &authorization, &features, &mut findings);
-        let logging = Logging::from_flags(flags, &features, &mut findings);
+        let logging = logging::settings(flags, &features, &mut findings);
         let peers = Peers::from_flags(flags, &features, &mut findings);
         let config = Self {
             data_dir,
@@ -254,7 +262,7 @@ impl Config {
             shown_metrics: metrics::shown(flags, &mut findings),
             version: Some(flags.text("version")).filter(|v| !v.is_empty()).unwrap_or_else(|| VERSION.to_owned()),
             egress: egress::selections(flags, &mut findings),
-            tracing: Tracing::from_flags(flags, &features, &mut findings),
+            tracing: tracing_config(flags, &features, &mut findings),
             features,
             logging,
             profiling: flags.bool("profiling"),

@@ -3,7 +3,6 @@
 use std::{path::PathBuf, time::Duration};
 
 use generic_server::transport::CertificateFiles;
-use storage::etcd::Address;
 
 use super::Findings;
 use crate::flags::Parsed;
@@ -167,7 +166,11 @@ fn read_override(text: &str) -> Option<Override> {
 fn addresses(flag: &str, given: &[String], findings: &mut Findings) -> Vec<String> {
     let mut all = Vec::new();
     for (index, text) in given.iter().enumerate().filter(|(_, text)| !text.is_empty()) {
-        match text.parse::<Address>() {
+        #[cfg(feature = "etcd")]
+        let address = text.parse::<storage::etcd::Address>();
+        #[cfg(not(feature = "etcd"))]
+        let address = Err::<&String, _>("this build lacks the cargo feature `etcd`").and(Ok(text));
+        match address {
             Ok(address) => all.push(address.to_string()),
             Err(error) => findings.error(format!("--{flag}: address {} is invalid: {error}", index + 1)),
         }

@@ -222,6 +222,11 @@ pub(super) fn ensure_service_account_key(folder: &Folder) -> Result<(), PkiError
     }
     let made = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_2048);
     let pair = made.map_err(|error| PkiError::new(&folder.path(SERVICE_ACCOUNT_KEY), error))?;
+    store_service_account_key(folder, &pair)
+}
+
+/// Writes the service account signing key, unless there is one.
+pub(super) fn store_service_account_key(folder: &Folder, pair: &KeyPair) -> Result<(), PkiError> {
     let _lock = folder.lock()?;
     // Another replica may have been faster.
     if folder.read(SERVICE_ACCOUNT_KEY)?.is_none() {

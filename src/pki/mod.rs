@@ -27,6 +27,7 @@ use pass::{Pass, Phase};
 pub(crate) use renewal::Renewal;
 use store::Folder;
 pub use store::PkiError;
+pub(crate) use store::skip_syncs;
 use trust::Trust;
 pub(crate) use user::User;
 
@@ -299,6 +300,11 @@ const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 /// Returns the directory for generated files.
 fn folder(config: &Config) -> PathBuf {
     config.data_dir.join("pki")
+}
+
+/// Gives a new `pki` directory its service account signing key, which a server then does not generate.
+pub(crate) fn store_service_account_key(directory: &Path, key: &rcgen::KeyPair) -> Result<(), PkiError> {
+    authority::store_service_account_key(&Folder::open(directory)?, key)
 }
 
 /// Returns whether a path is empty, which stands for a file that is neither given nor generated.

@@ -5,7 +5,10 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
 };
+
+use server_local::ServerLocal;
 
 /// An error with a PKI file.
 #[derive(Debug, thiserror::Error)]
@@ -108,7 +111,18 @@ pub(super) fn make_dirs(path: &Path) -> io::Result<()> {
 
 /// Makes a directory's entries durable.
 fn sync_dir(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()
+    sync(&fs::File::open(path)?)
+}
+
+fn sync(file: &fs::File) -> io::Result<()> {
+    if SKIPS_SYNCS.get().load(Ordering::Relaxed) { Ok(()) } else { file.sync_all() }
+}
+
+static SKIPS_SYNCS: ServerLocal<AtomicBool> = ServerLocal::new(AtomicBool::default);
+
+/// Stops making this server's files durable, for a directory that ends with the server.
+pub(crate) fn skip_syncs() {
+    SKIPS_SYNCS.get().store(true, Ordering::Relaxed);
 }
 
 fn parent(path: &Path) -> &Path {
@@ -127,7 +141,7 @@ fn write(path: &Path, content: &[u8]) -> Result<(), PkiError> {
         }
         let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
         file.write_all(content)?;
-        file.sync_all()?;
+        sync(&file)?;
         fs::rename(&temporary, path)?;
         sync_dir(parent(path))
     };

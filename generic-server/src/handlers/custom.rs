@@ -23,7 +23,7 @@ pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Optio
     }
     let resource = GroupResource::new(row.group.clone(), row.plural.clone());
     let verbs = if info.subresource.is_empty() {
-        Verbs::STANDARD
+        if row.is_stored() { Verbs::STANDARD } else { row.verbs }
     } else {
         row.subresource(&info.subresource).ok_or_else(|| Status::not_found(&resource, &info.name))?.verbs
     };

@@ -239,7 +239,11 @@ async fn serve_write(mut target: Target) -> Result<Response, Status> {
 }
 
 /// Adds warnings to the response, whether the request succeeded or failed.
-fn warned(request: &Request, answer: Result<Response, Status>, warnings: &[String]) -> Result<Response, Status> {
+pub(crate) fn warned(
+    request: &Request,
+    answer: Result<Response, Status>,
+    warnings: &[String],
+) -> Result<Response, Status> {
     if warnings.is_empty() {
         return answer;
     }

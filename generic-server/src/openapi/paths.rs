@@ -167,14 +167,14 @@ impl<'a> Paths<'a> {
     fn subresource(&mut self, place: &Place<'_>) {
         let sub = place.sub.expect("a place of a subresource");
         let (kind, name) = (&place.row.kind, &sub.name);
-        let connects = sub.response_kind.kind.ends_with("Options");
+        let connects = place.row.built_in && sub.response_kind.kind.ends_with("Options");
         if connects {
             return self.connect(place, sub);
         }
         let mut operations = Vec::new();
         if sub.verbs.contains(Verb::Get) {
             let mut read = self.read(place, format!("read {name} of the specified {kind}"));
-            if sub.name == "log" {
+            if place.row.built_in && sub.name == "log" {
                 read.parameters = parameters::query(parameters::LOG);
                 read.answers.1 = object! { "type" => "string" };
             }

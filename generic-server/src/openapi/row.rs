@@ -8,11 +8,15 @@ use std::{
 use apimachinery::{
     Str,
     codec::json,
+    meta::GroupVersionKind,
     schema::{TypeId, builtin, openapi::Flavor},
 };
 use aws_lc_rs::digest::{self, Digest};
 use bytes::Bytes;
-use registry::{docs, resource::Resource};
+use registry::{
+    docs,
+    resource::{Resource, SubresourceKind},
+};
 
 use super::{
     members::{Encoding, Members, Part, Parts},
@@ -37,6 +41,8 @@ pub struct RowParts {
 /// The input to the parts, kept for as long as the row is served.
 struct Source {
     schema: Option<Bytes>,
+    /// The schemas of the subresources that have kinds of their own.
+    documents: Vec<(GroupVersionKind, Bytes)>,
     hash: Digest,
 }
 
@@ -59,9 +65,16 @@ impl RowParts {
 
     fn source(&self, row: &Resource, published: &Published) -> &Source {
         self.source.get_or_init(|| {
-            let schema = self.published.as_ref().unwrap_or(published)(row);
-            let hash = hash_of(row, schema.as_deref());
-            Source { schema, hash }
+            let published = self.published.as_ref().unwrap_or(published);
+            let schema = published(row);
+            let own = row.subresources.iter().filter(|sub| sub.kind == SubresourceKind::Other && !row.built_in);
+            let document = |kind: &GroupVersionKind| {
+                Some((kind.clone(), published(&Resource { kind: kind.kind.clone(), ..row.clone() })?))
+            };
+            let kinds = own.map(|sub| &sub.response_kind).filter(|kind| kind.kind != row.kind);
+            let documents: Vec<_> = kinds.filter_map(document).collect();
+            let hash = hash_of(row, schema.iter().chain(documents.iter().map(|(_, schema)| schema)));
+            Source { schema, documents, hash }
         })
     }
 
@@ -76,6 +89,9 @@ impl RowParts {
             let schema = source.schema.as_ref().and_then(|text| json::decode(text).ok());
             let mut schemas = Schemas::new(flavor);
             schemas.custom_kind(row, schema.as_ref());
+            for (kind, schema) in &source.documents {
+                schemas.document_kind(kind.as_ref(), &json::decode(schema).unwrap_or_default());
+            }
             let mut paths = Paths::new(&mut schemas);
             paths.row(row);
             let mut item = paths.into_value();
@@ -95,13 +111,13 @@ impl RowParts {
 }
 
 /// Hashes the properties of a row that appear in documents.
-fn hash_of(row: &Resource, schema: Option<&[u8]>) -> Digest {
+fn hash_of<'a>(row: &Resource, schemas: impl Iterator<Item = &'a Bytes>) -> Digest {
     let mut text = format!("{} {} {} {}", row.api_version(), row.plural, row.kind, row.list_kind);
     let shape = (row.namespaced, row.verbs, row.built_in, &row.subresources, &row.selectable_fields);
     write!(text, "\n{shape:?}\n").expect("a String takes all writes");
     let mut context = digest::Context::new(&digest::SHA512);
     context.update(text.as_bytes());
-    context.update(schema.unwrap_or_default());
+    schemas.for_each(|schema| context.update(schema));
     context.finish()
 }
 

@@ -89,6 +89,13 @@ impl Schemas {
         }
     }
 
+    /// Adds the kind of a subresource's documents, which has no list.
+    pub(crate) fn document_kind(&mut self, kind: GvkRef<'_>, props: &Value) {
+        let described = custom(kind, "", "");
+        self.others
+            .insert(described.definition_name(kind.kind).into(), described.schema(Some(props), self.flavor, &prose));
+    }
+
     /// Adds a definition that is not built in.
     pub(crate) fn add(&mut self, name: &str, schema: Value) -> Value {
         self.others.insert(name.into(), schema);

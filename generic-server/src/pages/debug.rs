@@ -80,7 +80,9 @@ impl Endpoint for Profiles {
                 let words: Vec<String> = std::env::args_os().map(shown).collect();
                 response::text(StatusCode::OK, words.join("\0"))
             }
+            #[cfg(feature = "profiling")]
             "/debug/pprof/heap" => super::pprof::heap().await,
+            #[cfg(feature = "profiling")]
             "/debug/pprof/profile" => super::pprof::cpu(request.query.get("seconds")).await,
             path if path.starts_with("/debug/pprof/") => response::text(StatusCode::NOT_FOUND, "Unknown profile\n"),
             _ => page_not_found(),

@@ -10,13 +10,13 @@ use prometheus::{IntGaugeVec, Opts};
 use registry::features::{Minor, Versions};
 
 use crate::{
+    delegation::GenericServer,
     endpoint::Endpoint,
     metrics::Metrics,
     negotiate::{Accepted, Offer},
     request::Request,
     response,
     response::Response,
-    server::GenericServer,
 };
 
 /// The list of all paths of a chain.

@@ -11,6 +11,7 @@ mod forks;
 mod index;
 mod logs;
 mod openapi;
+#[cfg(feature = "profiling")]
 mod pprof;
 mod snapshots;
 mod socket;

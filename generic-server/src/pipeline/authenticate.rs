@@ -42,6 +42,13 @@ pub struct Authentication {
     pub metrics: AuthenticationMetrics,
 }
 
+/// A request extension that replaces the certificates which [`Authentication`] believes, where those change.
+#[derive(Clone, Default)]
+pub(crate) struct TrustedCertificates {
+    pub(crate) request_header: Option<Arc<RequestHeader>>,
+    pub(crate) clients: Option<Arc<ClientCertificates>>,
+}
+
 /// The paths on which unauthenticated requests proceed as `system:anonymous`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Anonymous {
@@ -85,9 +92,14 @@ impl Authentication {
         }
         let started = Instant::now();
         let peer = request.extensions.get::<Peer>().cloned();
-        let found = self.find(request, peer.as_deref()).await;
+        let replaced = request.extensions.remove::<TrustedCertificates>();
+        let (proxy, clients) = match &replaced {
+            Some(trusted) => (trusted.request_header.as_deref(), trusted.clients.as_deref()),
+            None => (self.request_header.as_ref(), self.client_certificates.as_deref()),
+        };
+        let found = self.find(request, peer.as_deref(), proxy, clients).await;
         request.headers.remove(AUTHORIZATION);
-        RequestHeader::clear(self.request_header.as_ref().map(|proxy| &proxy.options), &mut request.headers);
+        RequestHeader::clear(proxy.map(|proxy| &proxy.options), &mut request.headers);
         let (attempt, outcome) = match found {
             Ok(Some(user)) => {
                 request.user = user;
@@ -110,18 +122,24 @@ impl Authentication {
         outcome
     }
 
-    async fn find(&self, request: &mut Request, peer: Option<&PeerInfo>) -> Result<Option<Arc<User>>, Objection> {
+    async fn find(
+        &self,
+        request: &mut Request,
+        peer: Option<&PeerInfo>,
+        proxy: Option<&RequestHeader>,
+        clients: Option<&ClientCertificates>,
+    ) -> Result<Option<Arc<User>>, Objection> {
         let mut objection = None;
         let chain = peer.map_or(&[][..], |peer| &peer.certificates);
         let websocket_token = websocket::take_token(&mut request.headers);
-        if let Some(proxy) = &self.request_header {
+        if let Some(proxy) = proxy {
             match proxy.authenticate(chain, &mut request.headers) {
                 Ok(Some(user)) => return Ok(Some(Arc::new(user))),
                 Ok(None) => {}
                 Err(why) => objection = Some(why.into()),
             }
         }
-        if let (Some(authorities), Some(peer), false) = (&self.client_certificates, peer, chain.is_empty()) {
+        if let (Some(authorities), Some(peer), false) = (clients, peer, chain.is_empty()) {
             match authorities.user_of(chain, &peer.memo, self.certificates_name_uids) {
                 Ok(Some(user)) => {
                     note_expiration(request, peer);

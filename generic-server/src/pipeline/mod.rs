@@ -45,11 +45,11 @@ use tracing::Instrument;
 
 use crate::{
     body::Body,
+    delegation::GenericServer,
     metrics::{Laps, Metrics, PipelineStep, Turn, step_took},
     negotiate::ServesCbor,
     request::{Request, RequestBody, RequestParts, Rest, mend_headers, waits_to_send},
     response::{self, NO_CACHE, Response},
-    server::GenericServer,
     transport::{Lasting, Lifecycle, Peer},
 };
 

@@ -47,6 +47,13 @@ pub struct TableEntry {
     pub openapi: RowParts,
 }
 
+impl TableEntry {
+    /// Creates an entry with neither a registry nor endpoints.
+    pub(crate) fn unstored(row: Resource) -> Self {
+        TableEntry { row, registry: None, endpoints: HashMap::new(), after_write: None, openapi: RowParts::default() }
+    }
+}
+
 /// One server's rows, indexed by group, version, and plural name. Readers that act on a missing row go through
 /// [`loaded`] or [`confirm`].
 #[derive(Clone, Default)]

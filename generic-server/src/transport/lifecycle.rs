@@ -150,6 +150,12 @@ impl Lifecycle {
         self.0.requested.cancel();
     }
 
+    /// Requests a shutdown that waits for no client: open connections are closed at once.
+    pub fn abort(&self) {
+        let Inner { requested, stopped_listening, end_streams, close_connections, .. } = &*self.0;
+        [requested, stopped_listening, end_streams, close_connections].into_iter().for_each(CancellationToken::cancel);
+    }
+
     /// Requests shutdown on SIGTERM or SIGINT. A second signal exits immediately with code 1.
     ///
     /// # Errors
@@ -175,7 +181,7 @@ impl Lifecycle {
         self.0.requested.cancel();
         self.0.not_ready.cancel();
         tracing::info!(delay = ?options.delay, "shutdown started, /readyz now fails");
-        tokio::time::sleep(options.delay).await;
+        self.0.close_connections.run_until_cancelled(tokio::time::sleep(options.delay)).await;
         if options.retry_after {
             self.0.refuse_requests.cancel();
             self.drain_requests().await;

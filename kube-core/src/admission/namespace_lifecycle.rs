@@ -7,11 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::{
-    Str, Value,
-    codec::scan,
-    meta::status::{Cause, Status},
-};
+use apimachinery::{Str, Value, codec::scan, meta::status::Status};
 use async_trait::async_trait;
 use registry::{
     Lister,
@@ -101,14 +97,7 @@ impl Admission for NamespaceLifecycle {
             return Err(Status::not_found(&self.namespaces.group_resource(), a.namespace));
         };
         if is_terminating(&namespace) {
-            let why =
-                format!("unable to create new content in namespace {} because it is being terminated", a.namespace);
-            let cause = Cause {
-                reason: "NamespaceTerminating".into(),
-                message: format!("namespace {} is being terminated", a.namespace),
-                field: "metadata.namespace".into(),
-            };
-            return Err(a.forbidden(object, why).with_cause(cause));
+            return Err(a.namespace_terminating(object));
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use apimachinery::config::redact_urls;
 
-use crate::logging::escaped;
+use generic_server::logging::escaped;
 
 /// The distinct errors and warnings, in the order in which they were found.
 #[derive(Default)]

@@ -11,7 +11,7 @@ use generic_server::{
     transport::{CertificateFiles, Tls},
 };
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer, service_accounts::KeySource};
-use outbound::egress::{Egress, Network};
+use outbound::egress::Egress;
 use prometheus::Registry;
 use registry::{Backing, Lister, Listers, Placement};
 use rustix::fs::{Access, access};
@@ -20,12 +20,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::report::Report;
 use crate::{
-    admission_chain, auditing, authorization, backup, chain,
+    backup, chain,
+    chain::{
+        admission_chain, auditing, authorization, controllers::controllers, encryption, identity, remotes, stores,
+    },
     config::Config,
-    controllers::controllers,
-    encryption, identity,
     pki::{Pki, is_unset},
-    plain_io_error, remotes, tracer,
+    plain_io_error,
 };
 
 /// The server's name in metrics, which nobody reads here.
@@ -51,7 +52,7 @@ pub(super) async fn check(config: &Config, report: &mut Report) -> Option<Opened
     let (pki, errors) = Pki::inspect(config);
     errors.iter().for_each(|error| steps.report.error(error));
     steps.note(backup::refuse_interrupted_restore(&config.data_dir));
-    steps.note(crate::stores::preflight(config));
+    steps.note(stores::preflight(config));
     steps.directories(&pki);
     let egress = steps.note(remotes::egress(config, &Registry::new()));
     let routes = egress.clone().unwrap_or_default();
@@ -192,7 +193,7 @@ impl Steps<'_> {
         } else if config.audit.log.is_some() || config.audit.webhook.is_some() {
             self.report.warning("no requests are audited; set --audit-policy-file");
         }
-        self.note(tracer::tracer(config, SERVER, egress.to(Network::ControlPlane).cloned(), &Registry::new()));
+        self.note(chain::tracing(config, SERVER, egress, &Registry::new()));
     }
 }
 

@@ -15,7 +15,7 @@ use storage::{
 };
 
 use super::{objects, report::Report, setup::Opened};
-use crate::{chain, config::Config, stores};
+use crate::{chain, chain::stores, config::Config};
 
 /// How long etcd may take to answer for the first time.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,7 +61,7 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
     // Compaction is the only write that a connection makes by itself.
     config.storage.compaction_interval = Duration::ZERO;
     config.storage.health_timeout = config.storage.health_timeout.max(CONNECT_TIMEOUT);
-    let stores = stores::open(&config, &opened.egress).await?;
+    let stores = stores::open(&config, &opened.egress, false).await?;
     let mut all = vec![("--etcd-servers", stores.main.clone())];
     all.extend(stores.others().into_iter().map(|store| ("--etcd-servers-overrides", store)));
     let mut report = Report::default();

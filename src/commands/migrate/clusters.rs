@@ -9,8 +9,8 @@ use storage::{
 };
 
 use crate::{
+    chain::{remotes, stores},
     config::{self, Config},
-    remotes, stores,
 };
 
 /// How long etcd may take to answer for the first time.
@@ -56,7 +56,7 @@ impl Clusters {
                     compaction_interval: Duration::ZERO,
                     health_timeout: CONNECT_TIMEOUT,
                     lease_reuse: Duration::from_secs(1),
-                    ..stores::options(config, &egress, remote, servers.clone())?
+                    ..stores::etcd::options(config, &egress, remote, servers.clone())?
                 };
                 let etcd = Etcd::connect(options).await?;
                 etcd.health().await.context("cannot reach etcd")?;

@@ -20,9 +20,9 @@ use super::{
     note, verify,
 };
 use crate::{
+    chain::stores::{EMBEDDED, MIGRATED, MIGRATING},
     commands::progress::Progress,
     pki::DataDirLock,
-    stores::{EMBEDDED, MIGRATED, MIGRATING},
 };
 
 /// The time within which a running server, this one or the Go one, renews its leases: 10 seconds and some slack.

@@ -19,9 +19,9 @@ use super::{
     note, verify,
 };
 use crate::{
+    chain::stores::{EMBEDDED, MIGRATED},
     commands::progress::Progress,
     pki::DataDirLock,
-    stores::{EMBEDDED, MIGRATED},
 };
 
 /// The number of requests in flight, with objects and without.

@@ -103,6 +103,15 @@ impl Settings {
         load(path, Self::of)
     }
 
+    /// Returns the settings of a pod's service account, whose token and CA are in `directory`.
+    pub(crate) fn in_cluster(server: String, directory: &Path) -> Self {
+        let mut settings = Self::of_user("");
+        settings.config.server = server;
+        settings.config.authorities = Some(ContentSource::File(directory.join("ca.crt")));
+        settings.config.credentials = Credentials::TokenFile(directory.join("token"));
+        settings
+    }
+
     /// Reads all of a file's users, and the name of the current context's user.
     pub(crate) fn users(path: &Path) -> Result<(Vec<Self>, String), KubeconfigError> {
         load(path, Self::users_of)

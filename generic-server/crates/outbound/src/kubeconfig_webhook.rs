@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// A webhook client configured by a kubeconfig file.
-pub struct KubeconfigWebhook(Webhook);
+pub struct KubeconfigWebhook(pub(crate) Webhook);
 
 impl KubeconfigWebhook {
     /// Checks a kubeconfig file, without reading the files it references.
@@ -40,6 +40,11 @@ impl KubeconfigWebhook {
     pub fn load_through(path: &Path, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
         let settings = Settings::load(path)?;
         settings.warn(path);
+        Self::new(path, settings, dial)
+    }
+
+    /// Creates a client from the settings that were read from `path`.
+    pub(crate) fn new(path: &Path, settings: Settings, dial: Option<&Dial>) -> Result<Self, KubeconfigError> {
         let authenticator = Authenticator::load(path, &settings)?;
         let Settings { config, proxy, disables_compression, cluster_info, .. } = settings;
         let authorities = config.authorities.unwrap_or(ContentSource::Inline(Vec::new()));

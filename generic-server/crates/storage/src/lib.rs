@@ -21,6 +21,7 @@ pub mod embedded;
 pub mod encrypt;
 mod epoch;
 mod error;
+#[cfg(feature = "etcd")]
 pub mod etcd;
 mod layer;
 pub mod limits;

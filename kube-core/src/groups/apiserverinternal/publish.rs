@@ -70,8 +70,12 @@ impl StorageVersionPublisher {
     /// Returns a server that answers 503 to writes of a resource whose version is not published yet, and passes all
     /// else to `delegate`.
     pub fn guard(&self, delegate: Arc<GenericServer>) -> Arc<GenericServer> {
-        let builder = Builder::new("storage versions", ServerScope::Resources);
-        builder.versions(self.precondition.clone()).delegate(delegate).build()
+        self.guarding(delegate).build()
+    }
+
+    /// Returns the builder of the server that [`Self::guard`] returns.
+    pub fn guarding(&self, delegate: Arc<GenericServer>) -> Builder {
+        Builder::new("storage versions", ServerScope::Resources).versions(self.precondition.clone()).delegate(delegate)
     }
 
     /// Writes all StorageVersions. One that fails does not hold back the others.

@@ -9,7 +9,7 @@ use std::{
 
 use apimachinery::{
     Value,
-    codec::text,
+    codec::{text, yaml, yaml::SeparatorError},
     config::{ConfigError, Untyped, field, list, root},
     meta::{GvkRef, Meta},
     schema::{Schema, builtin, builtin::Scheme},
@@ -90,8 +90,8 @@ impl Kinds {
             let file = || path.display().to_string();
             let (text, malformed) = text::decode(content);
             malformed.iter().for_each(|warning| tracing::warn!("{}: {warning}", file()));
-            let documents = documents(&text)
-                .map_err(|separator| ManifestFault::Separator { file: file(), separator: separator.to_owned() })?;
+            let documents = yaml::documents(&text)
+                .map_err(|SeparatorError(separator)| ManifestFault::Separator { file: file(), separator })?;
             for (offset, document) in documents {
                 let objects = Untyped::read(document.as_bytes()).map_err(ObjectFault::from).and_then(|untyped| {
                     let untyped = untyped.after_lines(offset);
@@ -196,29 +196,6 @@ fn shape(untyped: &Untyped) -> Option<&'static Schema> {
     builtin::schema_of(GvkRef::new(group, version, &untyped.kind))
 }
 
-/// Splits a file into its documents, each with the number of lines before it. Differs: upstream refuses a document that
-/// has only comments.
-///
-/// # Errors
-/// Returns the unexpected content that follows a document separator.
-fn documents(text: &str) -> Result<Vec<(usize, &str)>, &str> {
-    let (mut documents, mut start, mut at) = (Vec::new(), None, 0);
-    for (number, line) in text.split_inclusive('\n').chain(["---"]).enumerate() {
-        // Concatenated files may each begin with a byte order mark.
-        let content = line.trim_start_matches('\u{feff}');
-        if let Some(rest) = content.strip_prefix("---").map(str::trim_ascii) {
-            if !rest.is_empty() && !rest.starts_with('#') {
-                return Err(rest);
-            }
-            documents.extend(start.take().map(|(number, start)| (number, text[start..at].trim_ascii())));
-        } else if !matches!(content.trim_ascii(), "" | "...") && !content.trim_ascii().starts_with(['#', '%']) {
-            start.get_or_insert((number, at));
-        }
-        at += line.len();
-    }
-    Ok(documents)
-}
-
 fn check_name<'a, 'f>(
     row: &'a Resource,
     object: &Value,
@@ -298,23 +275,5 @@ fn warn_of_unbound(loaded: &Loaded, files: &HashMap<(&str, String), &Path>) {
         if kind.ends_with("Policy") && !bound.contains(name.as_str()) {
             tracing::warn!("{}: {kind} {name:?} has no binding, so it has no effect", file.display());
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn documents_are_told_apart_by_lines_of_three_dashes() {
-        let check = |text: &str, expect: Result<&[(usize, &str)], &str>| {
-            assert_eq!(documents(text), expect.map(<[_]>::to_vec), "{text:?}");
-        };
-        check("", Ok(&[]));
-        check("a: 1\n", Ok(&[(0, "a: 1")]));
-        check("a: 1\n---\nb: 2", Ok(&[(0, "a: 1"), (2, "b: 2")]));
-        check("a: 1\n--- # next\n\n---\nb: |\n  ---\n", Ok(&[(0, "a: 1"), (4, "b: |\n  ---")]));
-        check("# title\n%YAML 1.1\n---\n# about a\na: 1\n---\n# b: 2\n", Ok(&[(4, "a: 1")]));
-        check("a: 1\n---b\n", Err("b"));
     }
 }

@@ -185,6 +185,13 @@ impl Webhook {
         answer
     }
 
+    /// Sends a GET for a path below the webhook's URL, and returns the response before its body.
+    pub(crate) async fn get(&self, path: &str, deadline: Instant) -> Result<Response<OutboundBody>, CallError> {
+        let url = format!("{}{}{path}", self.origin, self.path.trim_end_matches('/'));
+        let hop = Hop { url, method: Method::GET, with_body: false, verb: "Get" };
+        self.send(&hop, &Bytes::new(), deadline, &|_, _| ()).await
+    }
+
     async fn call_patiently(&self, document: Bytes, call: Call, annotate: Annotate<'_>) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + call.timeout;
         for _ in 0..MAX_RETRIES {
@@ -211,14 +218,14 @@ impl Webhook {
     ) -> Result<Bytes, CallError> {
         let timeout = GoDuration { nanoseconds: i64::try_from(call.timeout.as_nanos()).unwrap_or(i64::MAX) };
         let url = format!("{}{}?timeout={timeout}", self.origin, self.path);
-        let mut hop = Hop { url, method: Method::POST, with_body: true };
+        let mut hop = Hop { url, method: Method::POST, with_body: true, verb: "Post" };
         for requests in 1.. {
             let response = self.send(&hop, document, deadline, annotate).await?;
             let next = redirect::next(&response, &hop.url, &hop.method, requests);
-            match next.map_err(|(url, why)| CallError::of_answer(failed(&url, why)))? {
+            match next.map_err(|(url, why)| CallError::of_answer(failed(hop.verb, &url, why)))? {
                 None => return read(response, call.limit, deadline).await,
                 Some(next) => {
-                    hop = Hop { url: next.url, method: next.method, with_body: next.with_body && hop.with_body };
+                    hop = Hop { url: next.url, method: next.method, with_body: next.with_body && hop.with_body, ..hop };
                 }
             }
         }
@@ -242,7 +249,8 @@ impl Webhook {
             false => ClientSpan::default(),
         };
         let answer = tokio::time::timeout_at(deadline, self.exchange(hop, request)).await;
-        let answer = answer.unwrap_or_else(|_| Err(CallError::timeout(failed(&hop.url, "context deadline exceeded"))));
+        let answer =
+            answer.unwrap_or_else(|_| Err(CallError::timeout(failed(hop.verb, &hop.url, "context deadline exceeded"))));
         metrics::sent(&hop.method, &self.shown_host, bytes, answer.as_ref().ok().map(Response::status));
         match &answer {
             Ok(response) => {
@@ -251,7 +259,7 @@ impl Webhook {
             }
             Err(error) => {
                 let text = error.to_string();
-                let why = text.strip_prefix(&failed(&hop.url, "")).unwrap_or(&text);
+                let why = text.strip_prefix(&failed(hop.verb, &hop.url, "")).unwrap_or(&text);
                 span.failed(why);
                 self.certificates.failed(&host, why, annotate);
             }
@@ -286,7 +294,7 @@ impl Webhook {
         let (to, port) = host_and_port(request.uri());
         let dialled = format!("{to}:{port}");
         let response = client.send_buffered(request).await.map_err(|error| {
-            CallError::of_transport(failed(&hop.url, failure::transport(&error, &host, &dialled)), &error)
+            CallError::of_transport(failed(hop.verb, &hop.url, failure::transport(&error, &host, &dialled)), &error)
         })?;
         if let Some(issued) = presented.issued.filter(|_| is_own && response.status() == StatusCode::UNAUTHORIZED) {
             issued.reject();
@@ -350,21 +358,27 @@ struct Hop {
     url: String,
     method: Method,
     with_body: bool,
+    /// The first request's method, as errors name it.
+    verb: &'static str,
 }
 
 impl Hop {
     fn failed(&self, why: impl Display) -> CallError {
-        CallError::of_answer(failed(&self.url, why))
+        CallError::of_answer(failed(self.verb, &self.url, why))
     }
 }
 
 /// Formats a failure like Go's client, which always reports the method of the first request.
-fn failed(url: &str, why: impl Display) -> String {
-    format!("Post {}: {why}", go_text::quote(url))
+fn failed(verb: &str, url: &str, why: impl Display) -> String {
+    format!("{verb} {}: {why}", go_text::quote(url))
 }
 
 /// Reads the body of a successful response.
-async fn read(response: Response<OutboundBody>, limit: usize, deadline: Instant) -> Result<Bytes, CallError> {
+pub(crate) async fn read(
+    response: Response<OutboundBody>,
+    limit: usize,
+    deadline: Instant,
+) -> Result<Bytes, CallError> {
     let code = response.status();
     let pause = failure::retry_after(&response);
     let content_type = response.headers().get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());

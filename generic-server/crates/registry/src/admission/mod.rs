@@ -12,7 +12,10 @@ use std::{
 pub use always::{AlwaysAdmit, AlwaysDeny};
 use apimachinery::{
     Str, Value,
-    meta::{GroupResource, Meta, names, status::Status},
+    meta::{
+        GroupResource, Meta, names,
+        status::{Cause, Status},
+    },
     object,
 };
 use async_trait::async_trait;
@@ -112,6 +115,17 @@ impl Attributes<'_> {
         let names = [self.name, meta.name(), meta.generate_name(), "Unknown"];
         let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or_default();
         Status::forbidden(&GroupResource::new(self.row.group.clone(), self.row.plural.clone()), name, why)
+    }
+
+    /// Builds the rejection of a create in a namespace that is being deleted.
+    pub fn namespace_terminating(&self, object: &Value) -> Status {
+        let namespace = self.namespace;
+        let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
+        self.forbidden(object, why).with_cause(Cause {
+            reason: "NamespaceTerminating".into(),
+            message: format!("namespace {namespace} is being terminated"),
+            field: "metadata.namespace".into(),
+        })
     }
 
     /// Adds an audit annotation at `level` and above. Keys must be prefixed names; invalid ones are skipped.

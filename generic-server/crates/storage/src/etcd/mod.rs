@@ -80,6 +80,13 @@ pub struct EtcdOptions {
     pub traced: bool,
 }
 
+impl std::fmt::Debug for EtcdOptions {
+    /// Omits the addresses, which may hold passwords.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("EtcdOptions").field("prefix", &self.prefix).finish_non_exhaustive()
+    }
+}
+
 impl Default for EtcdOptions {
     fn default() -> Self {
         EtcdOptions {

@@ -13,6 +13,7 @@ mod order;
 mod reread;
 mod resolve;
 mod source;
+mod stream;
 mod style;
 #[cfg(test)]
 mod tests;
@@ -21,3 +22,4 @@ pub use decode::{Decoded, decode, decode_fully, decode_strict};
 pub use encode::encode;
 pub use error::YamlError;
 pub(crate) use lines::lines;
+pub use stream::{SeparatorError, documents};

@@ -4,18 +4,44 @@ mod json;
 mod stream;
 mod text;
 
-use std::{backtrace::BacktraceStatus, io::IsTerminal as _, sync::OnceLock};
+use std::{backtrace::BacktraceStatus, collections::BTreeMap, io::IsTerminal as _, sync::OnceLock, time::Duration};
 
-use generic_server::pages::VerbosityError;
 use stream::Streams;
 use text::TextFields;
-pub(crate) use text::escaped;
+pub use text::escaped;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{
     Layer as _, Registry, filter::Targets, fmt, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
 };
 
-use crate::config::{LogFormat, Logging};
+use crate::pages::VerbosityError;
+
+/// The log line format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LogFormat {
+    /// A line of text with key=value fields.
+    #[default]
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// Logging settings.
+#[derive(Clone, Debug, Default)]
+pub struct Logging {
+    /// `--v`.
+    pub verbosity: i64,
+    /// `--vmodule`: per-module levels.
+    pub modules: BTreeMap<String, i64>,
+    /// `--logging-format`.
+    pub format: LogFormat,
+    /// `--log-text-split-stream`, `--log-json-split-stream`: errors go to standard error, the rest to standard output.
+    pub split: bool,
+    /// `--log-text-info-buffer-size`, `--log-json-info-buffer-size`: buffer size for non-error lines, in bytes.
+    pub buffer: usize,
+    /// `--log-flush-frequency`: maximum time that lines stay buffered.
+    pub flush_every: Duration,
+}
 
 /// Our crates, which `-v` controls. Libraries log only problems, except at the highest verbosity.
 const CRATES: [&str; 20] = [
@@ -48,8 +74,8 @@ const PROTOCOLS: [&str; 5] = ["h2", "hyper", "hyper_util", "rustls", "tokio_rust
 /// The current logging configuration and its reload handle.
 static CURRENT: OnceLock<(Logging, reload::Handle<Targets, Registry>)> = OnceLock::new();
 
-/// Starts logging. A second call changes nothing.
-pub(crate) fn start(logging: &Logging) {
+/// Starts logging for the process, unless it already has a `tracing` subscriber.
+pub fn start(logging: &Logging) {
     // A broken pipe on standard error must not panic in the middle of a request: log_internal_errors(false).
     let streams = Streams::new(logging.split, logging.buffer, logging.flush_every);
     let layer = match logging.format {
@@ -76,7 +102,7 @@ pub(crate) fn start(logging: &Logging) {
 }
 
 /// Flushes buffered lines. Nothing is logged afterward.
-pub(crate) fn finish() {
+pub fn finish() {
     stream::flush();
 }
 
@@ -91,7 +117,10 @@ fn panicked(info: &std::panic::PanicHookInfo<'_>) {
 }
 
 /// Sets `--v` of the running server.
-pub(crate) fn set_verbosity(text: &str) -> Result<(), VerbosityError> {
+///
+/// # Errors
+/// The text is not a number, or another subscriber does the logging.
+pub fn set_verbosity(text: &str) -> Result<(), VerbosityError> {
     let verbosity = text.trim().parse().map_err(|_| VerbosityError::Syntax(text.to_owned()))?;
     let (logging, handle) = CURRENT.get().ok_or(VerbosityError::NoLog)?;
     let logging = Logging { verbosity, ..logging.clone() };

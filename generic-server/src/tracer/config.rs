@@ -11,11 +11,9 @@ use apimachinery::{
     },
     schema::{IntFormat, Schema, Shape},
 };
-use registry::features::GateState;
 use traces::{Destination, ExportOptions};
 
-use super::Findings;
-use crate::flags::Parsed;
+use super::TracingError;
 
 /// OpenTelemetry's default endpoint.
 const USUAL: &str = "localhost:4317";
@@ -50,30 +48,30 @@ pub struct Tracing {
 
 impl Tracing {
     /// Returns the exporter's settings from the `OTEL_*` variables, which unit tests do not see.
-    pub(crate) fn environment() -> &'static ExportOptions {
+    pub(super) fn environment() -> &'static ExportOptions {
         static OPTIONS: LazyLock<ExportOptions> =
             LazyLock::new(|| ExportOptions::from_variables(|name| std::env::var(name).ok().filter(|_| !cfg!(test))));
         &OPTIONS
     }
 
-    /// Reads the tracing configuration. The file is ignored if the feature is disabled.
-    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Option<Self> {
-        let path = flags.text("tracing-config-file");
-        if path.is_empty() || !features.is_on("APIServerTracing") {
-            return None;
+    /// Reads a TracingConfiguration file, and logs what has no effect in it.
+    ///
+    /// # Errors
+    /// The file is missing or invalid.
+    pub fn load(path: &Path) -> Result<Self, TracingError> {
+        if !path.exists() {
+            return Err(TracingError::Missing(path.to_owned()));
         }
-        if !Path::new(&path).exists() {
-            findings.error(format!("tracing-config-file {path} does not exist"));
-            return None;
+        let invalid = |reason| TracingError::Invalid { path: path.to_owned(), reason };
+        let content = std::fs::read(path).map_err(|error| {
+            let why = error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase();
+            let from = format!("unable to read tracing configuration from {path:?}");
+            invalid(format!("failed to read tracing config: {from}: open {}: {why}", path.display()))
+        })?;
+        for warning in Untyped::parse(&content).iter().flat_map(Untyped::warnings) {
+            tracing::warn!("{}: {warning}", path.display());
         }
-        let content = crate::files::read(Path::new(&path)).map_err(|why| {
-            format!("failed to read tracing config: unable to read tracing configuration from {path:?}: {why}")
-        });
-        content
-            .inspect(|content| crate::files::warn_of_skipped(Path::new(&path), content))
-            .and_then(|content| read(&content))
-            .map_err(|why| findings.error(format!("--tracing-config-file: {path}: {why}")))
-            .ok()
+        read(&content).map_err(invalid)
     }
 }
 

@@ -61,7 +61,7 @@ impl Visit for Line {
 
 /// Makes untrusted text safe for a single log line by escaping characters that a terminal or line parser would
 /// interpret.
-pub(crate) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Weak},
+    sync::{Arc, Mutex},
 };
 
 use apimachinery::{
@@ -19,8 +19,10 @@ use crate::{
     handlers,
     metrics::Metrics,
     request::Request,
+    resource::ApiGroup,
     response::{self, Response, page_not_found},
     table::{Lookup, ResourceTable, TableEntry, confirm_in},
+    tasks::Task,
 };
 
 /// The requests that a server handles beyond those for its rows.
@@ -37,84 +39,22 @@ pub struct GenericServer {
     /// A name for logs.
     pub name: &'static str,
     claims: ServerScope,
-    table: Arc<ArcSwap<ResourceTable>>,
-    paths: HashMap<Str, Arc<dyn Endpoint>>,
-    prefixes: Vec<(Str, Arc<dyn Endpoint>)>,
-    unlisted: BTreeSet<Str>,
-    versions: Option<Arc<dyn VersionEndpoints>>,
-    delegate: Option<Arc<GenericServer>>,
+    pub(crate) table: Arc<ArcSwap<ResourceTable>>,
+    pub(crate) paths: HashMap<Str, Arc<dyn Endpoint>>,
+    pub(crate) prefixes: Vec<(Str, Arc<dyn Endpoint>)>,
+    pub(crate) unlisted: BTreeSet<Str>,
+    pub(crate) versions: Option<Arc<dyn VersionEndpoints>>,
+    pub(crate) delegate: Option<Arc<GenericServer>>,
+    pub(crate) deferred: Mutex<Deferred>,
 }
 
-/// Builds a server.
-pub struct Builder(GenericServer);
-
-impl Builder {
-    /// Starts building an empty server.
-    pub fn new(name: &'static str, claims: ServerScope) -> Self {
-        Builder(GenericServer {
-            name,
-            claims,
-            table: Arc::default(),
-            paths: HashMap::new(),
-            prefixes: Vec::new(),
-            unlisted: BTreeSet::new(),
-            versions: None,
-            delegate: None,
-        })
-    }
-
-    /// Sets the rows. The owner of the `ArcSwap` may replace them later.
-    #[must_use]
-    pub fn table(mut self, table: Arc<ArcSwap<ResourceTable>>) -> Self {
-        self.0.table = table;
-        self
-    }
-
-    /// Serves one path.
-    #[must_use]
-    pub fn path(mut self, path: impl Into<Str>, endpoint: Arc<dyn Endpoint>) -> Self {
-        self.0.paths.insert(path.into(), endpoint);
-        self
-    }
-
-    /// Serves one path that the index does not list.
-    #[must_use]
-    pub fn unlisted(mut self, path: impl Into<Str>, endpoint: Arc<dyn Endpoint>) -> Self {
-        let path = path.into();
-        self.0.unlisted.insert(path.clone());
-        self.path(path, endpoint)
-    }
-
-    /// Serves all paths with this prefix.
-    #[must_use]
-    pub fn prefix(mut self, prefix: impl Into<Str>, endpoint: Arc<dyn Endpoint>) -> Self {
-        self.0.prefixes.push((prefix.into(), endpoint));
-        self
-    }
-
-    /// Serves whole group versions selected by a rule.
-    #[must_use]
-    pub fn versions(mut self, versions: Arc<dyn VersionEndpoints>) -> Self {
-        self.0.versions = Some(versions);
-        self
-    }
-
-    /// Sets the delegate for requests that this server does not claim.
-    #[must_use]
-    pub fn delegate(mut self, delegate: Arc<GenericServer>) -> Self {
-        self.0.delegate = Some(delegate);
-        self
-    }
-
-    /// Builds the server.
-    pub fn build(self) -> Arc<GenericServer> {
-        Arc::new(self.0)
-    }
-
-    /// Builds the server with pages that refer back to it.
-    pub fn build_cyclic(self, pages: impl FnOnce(Self, &Weak<GenericServer>) -> Self) -> Arc<GenericServer> {
-        Arc::new_cyclic(|server| pages(self, server).0)
-    }
+/// What a server leaves for the front of its chain to start.
+#[derive(Default)]
+pub(crate) struct Deferred {
+    pub(crate) groups: Vec<ApiGroup>,
+    pub(crate) tasks: Vec<Task>,
+    /// The first builder method that was called although it configures a whole chain.
+    pub(crate) front_setting: Option<&'static str>,
 }
 
 /// Serves a row. Regardless of the outcome, a deprecated version's warning comes first.
@@ -171,6 +111,20 @@ enum Claim {
 }
 
 impl GenericServer {
+    pub(crate) fn new(name: &'static str, claims: ServerScope) -> Self {
+        GenericServer {
+            name,
+            claims,
+            table: Arc::default(),
+            paths: HashMap::new(),
+            prefixes: Vec::new(),
+            unlisted: BTreeSet::new(),
+            versions: None,
+            delegate: None,
+            deferred: Mutex::default(),
+        }
+    }
+
     /// Dispatches a request that passed the pipeline to this server or the first delegate that claims it. Otherwise
     /// returns a 404, once the store confirms that nothing defines the path.
     pub async fn serve(&self, request: Request) -> Result<Response, Status> {
@@ -193,7 +147,7 @@ impl GenericServer {
     }
 
     /// Iterates over this server and its delegates.
-    fn chain(&self) -> impl Iterator<Item = &GenericServer> {
+    pub(crate) fn chain(&self) -> impl Iterator<Item = &GenericServer> {
         std::iter::successors(Some(self), |server| server.delegate.as_deref())
     }
 

@@ -1,0 +1,114 @@
+//! A minimal client of the cluster that an aggregated API server belongs to.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::BodyExt as _;
+use tokio::time::Instant;
+
+use crate::{
+    failure::CallError,
+    kubeconfig::{KubeconfigError, Settings},
+    kubeconfig_webhook::KubeconfigWebhook,
+    webhook::{self, Call},
+};
+
+/// Where the kubelet mounts a pod's credentials.
+const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// A client of a Kubernetes API server. It follows the files that hold its credentials.
+pub struct ClusterClient {
+    source: Source,
+    root: KubeconfigWebhook,
+}
+
+enum Source {
+    Kubeconfig(PathBuf),
+    /// The server's URL.
+    InCluster(String),
+}
+
+impl Source {
+    fn connect(&self, path: &str) -> Result<KubeconfigWebhook, KubeconfigError> {
+        let (file, mut settings) = match self {
+            Source::Kubeconfig(file) => (file.as_path(), Settings::load(file)?),
+            Source::InCluster(server) => {
+                let directory = Path::new(SERVICE_ACCOUNT);
+                (directory, Settings::in_cluster(server.clone(), directory))
+            }
+        };
+        if path.is_empty() {
+            settings.warn(file);
+        }
+        settings.config.server.push_str(path);
+        KubeconfigWebhook::new(file, settings, None)
+    }
+}
+
+impl ClusterClient {
+    /// Creates a client for the current context of a kubeconfig file.
+    ///
+    /// # Errors
+    /// The file, or one that it names, is unusable.
+    pub fn from_kubeconfig(path: &Path) -> Result<Self, KubeconfigError> {
+        Self::new(Source::Kubeconfig(path.to_owned()))
+    }
+
+    /// Creates a client with the pod's service account. Returns `None` outside a pod.
+    ///
+    /// # Errors
+    /// The service account's token or CA is not mounted.
+    pub fn in_cluster() -> Result<Option<Self>, KubeconfigError> {
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let (Some(host), Some(port)) = (variable("KUBERNETES_SERVICE_HOST"), variable("KUBERNETES_SERVICE_PORT"))
+        else {
+            return Ok(None);
+        };
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        Self::new(Source::InCluster(format!("https://{host}:{port}"))).map(Some)
+    }
+
+    fn new(source: Source) -> Result<Self, KubeconfigError> {
+        Ok(ClusterClient { root: source.connect("")?, source })
+    }
+
+    /// Returns a client that posts to one path, such as that of TokenReviews.
+    ///
+    /// # Errors
+    /// The credentials have become unusable.
+    pub fn webhook(&self, path: &str) -> Result<KubeconfigWebhook, KubeconfigError> {
+        self.source.connect(path)
+    }
+
+    /// Reads the document at a path, which may have a query. Returns `None` for a 404.
+    ///
+    /// # Errors
+    /// The call fails.
+    pub async fn get(&self, path: &str, call: Call) -> Result<Option<Bytes>, CallError> {
+        let deadline = Instant::now() + call.timeout;
+        let response = self.root.0.get(path, deadline).await?;
+        if response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        webhook::read(response, call.limit, deadline).await.map(Some)
+    }
+
+    /// Opens a watch, and returns at its first event, at its end, or after `timeout`.
+    ///
+    /// # Errors
+    /// The watch cannot be opened.
+    pub async fn wait_for_event(&self, path: &str, timeout: Duration) -> Result<(), CallError> {
+        const MAX_ERROR: usize = 64 << 10;
+        let deadline = Instant::now() + timeout;
+        let response = self.root.0.get(path, deadline).await?;
+        if !response.status().is_success() {
+            return webhook::read(response, MAX_ERROR, deadline).await.map(drop);
+        }
+        let _ = tokio::time::timeout_at(deadline, response.into_body().frame()).await; // each outcome ends the wait
+        Ok(())
+    }
+}

@@ -1,0 +1,274 @@
+//! Checks a definition, and turns it into rows and endpoints.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::{GroupVersion, GroupVersionKind, names},
+    request::{Verb, Verbs},
+    schema::{Shape, structural},
+};
+use bytes::Bytes;
+use registry::{
+    Backing, Lister, Registry,
+    admission::Admission,
+    resource::{self, Converter, SelectableField, SubresourceKind, UnknownField},
+};
+
+use super::{
+    codec::{Codec, Codecs, Object, TypeInfo},
+    columns::Table,
+    computed::{Compute, ComputedObjects},
+    definition::Resource,
+    error::DefinitionFault,
+    subresource::{Document, Handler, Parent, SubresourceEndpoint},
+};
+use crate::{
+    custom::{CustomStrategy, CustomVersion, storage_hash},
+    endpoint::Endpoint,
+    openapi::RowParts,
+    table::TableEntry,
+};
+
+type Row = resource::Resource;
+type Endpoints = HashMap<Str, Arc<dyn Endpoint>>;
+type MakeEndpoints = Box<dyn Fn(usize, Option<&Arc<Registry>>, &Arc<dyn Admission>) -> Endpoints + Send + Sync>;
+
+/// A definition without mistakes.
+pub(crate) struct Compiled {
+    /// One row per version, the storage version first.
+    rows: Vec<Row>,
+    /// The schemas for OpenAPI of the rows, in the same order.
+    schemas: Vec<Bytes>,
+    /// The kinds and schemas of the subresources' documents that this resource publishes.
+    pub(super) documents: Vec<(GroupVersionKind, Bytes)>,
+    /// Builds the endpoints of the row at an index.
+    endpoints: MakeEndpoints,
+}
+
+impl Compiled {
+    pub(super) fn new<T: Object>(group: &str, mut resource: Resource<T>) -> Result<Self, DefinitionFault> {
+        check_names(group, &resource)?;
+        let codecs = Arc::new(codecs(group, &mut resource)?);
+        check_fields(&resource, &codecs)?;
+        let mut subresources = Vec::new();
+        for subresource in std::mem::take(&mut resource.subresources) {
+            let info = (subresource.describe)()?;
+            check_kind(&info.name)?;
+            subresources.push((Str::from(subresource.name), Arc::new(info), Arc::new(subresource.handler)));
+        }
+        let compute = resource.compute.clone();
+        let mut rows = rows(resource, &codecs);
+        let mut documents = Vec::new();
+        for (row, codec) in rows.iter_mut().zip(&codecs.0) {
+            for (name, info, handler) in &subresources {
+                let response_kind = GroupVersionKind { kind: Str::from(&*info.name), ..codec.kind.clone() };
+                documents.push((response_kind.clone(), json::encode(&info.props).into()));
+                row.subresources.push(resource::Subresource {
+                    name: name.clone(),
+                    kind: SubresourceKind::Other,
+                    response_kind,
+                    verbs: handler.verbs(),
+                    gate: None,
+                });
+            }
+        }
+        let schemas = codecs.0.iter().map(|codec| json::encode(&codec.info.props).into()).collect();
+        let endpoints = endpoints(rows.clone(), codecs, compute, subresources);
+        Ok(Compiled { rows, schemas, documents, endpoints })
+    }
+
+    /// Returns the row of the storage version.
+    pub(crate) fn row(&self) -> &Row {
+        &self.rows[0]
+    }
+
+    /// Returns the table entries. Those of a stored resource share a registry over `backing`, whose cache is started.
+    pub(crate) fn install(self, backing: Option<&Backing>, admission: &Arc<dyn Admission>) -> Vec<Arc<TableEntry>> {
+        let registry = backing.filter(|_| self.row().is_stored()).map(|backing| {
+            // Any object may have been written by a program with another schema.
+            let lister = Lister::custom(self.row().clone(), &self.rows, u64::MAX, backing);
+            lister.cache();
+            Arc::new(Registry::new(lister, admission.clone()))
+        });
+        let entry = |(index, row): (usize, &Row)| {
+            let mut schemas = self.documents.clone();
+            schemas.push((row.gvk().to_owned(), self.schemas[index].clone()));
+            let published = move |row: &Row| {
+                schemas.iter().find(|(kind, _)| kind.as_ref() == row.gvk()).map(|(_, schema)| schema.clone())
+            };
+            Arc::new(TableEntry {
+                endpoints: (self.endpoints)(index, registry.as_ref(), admission),
+                registry: registry.clone(),
+                openapi: RowParts::of(Arc::new(published)),
+                ..TableEntry::unstored(row.clone())
+            })
+        };
+        self.rows.iter().enumerate().map(entry).collect()
+    }
+}
+
+fn endpoints<T: Object>(
+    rows: Vec<Row>,
+    codecs: Arc<Codecs<T>>,
+    compute: Option<Compute<T>>,
+    subresources: Vec<(Str, Arc<TypeInfo>, Arc<Handler<T>>)>,
+) -> MakeEndpoints {
+    Box::new(move |index, registry, admission| {
+        let computed = |at: usize| Some(ComputedObjects::new(&rows[at], codecs.0[at].clone(), compute.clone()?));
+        let mut endpoints = Endpoints::new();
+        endpoints.extend(computed(index).map(|objects| (Str::default(), Arc::new(objects) as Arc<dyn Endpoint>)));
+        let parent = computed(0).map(Parent::Computed).or_else(|| registry.cloned().map(Parent::Stored));
+        let Some(parent) = parent.map(Arc::new) else { return endpoints };
+        for (name, info, handler) in &subresources {
+            let kind = GroupVersionKind { kind: Str::from(&*info.name), ..codecs.0[index].kind.clone() };
+            let endpoint = SubresourceEndpoint {
+                row: rows[index].clone(),
+                document: Arc::new(Document { info: info.clone(), kind }),
+                handler: handler.clone(),
+                parent: parent.clone(),
+                codecs: codecs.clone(),
+                admission: admission.clone(),
+            };
+            endpoints.insert(name.clone(), Arc::new(endpoint));
+        }
+        endpoints
+    })
+}
+
+fn check_name(what: &'static str, name: &str, problems: Vec<String>) -> Result<(), DefinitionFault> {
+    let invalid = |reason| Err(DefinitionFault::InvalidName { what, name: name.to_owned(), reason });
+    problems.into_iter().next().map_or(Ok(()), invalid)
+}
+
+fn check_kind(kind: &str) -> Result<(), DefinitionFault> {
+    let is_valid =
+        kind.starts_with(|c: char| c.is_ascii_uppercase()) && kind.chars().all(|c| c.is_ascii_alphanumeric());
+    check_name(
+        "kind",
+        kind,
+        Vec::from_iter((!is_valid).then(|| "must be letters and digits, starting with a capital".into())),
+    )
+}
+
+fn check_names<T>(group: &str, resource: &Resource<T>) -> Result<(), DefinitionFault> {
+    let mut problems = names::dns1123_subdomain(group);
+    problems.extend((!group.contains('.')).then(|| "must be a domain with at least one dot".to_owned()));
+    check_name("group", group, problems)?;
+    check_kind(&resource.kind)?;
+    let mut labels = vec![("plural", &resource.plural)];
+    labels.extend(resource.versions.iter().map(|(name, _)| ("version", name)));
+    labels.extend(resource.short_names.iter().map(|name| ("short name", name)));
+    labels.extend(resource.categories.iter().map(|name| ("category", name)));
+    labels.extend(resource.subresources.iter().map(|subresource| ("subresource", &subresource.name)));
+    let mut taken = HashSet::from([("subresource", "status"), ("subresource", "scale")]);
+    for (what, name) in labels {
+        check_name(what, name, names::dns1035_label(name))?;
+        if !taken.insert((what, name)) {
+            return Err(DefinitionFault::Duplicate { what, name: name.clone() });
+        }
+    }
+    Ok(())
+}
+
+fn codecs<T>(group: &str, resource: &mut Resource<T>) -> Result<Codecs<T>, DefinitionFault> {
+    let mut codecs = Vec::new();
+    for (version, conversions) in std::mem::take(&mut resource.versions) {
+        codecs.push(Arc::new(Codec {
+            kind: GroupVersionKind::new(group, version, &*resource.kind),
+            info: (conversions.describe)()?,
+            conversions,
+            defaulting: resource.defaulting.clone(),
+            validation: resource.validation.clone(),
+            storage: codecs.first().cloned(),
+        }));
+    }
+    Ok(Codecs(codecs))
+}
+
+/// Checks that the fields which the definition names exist, and that it has nothing that it cannot use.
+fn check_fields<T>(resource: &Resource<T>, codecs: &Codecs<T>) -> Result<(), DefinitionFault> {
+    let of_writes = [
+        ("a status subresource", resource.has_status),
+        ("a scale subresource", resource.scale.is_some()),
+        ("defaulting", resource.defaulting.is_some()),
+        ("validation", resource.validation.is_some()),
+        ("an update subresource", resource.subresources.iter().any(|sub| matches!(sub.handler, Handler::Update(_)))),
+    ];
+    if let Some((what, _)) = of_writes.iter().find(|(_, is_set)| *is_set && resource.compute.is_some()) {
+        return Err(DefinitionFault::NotStored(what));
+    }
+    for TypeInfo { name, props, .. } in codecs.0.iter().map(|codec| &codec.info).filter(|_| resource.has_status) {
+        let required = props.get("required").and_then(Value::as_array).unwrap_or_default();
+        if props.at(&["properties", "status"]).is_none() || required.contains(&Value::from("status")) {
+            return Err(DefinitionFault::NoOptionalStatus(name.clone()));
+        }
+    }
+    let check = |path: &str, expected, fits: fn(&Shape) -> bool| match structural::resolve_path(
+        &codecs.0[0].info.schema,
+        path,
+        false,
+    ) {
+        Ok((_, field)) if fits(&field.shape) => Ok(()),
+        _ => Err(DefinitionFault::InvalidPath { path: path.trim_start_matches('.').to_owned(), expected }),
+    };
+    for path in &resource.selectable_fields {
+        let is_scalar = |shape: &Shape| matches!(shape, Shape::String(_) | Shape::Integer(_) | Shape::Boolean);
+        check(&format!(".{path}"), "a string, integer or boolean", is_scalar)?;
+    }
+    let Some(scale) = &resource.scale else { return Ok(()) };
+    for path in [&scale.replicas, &scale.status_replicas] {
+        check(path, "an integer", |shape| matches!(shape, Shape::Integer(_)))?;
+    }
+    scale.selector.iter().try_for_each(|path| check(path, "a string", |shape| matches!(shape, Shape::String(_))))
+}
+
+fn rows<T: Object>(resource: Resource<T>, codecs: &Arc<Codecs<T>>) -> Vec<Row> {
+    let rules = |(index, codec): (usize, &Arc<Codec<T>>)| {
+        let props = codec.info.props.clone();
+        let mut rules =
+            CustomVersion::new(codec.kind.version.clone(), codec.info.schema.clone(), move || Some(props.clone()));
+        rules.has_status = resource.has_status;
+        rules.scale = resource.scale.clone().filter(|_| index == 0);
+        rules.hooks = Some(codec.clone());
+        rules
+    };
+    let strategy = Arc::new(CustomStrategy::new(codecs.0.iter().enumerate().map(rules).collect(), || None));
+    let (stored, is_stored) = (&codecs.0[0].kind, resource.compute.is_none());
+    let columns: Arc<[_]> = resource.columns.into();
+    let texts = |names: &[String]| names.iter().map(|name| Str::from(&**name)).collect();
+    let row = |(index, codec): (usize, &Arc<Codec<T>>)| {
+        let GroupVersionKind { group, version, kind } = codec.kind.clone();
+        let field = |path: &String| SelectableField { hidden: index > 0, ..SelectableField::new(path) };
+        Row {
+            storage_path: format!("{group}/{}", resource.plural).into(),
+            storage_version: GroupVersion::new(group.clone(), stored.version.clone()),
+            storage_version_hash: is_stored.then(|| storage_hash(stored.as_ref())),
+            plural: Str::from(&*resource.plural),
+            singular: kind.to_ascii_lowercase().into(),
+            list_kind: format!("{kind}List").into(),
+            group,
+            version,
+            kind,
+            short_names: texts(&resource.short_names),
+            categories: texts(&resource.categories),
+            namespaced: resource.namespaced,
+            verbs: if is_stored { Verbs::STANDARD } else { Verbs::of(&[Verb::Get, Verb::List]) },
+            subresources: strategy.subresources(codec.kind.clone()),
+            schema: codec.info.schema.clone(),
+            built_in: false,
+            conversion: (is_stored && codecs.0.len() > 1).then(|| Converter::Remote(codecs.clone())),
+            strategy: strategy.clone(),
+            printer: Arc::new(Table::new(columns.clone(), codec.clone())),
+            selectable_fields: resource.selectable_fields.iter().map(field).collect(),
+            unknown_field: UnknownField::Unsupported,
+            deprecation: None,
+            availability: Default::default(),
+        }
+    };
+    codecs.0.iter().enumerate().map(row).collect()
+}

@@ -1,0 +1,36 @@
+//! Builds an API server, or a chain of them, and runs it.
+//!
+//! ```no_run
+//! use generic_server::{ApiServer, Options, resource::{ApiGroup, Resource}};
+//!
+//! #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+//! struct Note {
+//!     text: String,
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), generic_server::ServerError> {
+//!     let group = ApiGroup::new("example.com").resource(Resource::<Note>::stored("v1", "Note", "notes"));
+//!     ApiServer::builder("notes").options(Options::from_command_line()).group(group).run().await
+//! }
+//! ```
+
+mod builder;
+mod checks;
+mod error;
+mod pages;
+mod prepare;
+mod recommended;
+mod running;
+mod self_signed;
+mod storage;
+#[cfg(test)]
+mod tests;
+
+pub use builder::Builder;
+pub use error::ServerError;
+pub use prepare::PreparedServer;
+pub use running::ApiServer;
+
+pub use self::storage::Storage;
+pub use crate::delegation::{GenericServer, ServerScope};

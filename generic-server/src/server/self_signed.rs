@@ -1,0 +1,29 @@
+//! The certificate of a server that was given none.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::Path,
+};
+
+use crate::transport::CertificateFiles;
+
+/// Returns `apiserver.crt` and `apiserver.key` in a directory. Unless both exist, it creates them, for localhost.
+pub(super) fn ensure(directory: &Path) -> io::Result<CertificateFiles> {
+    let files = CertificateFiles { certificate: directory.join("apiserver.crt"), key: directory.join("apiserver.key") };
+    // The key is written first. A certificate without one is somebody else's, and loading it says what is missing.
+    if files.certificate.exists() {
+        return Ok(files);
+    }
+    fs::create_dir_all(directory)?;
+    let names = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    let made = rcgen::generate_simple_self_signed(names).map_err(io::Error::other)?;
+    for (path, pem) in [(&files.key, made.signing_key.serialize_pem()), (&files.certificate, made.cert.pem())] {
+        let mut file = tempfile::NamedTempFile::new_in(directory)?; // mode 0600
+        file.write_all(pem.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+    }
+    tracing::info!(file = %files.certificate.display(), "created a self-signed certificate");
+    Ok(files)
+}

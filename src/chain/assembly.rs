@@ -1,0 +1,205 @@
+//! What the three servers are built from: the storage, and the components that decide about access.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use admission::{Manifests, Policies, RestMapper};
+use anyhow::Result;
+use apimachinery::{Str, meta::ip};
+use arc_swap::ArcSwap;
+use auth::Authorizer;
+use generic_server::{
+    flow_control::FlowControl,
+    metrics::Metrics,
+    table::ResourceTable,
+    transport::{BindOptions, Lifecycle, Listener},
+};
+use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use outbound::{Resolver, egress::Egress};
+use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
+use storage::cache::Cache;
+
+use super::{admission_chain, authorization, encryption, identity, remotes, stores, uncached};
+use crate::{backup, config::Config, pki::Pki};
+
+/// What a server gets from the program that runs it.
+#[derive(Default)]
+pub(crate) struct Environment {
+    /// Whether the data directory ends with the server, so that nothing has to reach the disk.
+    pub(crate) is_disposable: bool,
+    /// The tables that the server fills.
+    pub(crate) tables: ServerTables,
+}
+
+/// The three servers' resource tables, created before the servers and updated at runtime.
+#[derive(Default)]
+pub(crate) struct ServerTables {
+    pub(super) aggregator: Arc<ArcSwap<ResourceTable>>,
+    pub(super) core: Arc<ArcSwap<ResourceTable>>,
+    pub(super) custom: Arc<ArcSwap<ResourceTable>>,
+}
+
+impl ServerTables {
+    /// Returns the tables in chain order.
+    pub(super) fn all(&self) -> Vec<Arc<ArcSwap<ResourceTable>>> {
+        vec![self.aggregator.clone(), self.core.clone(), self.custom.clone()]
+    }
+
+    /// Frees a stopped server. Its rows refer back to their tables through admission, so nothing else would.
+    pub(crate) fn clear(&self) {
+        self.all().iter().for_each(|table| table.store(Arc::default()));
+    }
+}
+
+/// The dependencies that every phase of the startup shares.
+pub(super) struct Assembly<'a> {
+    pub(super) config: &'a Config,
+    pub(super) pki: &'a Pki,
+    pub(super) lifecycle: &'a Lifecycle,
+    /// The address that the server will listen on.
+    pub(super) address: SocketAddr,
+    /// The port, if the kernel picks it.
+    ephemeral: Option<Listener>,
+    pub(super) host: Str,
+    /// This server's identity in leases and metrics.
+    pub(super) server: String,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) egress: Egress,
+    pub(super) authorities: identity::Authorities,
+    pub(super) tables: &'a ServerTables,
+    is_disposable: bool,
+}
+
+/// The stores, and everything that only reads them.
+pub(super) struct Storage {
+    pub(super) stores: stores::Stores,
+    pub(super) backing: Backing,
+    pub(super) listers: Listers,
+    pub(super) resolver: Arc<Resolver>,
+}
+
+impl Storage {
+    pub(super) fn opened(&self) -> generic_server::Storage {
+        generic_server::Storage::Open { backing: Box::new(self.backing.clone()), overrides: self.stores.others() }
+    }
+
+    /// Returns the caches of the built-in groups, and of these resources of the other servers.
+    pub(super) fn caches(&self, others: [&Arc<Registry>; 2]) -> Vec<Arc<Cache>> {
+        let listers = self.listers.values().chain(others.map(|registry| registry.lister()));
+        listers.map(|lister| lister.cache().clone()).collect()
+    }
+}
+
+/// Everything that decides whether a request may proceed.
+pub(super) struct Access {
+    pub(super) authorizer: Arc<dyn Authorizer>,
+    pub(super) admission: Arc<dyn Admission>,
+    pub(super) flow_control: Option<Arc<FlowControl>>,
+}
+
+impl<'a> Assembly<'a> {
+    pub(super) fn new(
+        config: &'a Config,
+        pki: &'a Pki,
+        lifecycle: &'a Lifecycle,
+        environment: &'a Environment,
+    ) -> Result<Self> {
+        backup::refuse_interrupted_restore(&config.data_dir)?;
+        let bind = &config.serving.bind;
+        // The servers publish their port, so one that the kernel picks has to be bound first.
+        let ephemeral = (bind.port == 0).then(|| listen(bind)).transpose()?;
+        let address = ephemeral.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
+        if config.features.is_on("NativeHistograms") {
+            histograms::enable_native();
+        }
+        kube_core::capabilities::allow_privileged(config.allow_privileged);
+        generic_server::handlers::set_uncached(uncached::resources(config));
+        let metrics = Metrics::new();
+        config.features.describe(metrics.registry());
+        let host = Str::from(crate::host::name());
+        let server = kube_core::server_name(&host);
+        let egress = remotes::egress(config, metrics.registry())?;
+        let authorities = identity::authorities(config, pki, lifecycle.stopped_listening())?;
+        let Environment { tables, is_disposable } = environment;
+        let is_disposable = *is_disposable;
+        Ok(Assembly {
+            config,
+            pki,
+            lifecycle,
+            address,
+            ephemeral,
+            host,
+            server,
+            metrics,
+            egress,
+            authorities,
+            tables,
+            is_disposable,
+        })
+    }
+
+    /// Binds the port, unless that is done.
+    pub(super) fn listener(&mut self) -> Result<Listener> {
+        self.ephemeral.take().map_or_else(|| listen(&self.config.serving.bind), Ok)
+    }
+
+    pub(super) async fn storage(&self) -> Result<Storage> {
+        let Assembly { config, egress, server, metrics, lifecycle, .. } = self;
+        let stores = stores::open(config, egress, self.is_disposable).await?;
+        let backing = Backing {
+            store: stores.main.clone(),
+            encryption: encryption::open(config, (server, metrics.registry()), lifecycle.stopped_listening()).await?,
+            root: config.storage.prefix.as_str().into(),
+            settings: settings(config, stores.placement.clone()),
+        };
+        let family =
+            config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
+        let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);
+        let resolver = listers.services(config.proxying.route_to_endpoints, egress.clone());
+        Ok(Storage { stores, backing, listers, resolver })
+    }
+
+    pub(super) fn access(&self, Storage { listers, backing, resolver, .. }: &Storage) -> Result<Access> {
+        let Assembly { config, egress, server, metrics, tables, .. } = self;
+        let (registry, stop) = (metrics.registry(), self.lifecycle.stopped_listening());
+        let rbac = Arc::new(Rbac::new(listers));
+        let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
+        let authorizer = authorization::authorizer(config, &rbac, &nodes, registry, (server, egress), stop)?;
+        let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
+        policies.register(registry);
+        let configs = config.admission.configs.clone();
+        let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());
+        let mapper = RestMapper(tables.all());
+        let admission =
+            admission_chain::chain(config, listers, &mapper, (&policies, &manifests), (rbac, &authorizer), registry)?;
+        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
+    }
+}
+
+fn listen(bind: &BindOptions) -> Result<Listener> {
+    Listener::bind(bind).map_err(|error| {
+        anyhow::anyhow!("cannot listen on {}:{}: {}", bind.address, bind.port, crate::plain_io_error(&error))
+    })
+}
+
+/// Builds flow control. Priority levels share the seats of both in-flight limits.
+fn flow_control(config: &Config, metrics: &Metrics) -> Option<Arc<FlowControl>> {
+    let requests = &config.requests;
+    let total = requests.max_reads.saturating_add(requests.max_writes);
+    let levels = || flowcontrol::Levels::new(total, flowcontrol::Metrics::new(metrics.registry()));
+    requests.priority_and_fairness.then(|| Arc::new(FlowControl::new(levels())))
+}
+
+/// Builds the settings shared by all stored resources from the flags.
+pub(crate) fn settings(config: &Config, placement: Placement) -> RegistrySettings {
+    RegistrySettings {
+        event_ttl: config.storage.event_ttl,
+        min_watch_timeout: config.requests.min_watch_timeout,
+        apis: config.apis.clone(),
+        collects_garbage: config.collects_garbage,
+        features: config.features.features(),
+        versions: config.versions,
+        placement,
+        deletes_unreadable: config.features.is_on("AllowUnsafeMalformedObjectDeletion"),
+        delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
+    }
+}

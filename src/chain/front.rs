@@ -1,0 +1,114 @@
+//! Passes the flags that concern the whole chain to the builder of its front.
+
+use std::sync::Arc;
+
+use admission::RestMapper;
+use anyhow::Result;
+use authn::TokenAuthenticators;
+use generic_server::{
+    Options,
+    pipeline::{Authentication, Cors},
+    server::{Builder, PreparedServer},
+    tracer::Exporting,
+};
+use kube_core::groups::apiserverinternal::StorageVersionPublisher;
+use outbound::egress::{Egress, Network};
+use registry::Registries;
+use traces::Tracer;
+
+use super::{
+    assembly::{Access, Assembly, Storage},
+    auditing, health, identity, pages, remotes,
+};
+use crate::{backup, config::Config, version};
+
+impl Assembly<'_> {
+    /// Makes the aggregator the front of the chain.
+    pub(super) fn front(
+        &self,
+        aggregator: Builder,
+        core: &Registries,
+        storage: &Storage,
+        access: Access,
+    ) -> Result<Builder> {
+        let Assembly { config, egress, server, metrics, lifecycle, tables, .. } = self;
+        let front = self.with_storage_versions(aggregator, core);
+        let front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
+        Ok(health::add(front, config, storage.backing.encryption.as_ref())
+            .options(options(config))
+            .lifecycle((*lifecycle).clone())
+            .build_info(version::build(&config.version, config.versions))
+            .metrics(metrics.clone(), config.shown_metrics.clone())
+            .auditor(auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?)
+            .tracing(tracing(config, server, egress, metrics.registry())?)
+            .cors(cors(config)?)
+            .flow_control(access.flow_control)
+            .authorizer(access.authorizer))
+    }
+
+    /// Publishes the versions that this server reads and writes, if that API is served, and holds writes back until
+    /// then.
+    fn with_storage_versions(&self, aggregator: Builder, core: &Registries) -> Builder {
+        let registry = core.get("internal.apiserver.k8s.io", "storageversions");
+        let Some(registry) = registry.filter(|_| self.config.features.is_on("StorageVersionAPI")) else {
+            return aggregator;
+        };
+        let publisher = StorageVersionPublisher::new(registry, RestMapper(self.tables.all()), &self.host);
+        publisher.guarding(aggregator.build()).tasks([publisher.task()])
+    }
+
+    pub(super) fn authentication(&self, tokens: Arc<TokenAuthenticators>) -> Authentication {
+        identity::authentication(self.config, self.pki, &self.authorities, tokens, &self.metrics)
+    }
+
+    /// Starts what needs the finished server: calls to itself, and backups.
+    pub(super) fn connect(&self, server: &PreparedServer, storage: &Storage) -> Result<()> {
+        remotes::open_loopback(&self.egress, &server.pipeline);
+        let Some(store) = storage.stores.embedded.clone() else { return Ok(()) };
+        backup::start(
+            self.config,
+            self.pki,
+            store,
+            self.metrics.registry(),
+            (&server.ready, self.lifecycle.requested()),
+        )
+    }
+}
+
+fn options(config: &Config) -> Options {
+    let mut options = Options::default();
+    let (requests, health) = (&mut options.requests, &mut options.health);
+    requests.timeout = config.requests.timeout;
+    requests.max_reads = config.requests.max_reads;
+    requests.max_writes = config.requests.max_writes;
+    requests.refused_until_ready = config.requests.refused_until_ready;
+    health.store_timeout = config.storage.health_timeout;
+    health.store_ready_timeout = config.storage.ready_timeout;
+    health.livez_grace_period = config.requests.livez_grace_period;
+    health.cache_sync_timeout = config.storage.initialization_timeout;
+    health.object_count_period = config.storage.count_period;
+    health.store_size_period = config.storage.size_period;
+    options.profiling = config.profiling;
+    options
+}
+
+/// Builds the configured tracer, and starts its exporter.
+pub(crate) fn tracing(
+    config: &Config,
+    server: &str,
+    egress: &Egress,
+    metrics: &prometheus::Registry,
+) -> Result<Option<(Tracer, Exporting)>> {
+    let start = |tracing: &crate::config::Tracing| {
+        tracing.start("apiserver", server, egress.to(Network::ControlPlane), metrics)
+    };
+    Ok(config.tracing.as_ref().map(start).transpose()?)
+}
+
+fn cors(config: &Config) -> Result<Option<Cors>> {
+    let origins = &config.requests.cors_allowed_origins;
+    if origins.is_empty() {
+        return Ok(None);
+    }
+    Cors::new(origins).map(Some).map_err(|why| anyhow::anyhow!("--cors-allowed-origins: {why}"))
+}
