@@ -30,7 +30,9 @@ pub use envtest::{Assets, Environment};
 pub use etcd::Etcd;
 pub use kubelet::Kubelet;
 pub use proxy::Proxy;
-pub use server::{Server, binary, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl};
+pub use server::{
+    Server, binary, built, client_path, etcd_binary, free_port, kubectl_path, own_address, with_each_kubectl,
+};
 pub use tokens::{Issuer, Mood, TokenKey, claims, current};
 pub use webhook::{Answer, Webhook};
 pub use websocket::WebSocket;

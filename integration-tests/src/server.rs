@@ -337,7 +337,8 @@ pub fn etcd_binary() -> PathBuf {
     built("etcd")
 }
 
-fn built(name: &str) -> PathBuf {
+/// Returns one of the workspace's binaries from the same directory.
+pub fn built(name: &str) -> PathBuf {
     static BUILD: Once = Once::new();
     let test = std::env::current_exe().expect("the test has a path");
     let profile = test.parent().and_then(Path::parent).expect("target/PROFILE/deps/TEST");

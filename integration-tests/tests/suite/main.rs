@@ -44,6 +44,7 @@ mod kubectl_operations;
 mod kubelet;
 mod large_bodies;
 mod leader_election;
+mod library;
 mod metrics;
 mod migrations;
 mod monitoring;

@@ -19,11 +19,11 @@ const LAYERS: [&[&str]; 13] = [
     &["auth"],
     &["authn", "authz", "registry"],
     &["generic-server"],
-    &["admission"],
+    &["admission", "samples"],
     &["kube-core", "apiextensions", "aggregator"],
     &["controllers"],
     &["kube-apiserver", "integration-tests", "linear"],
-    &["bench"],
+    &["bench", "operator-tests"],
 ];
 
 fn layer_of(name: &str) -> Option<usize> {

@@ -25,19 +25,24 @@ pub(super) struct Resource {
     namespaced: bool,
 }
 
+/// Returns the path of a stock program of the given release, or else of the one that the tests use by default.
+pub(crate) fn program(release: Option<&str>, name: &str) -> String {
+    let peers = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/go-peers")).args(release).output();
+    let peers = peers.expect("go-peers runs");
+    assert!(peers.status.success(), "{}", String::from_utf8_lossy(&peers.stderr));
+    format!("{}/{name}", String::from_utf8_lossy(&peers.stdout).trim())
+}
+
 impl Go {
     /// Starts the given release, or else the one that the tests use by default, and waits until it accepts objects.
     pub(crate) fn start(release: Option<&str>, etcd: &Etcd, arguments: &[&str]) -> Go {
-        let peers = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/go-peers")).args(release).output();
-        let peers = peers.expect("go-peers runs");
-        assert!(peers.status.success(), "{}", String::from_utf8_lossy(&peers.stderr));
         let (dir, port, key) = (TempDir::new().expect("a directory"), free_port(), rcgen::KeyPair::generate());
         let key = key.expect("a key");
         let tokens = "admintoken,admin,admin,system:masters\n".to_owned();
         for (name, text) in [("tokens", tokens), ("sa.key", key.serialize_pem()), ("sa.pub", key.public_key_pem())] {
             fs::write(dir.path().join(name), text).expect("written");
         }
-        let child = Command::new(format!("{}/kube-apiserver", String::from_utf8_lossy(&peers.stdout).trim()))
+        let child = Command::new(program(release, "kube-apiserver"))
             .current_dir(dir.path())
             .args([format!("--etcd-servers={}", etcd.url()), format!("--secure-port={port}")])
             .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"])

@@ -1,0 +1,7 @@
+apiVersion: sample.test/v1
+kind: Lamp
+metadata:
+  name: bedside
+spec:
+  room: bedroom
+  brightness: 40

@@ -1,0 +1,46 @@
+# Registers lamp-apiserver (generic-server/samples), running on this machine at port 7443.
+apiVersion: v1
+kind: Service
+metadata: {name: lamps, namespace: default}
+spec: {type: ExternalName, externalName: 127.0.0.1}
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.sample.test}
+spec:
+  group: sample.test
+  version: v1
+  groupPriorityMinimum: 100
+  versionPriority: 10
+  insecureSkipTLSVerify: true # for a first look; name a caBundle instead
+  service: {namespace: default, name: lamps, port: 7443}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: lamps, namespace: default}
+---
+# It reads the cluster's CAs and header names,
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: lamps, namespace: kube-system}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: extension-apiserver-authentication-reader}
+subjects: [{kind: ServiceAccount, name: lamps, namespace: default}]
+---
+# asks who callers are and what they may do,
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "lamps:auth-delegator"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:auth-delegator"}
+subjects: [{kind: ServiceAccount, name: lamps, namespace: default}]
+---
+# and checks the namespaces of new objects.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "lamps:namespace-reader"}
+rules: [{apiGroups: [""], resources: [namespaces], verbs: [get]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "lamps:namespace-reader"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "lamps:namespace-reader"}
+subjects: [{kind: ServiceAccount, name: lamps, namespace: default}]
