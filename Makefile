@@ -1,10 +1,9 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short cluster compare interop dist dist-check
-.PHONY: bench-cluster bench-scale allocations
+.PHONY: bench-cluster bench-scale bench-in-process allocations outside-crate
 
 COMMA = ,
-OPERATOR = integration-tests/operator/Cargo.toml
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
 CHAOS = PYTHONPATH=integration-tests python3 -B
 PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
@@ -50,7 +49,7 @@ deps:
 
 # The full-disk tests mount a file system, so they run in namespaces of their own. conda-forge has no promtool.
 NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
-test: deps operator
+test: deps
 	cargo test --workspace $(if $(NO_PROMTOOL),-- --skip promtool)
 	unshare --map-root-user --mount cargo test --workspace --test suite --test disk_faults -- --ignored a_full_disk
 ifdef KUBE_REFERENCE_DIR
@@ -66,9 +65,18 @@ python: deps
 	$(BUILD_DEBUG)
 	$(PYTHON_SUITE)
 
-# Runs a kube-rs controller against the server. It is a separate workspace that shares the target directory.
+# Runs a kube-rs controller against a control plane in its own process.
 operator:
-	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$(CURDIR)/target}" cargo test --manifest-path $(OPERATOR)
+	cargo test --workspace --test controller
+
+# Builds and tests a crate outside the checkout that uses both libraries by a git URL (docs/library.md).
+outside-crate:
+	integration-tests/outside-crate
+
+# Compares the start of a control plane in process with that of a process, and measures its memory.
+bench-in-process:
+	cargo build --release --bin kube-apiserver --example control_planes
+	"$(TARGET)/release/examples/control_planes" "$(TARGET)/release/kube-apiserver"
 
 # Runs the extended storage tests: hundreds of kills under load, of both the store alone and the server.
 # PROFILE=dev builds faster but runs slower.
@@ -121,10 +129,7 @@ linear:
 lint: deps
 	bash .ci/lint-scripts
 	cargo fmt --all --check
-	cargo fmt --manifest-path $(OPERATOR) --check
 	cargo clippy --workspace --all-targets -- -D warnings
-	CARGO_TARGET_DIR="$${CARGO_TARGET_DIR:-$(CURDIR)/target}" \
-		cargo clippy --manifest-path $(OPERATOR) --all-targets -- -D warnings
 
 docs:
 	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps

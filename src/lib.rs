@@ -1,4 +1,4 @@
-//! The parts of the kube-apiserver binary.
+//! kube-apiserver as a library: [`ControlPlane`] starts the whole server inside a test, and [`main`] is the binary.
 //!
 //! | Cargo feature | Adds | Default |
 //! |---|---|---|
@@ -9,6 +9,7 @@ mod backup;
 pub mod chain;
 mod commands;
 pub mod config;
+pub mod control_plane;
 mod files;
 mod flags;
 mod host;
@@ -19,6 +20,7 @@ mod run;
 mod version;
 
 pub use commands::main;
+pub use control_plane::ControlPlane;
 pub use version::VERSION;
 
 /// Returns the OS error message without its code.

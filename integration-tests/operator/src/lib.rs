@@ -1,1 +1,1 @@
-//! This crate contains only tests: see `tests/controller.rs`.
+//! This crate contains only tests. Each starts its control plane in process.

@@ -11,7 +11,6 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use integration_tests::Server;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client, Config, Resource, ResourceExt,
@@ -25,7 +24,8 @@ use kube::{
         watcher,
     },
 };
-use serde_json::{Value, json};
+use kube_apiserver::ControlPlane;
+use serde_json::json;
 
 const FINALIZER: &str = "caches.operator.test/cleanup";
 
@@ -93,25 +93,6 @@ async fn reconcile(cache: Arc<DynamicObject>, context: Arc<Context>) -> Result<A
     .await
 }
 
-fn definition() -> Value {
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "caches.operator.test"},
-        "spec": {
-            "group": "operator.test", "scope": "Namespaced", "names": {"kind": "Cache", "plural": "caches"},
-            "versions": [{
-                "name": "v1", "served": true, "storage": true, "subresources": {"status": {}},
-                "schema": {"openAPIV3Schema": {"type": "object", "properties": {
-                    "spec": {"type": "object", "properties": {"size": {"type": "integer", "default": 1}}},
-                    "status": {"type": "object", "properties": {
-                        "ready": {"type": "integer"}, "observedGeneration": {"type": "integer"},
-                    }},
-                }}},
-            }],
-        },
-    })
-}
-
 /// Polls until `done` returns true.
 async fn wait_for<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -> F) {
     for _ in 0..2400 {
@@ -123,12 +104,10 @@ async fn wait_for<F: Future<Output = bool>>(what: &str, mut done: impl FnMut() -
     panic!("{what}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_controller_runs_its_loop() {
-    let server = Server::start();
-    let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    assert_eq!(server.request("POST", path, Some(&definition())).status, 201);
-    let kubeconfig = Kubeconfig::read_from(server.data().join("admin.kubeconfig")).expect("a kubeconfig");
+    let control_plane = ControlPlane::builder().crds("tests/crds").start().await.expect("a control plane");
+    let kubeconfig = Kubeconfig::from_yaml(control_plane.kubeconfig()).expect("a kubeconfig");
     let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a config");
     let client = Client::try_from(config).expect("a client");
     let kind = GroupVersionKind::gvk("operator.test", "v1", "Cache");
@@ -163,5 +142,4 @@ async fn a_controller_runs_its_loop() {
     assert_eq!(context.cleaned.load(Ordering::SeqCst), 1);
     assert!(ready("b", 3).await);
     running.abort();
-    assert!(!server.log().contains("panicked"), "{}", server.log());
 }
