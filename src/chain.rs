@@ -1,11 +1,12 @@
 //! The server chain: aggregator → kube-core → apiextensions → 404, built in reverse order.
 
-pub(crate) mod admission_chain;
+mod admission_chain;
 mod assembly;
-pub(crate) mod auditing;
+mod auditing;
 pub(crate) mod authorization;
-pub(crate) mod controllers;
+mod controllers;
 pub(crate) mod encryption;
+pub(crate) mod environment;
 mod front;
 mod health;
 pub(crate) mod identity;
@@ -16,23 +17,39 @@ mod servers;
 pub(crate) mod stores;
 mod uncached;
 
+use std::sync::Arc;
+
+use ::controllers::PipelineSlot;
 use anyhow::Result;
-use assembly::Assembly;
-pub(crate) use assembly::{Environment, settings};
-pub(crate) use front::tracing;
-use generic_server::{server::PreparedServer, transport::Lifecycle};
+pub(crate) use assembly::settings;
+use assembly::{Assembly, Storage};
+pub(crate) use environment::Environment;
+use generic_server::{
+    server::{Builder, PreparedServer},
+    transport::Lifecycle,
+};
+use outbound::egress::Egress;
 pub use parts::{Chain, build};
+use storage::encrypt::Encryption;
 
 use crate::{config::Config, pki::Pki};
 
-/// Opens the store, builds and links the servers, binds the port, and starts the background tasks.
-pub(crate) async fn prepare(
-    config: &Config,
-    pki: &Pki,
-    lifecycle: &Lifecycle,
-    environment: &Environment,
-) -> Result<PreparedServer> {
-    let mut assembly = Assembly::new(config, pki, lifecycle, environment)?;
+/// The linked servers. Every configuration file has been read, and no task has written anything.
+pub(crate) struct Assembled<'a> {
+    assembly: Assembly<'a>,
+    storage: Storage,
+    front: Builder,
+    pipeline_slot: PipelineSlot,
+}
+
+/// Opens the store, and builds and links the servers.
+pub(crate) async fn assemble<'a>(
+    config: &'a Config,
+    pki: &'a Pki,
+    lifecycle: &'a Lifecycle,
+    environment: &'a Environment,
+) -> Result<Assembled<'a>> {
+    let assembly = Assembly::new(config, pki, lifecycle, environment)?;
     let storage = assembly.storage().await?;
     let access = assembly.access(&storage)?;
 
@@ -41,17 +58,27 @@ pub(crate) async fn prepare(
     let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
     let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys)?;
 
-    let server = assembly
+    let front = assembly
         .front(aggregator.builder, &core.registries, &storage, access)?
         .authentication(assembly.authentication(core.tokens))
         .storage(storage.opened())
         .caches(storage.caches([&extensions.definitions, &aggregator.registry]))
-        .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten())
-        .listener(assembly.listener()?) // every configuration file has been read, and no task has written anything
-        .prepare()
-        .await?;
+        .tasks([core.tasks, extensions.tasks, aggregator.tasks, controllers].into_iter().flatten());
+    Ok(Assembled { assembly, storage, front, pipeline_slot })
+}
 
-    pipeline_slot.open(&server.pipeline);
-    assembly.connect(&server, &storage)?;
-    Ok(server)
+impl Assembled<'_> {
+    /// Binds the port, and starts the background tasks.
+    pub(crate) async fn prepare(self) -> Result<PreparedServer> {
+        let Assembled { mut assembly, storage, front, pipeline_slot } = self;
+        let server = front.listener(assembly.listener()?).prepare().await?;
+        pipeline_slot.open(&server.pipeline);
+        assembly.connect(&server, &storage)?;
+        Ok(server)
+    }
+
+    /// Ends a dry run. Returns what it takes to reach the real store and to decrypt its values.
+    pub(crate) fn into_store_access(self) -> (Egress, Option<Arc<Encryption>>) {
+        (self.assembly.egress, self.storage.backing.encryption)
+    }
 }

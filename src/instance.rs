@@ -1,6 +1,11 @@
 //! One server, from its flags to its shutdown, whether it has a process to itself or not.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context as _, Result};
 use generic_server::{
@@ -8,14 +13,19 @@ use generic_server::{
     pages::DebugSocket,
     transport::{Lifecycle, Tls},
 };
+use outbound::egress::Egress;
+use storage::encrypt::Encryption;
 
 use crate::{
     backup,
-    chain::{self, Environment},
+    chain::{
+        self, Environment,
+        environment::{writable, writable_with_space},
+    },
     config::Config,
     flags::Parsed,
     pem_files::PemFiles,
-    pki::{DataDirLock, Expiry, Pki, Renewal},
+    pki::{DataDirLock, Expiry, Pki, Renewal, is_unset},
     plain_io_error,
 };
 
@@ -46,6 +56,68 @@ pub(crate) fn runtime_builder() -> tokio::runtime::Builder {
     runtime
 }
 
+/// What a start takes from the machine before it builds the servers. A dry run lacks what it would have to create.
+struct Files {
+    lock: Option<DataDirLock>,
+    pki: Pki,
+    tls: Option<Tls>,
+    socket: Option<DebugSocket>,
+}
+
+impl Files {
+    fn open(config: &Config, environment: &Environment) -> Result<Self> {
+        let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
+        let acquire =
+            || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
+        let probe = || writable_with_space(&store, true).context("--data-dir");
+        let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
+        environment.step(backup::refuse_interrupted_restore(data))?;
+        let pki = certificates(config, environment)?;
+        let load = || Tls::load(pki.tls.clone()).context("cannot load the TLS configuration");
+        let tls = environment.step((!is_unset(&pki.tls.default.certificate)).then(load).transpose())?.flatten();
+        let socket = config.debug_socket.as_deref().map(|path| debug_socket(path, environment)).transpose()?.flatten();
+        if let Some(dir) = config.flags.get("backup-dir").filter(|dir| !dir.is_empty()) {
+            environment.probe(|| writable_with_space(Path::new(dir), true).context("--backup-dir"))?;
+        }
+        Ok(Files { lock, pki, tls, socket })
+    }
+}
+
+/// Loads the certificates, and generates those that are missing.
+fn certificates(config: &Config, environment: &Environment) -> Result<Pki> {
+    if !environment.is_dry_run() {
+        return Ok(Pki::ensure(config)?);
+    }
+    let (pki, errors) = Pki::inspect(config);
+    for error in errors {
+        environment.step::<()>(Err(error.into()))?;
+    }
+    if is_unset(&pki.tls.default.certificate) {
+        environment.probe(|| writable(&config.data_dir.join("pki"), true).context("--data-dir"))?;
+        if let Some(dir) = &config.serving.certificate_dir {
+            environment.probe(|| writable(dir, true).context("--cert-dir"))?;
+        }
+    }
+    Ok(pki)
+}
+
+fn debug_socket(path: &Path, environment: &Environment) -> Result<Option<DebugSocket>> {
+    let failed = |error| anyhow::anyhow!("--debug-socket-path: {}: {}", path.display(), plain_io_error(&error));
+    let dir = path.parent().filter(|dir| !is_unset(dir)).unwrap_or(Path::new("."));
+    environment.effect(
+        || DebugSocket::bind(path, logging::set_verbosity).map_err(failed),
+        || dir.metadata().map_err(failed).and_then(|_| writable(dir, true).context("--debug-socket-path")),
+    )
+}
+
+/// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
+/// the store and to decrypt its values.
+pub(crate) async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egress, Option<Arc<Encryption>>)> {
+    let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
+    let Files { pki, .. } = Files::open(config, environment)?;
+    Ok(chain::assemble(config, &pki, &lifecycle, environment).await?.into_store_access())
+}
+
 /// A running server.
 pub(crate) struct Instance {
     pub(crate) server: ApiServer,
@@ -57,18 +129,9 @@ pub(crate) struct Instance {
 impl Instance {
     /// Starts a server, and returns once it accepts connections.
     pub(crate) async fn start(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
-        let lock = config.storage.etcd.is_none().then(|| DataDirLock::acquire(&config.data_dir)).transpose();
-        let lock =
-            lock.with_context(|| format!("cannot open the store in {}", config.data_dir.join("store").display()))?;
-        backup::refuse_interrupted_restore(&config.data_dir)?;
-        let pki = Pki::ensure(config)?;
-        let tls = Tls::load(pki.tls.clone()).context("cannot load the TLS configuration")?;
-        let socket = config.debug_socket.as_deref().map(|path| {
-            DebugSocket::bind(path, logging::set_verbosity)
-                .map_err(|error| anyhow::anyhow!("--debug-socket-path: {}: {}", path.display(), plain_io_error(&error)))
-        });
-        let socket = socket.transpose()?;
-        let prepared = chain::prepare(config, &pki, lifecycle, environment).await?;
+        let Files { lock, pki, tls, socket } = Files::open(config, environment)?;
+        let tls = tls.expect("only a dry run goes without it");
+        let prepared = chain::assemble(config, &pki, lifecycle, environment).await?.prepare().await?;
         let expiry = Box::new(Expiry::new(config, &pki));
         prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());

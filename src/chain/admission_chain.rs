@@ -11,18 +11,16 @@ use registry::{
     admission::{Admission, AdmissionMetrics, AlwaysAdmit, AlwaysDeny, OwnChain},
 };
 
-use crate::config::Config;
+use super::assembly::Assembly;
 
 /// Builds the configured admission plugins, in order. Some write objects themselves, which go through the whole chain.
-pub(crate) fn chain(
-    config: &Config,
+pub(super) fn chain(
+    Assembly { config, tables, metrics, environment, .. }: &Assembly<'_>,
     listers: &Listers,
-    tables: &RestMapper,
     (policies, manifests): (&Policies, &Manifests),
     (rbac, authorizer): (Arc<Rbac>, &Arc<dyn Authorizer>),
-    registry: &prometheus::Registry,
 ) -> Result<Arc<dyn Admission>> {
-    let mut wrong = None;
+    let (tables, mut errors) = (&RestMapper(tables.all()), Vec::new());
     let chain = Arc::new_cyclic(|chain| {
         let surroundings = kube_core::admission::Surroundings {
             listers,
@@ -50,11 +48,14 @@ pub(crate) fn chain(
         for name in &config.admission.plugins {
             match plugin(name) {
                 Ok(plugin) => plugins.push((*name, plugin)),
-                Err(why) => drop(wrong.get_or_insert(why)),
+                Err(why) => errors.push(why),
             }
         }
         plugins.push(("NoEscalation", no_escalation(rbac, authorizer.clone())));
-        admission::Chain::new(plugins, Some(&AdmissionMetrics::new(registry)))
+        admission::Chain::new(plugins, Some(&AdmissionMetrics::new(metrics.registry())))
     });
-    wrong.map_or(Ok(chain), Err)
+    for error in errors {
+        environment.step::<()>(Err(error))?;
+    }
+    Ok(chain)
 }

@@ -18,17 +18,8 @@ use outbound::{Resolver, egress::Egress};
 use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission};
 use storage::cache::Cache;
 
-use super::{admission_chain, authorization, encryption, identity, remotes, stores, uncached};
+use super::{Environment, admission_chain, authorization, encryption, identity, remotes, stores, uncached};
 use crate::{backup, config::Config, pki::Pki};
-
-/// What a server gets from the program that runs it.
-#[derive(Default)]
-pub(crate) struct Environment {
-    /// Whether the data directory ends with the server, so that nothing has to reach the disk.
-    pub(crate) is_disposable: bool,
-    /// The tables that the server fills.
-    pub(crate) tables: ServerTables,
-}
 
 /// The three servers' resource tables, created before the servers and updated at runtime.
 #[derive(Default)]
@@ -66,7 +57,7 @@ pub(super) struct Assembly<'a> {
     pub(super) egress: Egress,
     pub(super) authorities: identity::Authorities,
     pub(super) tables: &'a ServerTables,
-    is_disposable: bool,
+    pub(super) environment: &'a Environment,
 }
 
 /// The stores, and everything that only reads them.
@@ -103,10 +94,10 @@ impl<'a> Assembly<'a> {
         lifecycle: &'a Lifecycle,
         environment: &'a Environment,
     ) -> Result<Self> {
-        backup::refuse_interrupted_restore(&config.data_dir)?;
+        environment.step(backup::refuse_interrupted_restore(&config.data_dir))?;
         let bind = &config.serving.bind;
         // The servers publish their port, so one that the kernel picks has to be bound first.
-        let ephemeral = (bind.port == 0).then(|| listen(bind)).transpose()?;
+        let ephemeral = (bind.port == 0 && !environment.is_dry_run()).then(|| listen(bind)).transpose()?;
         let address = ephemeral.as_ref().map_or(SocketAddr::new(bind.address, bind.port), Listener::local_addr);
         if config.features.is_on("NativeHistograms") {
             histograms::enable_native();
@@ -117,10 +108,8 @@ impl<'a> Assembly<'a> {
         config.features.describe(metrics.registry());
         let host = Str::from(crate::host::name());
         let server = kube_core::server_name(&host);
-        let egress = remotes::egress(config, metrics.registry())?;
-        let authorities = identity::authorities(config, pki, lifecycle.stopped_listening())?;
-        let Environment { tables, is_disposable } = environment;
-        let is_disposable = *is_disposable;
+        let egress = environment.step(remotes::egress(config, metrics.registry()))?.unwrap_or_default();
+        let authorities = identity::authorities(config, pki, lifecycle.stopped_listening(), environment)?;
         Ok(Assembly {
             config,
             pki,
@@ -132,8 +121,8 @@ impl<'a> Assembly<'a> {
             metrics,
             egress,
             authorities,
-            tables,
-            is_disposable,
+            tables: &environment.tables,
+            environment,
         })
     }
 
@@ -143,11 +132,17 @@ impl<'a> Assembly<'a> {
     }
 
     pub(super) async fn storage(&self) -> Result<Storage> {
-        let Assembly { config, egress, server, metrics, lifecycle, .. } = self;
-        let stores = stores::open(config, egress, self.is_disposable).await?;
+        let Assembly { config, egress, server, metrics, lifecycle, environment, .. } = self;
+        let stores = if environment.is_dry_run() {
+            environment.step(stores::preflight(config))?;
+            stores::Stores::in_memory()
+        } else {
+            stores::open(config, egress, environment.is_disposable).await?
+        };
+        let encryption = encryption::open(config, (server, metrics.registry()), lifecycle.stopped_listening()).await;
         let backing = Backing {
             store: stores.main.clone(),
-            encryption: encryption::open(config, (server, metrics.registry()), lifecycle.stopped_listening()).await?,
+            encryption: environment.step(encryption)?.flatten(),
             root: config.storage.prefix.as_str().into(),
             settings: settings(config, stores.placement.clone()),
         };
@@ -159,18 +154,17 @@ impl<'a> Assembly<'a> {
     }
 
     pub(super) fn access(&self, Storage { listers, backing, resolver, .. }: &Storage) -> Result<Access> {
-        let Assembly { config, egress, server, metrics, tables, .. } = self;
+        let Assembly { config, server, metrics, tables, environment, .. } = self;
         let (registry, stop) = (metrics.registry(), self.lifecycle.stopped_listening());
         let rbac = Arc::new(Rbac::new(listers));
         let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
-        let authorizer = authorization::authorizer(config, &rbac, &nodes, registry, (server, egress), stop)?;
+        let authorizer = authorization::authorizer(self, &rbac, &nodes);
+        let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
         policies.register(registry);
         let configs = config.admission.configs.clone();
         let manifests = Manifests::new(configs, kube_core::resources(), registry, server, stop.clone());
-        let mapper = RestMapper(tables.all());
-        let admission =
-            admission_chain::chain(config, listers, &mapper, (&policies, &manifests), (rbac, &authorizer), registry)?;
+        let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
         Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics) })
     }
 }

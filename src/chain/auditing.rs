@@ -18,10 +18,8 @@ use outbound::{
     egress::{Egress, Network},
 };
 
-use crate::{
-    config::Config,
-    files::{self, BuiltIn},
-};
+use super::{assembly::Assembly, environment::writable_with_space};
+use crate::files::{self, BuiltIn};
 
 /// The webhook timeout (same as upstream) and the maximum response size.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,35 +37,47 @@ impl Deliver for Events {
 }
 
 /// Builds the auditor, if a policy and a backend are configured.
-pub(crate) fn auditor(config: &Config, egress: &Egress, metrics: &Metrics) -> Result<Option<Arc<Auditor>>> {
-    let audit = &config.audit;
-    let policy = audit.policy_file.as_deref().map(read_policy).transpose()?;
+pub(super) fn auditor(assembly: &Assembly<'_>) -> Result<Option<Arc<Auditor>>> {
+    let Assembly { config, egress, environment, .. } = assembly;
+    let (audit, metrics) = (&config.audit, &Metrics::new(assembly.metrics.registry()));
+    let policy = environment.step(audit.policy_file.as_deref().map(read_policy).transpose())?;
     let mut backends = Vec::new();
     if let Some(log) = &audit.log {
-        let opened = match &log.file {
-            Some(file) => Log::file(file.clone(), log.format, metrics),
-            None => Log::stdout(log.format, metrics),
+        let path = log.file.as_ref().map(|file| file.path.as_path());
+        let open = || {
+            let opened = match &log.file {
+                Some(file) => Log::file(file.clone(), log.format, metrics),
+                None => Log::stdout(log.format, metrics),
+            };
+            opened.with_context(|| format!("--audit-log-path: {}", path.unwrap_or(Path::new("-")).display()))
         };
-        let path = log.file.as_ref().map_or(Path::new("-"), |file| file.path.as_path());
-        let opened = opened.with_context(|| format!("--audit-log-path: {}", path.display()))?;
-        backends.push(Backend::new(Output::Log(opened), log.mode.clone(), log.limits, metrics));
+        let probe = || path.map_or(Ok(()), |path| writable_with_space(path, false).context("--audit-log-path"));
+        let opened = environment.effect(open, probe)?;
+        backends.extend(opened.map(|opened| Backend::new(Output::Log(opened), log.mode.clone(), log.limits, metrics)));
     }
-    let Some(policy) = policy else { return Ok(None) };
-    if let Some(webhook) = &audit.webhook {
-        let output = Webhook::new(Arc::new(Events(read_webhook(&webhook.file, egress)?)), webhook.backoff, metrics);
+    if audit.policy_file.is_none() {
+        if audit.log.is_some() || audit.webhook.is_some() {
+            tracing::warn!("no requests are audited; set --audit-policy-file");
+        }
+        return Ok(None);
+    }
+    if let Some(webhook) = &audit.webhook
+        && let Some(client) = environment.step(read_webhook(&webhook.file, egress))?
+    {
+        let output = Webhook::new(Arc::new(Events(client)), webhook.backoff, metrics);
         backends.push(Backend::new(Output::Webhook(output), webhook.mode.clone(), webhook.limits, metrics));
     }
-    Ok((!backends.is_empty()).then(|| Auditor::new(policy, backends, metrics.clone())))
+    Ok(policy.flatten().filter(|_| !backends.is_empty()).map(|policy| Auditor::new(policy, backends, metrics.clone())))
 }
 
 /// Reads `--audit-webhook-config-file`.
-pub(crate) fn read_webhook(path: &Path, egress: &Egress) -> Result<KubeconfigWebhook> {
+fn read_webhook(path: &Path, egress: &Egress) -> Result<KubeconfigWebhook> {
     KubeconfigWebhook::load_through(path, egress.to(Network::ControlPlane))
         .map_err(|why| anyhow::anyhow!("--audit-webhook-config-file: initializing audit webhook: {why}"))
 }
 
 /// Reads `--audit-policy-file`.
-pub(crate) fn read_policy(path: &Path) -> Result<Policy> {
+fn read_policy(path: &Path) -> Result<Policy> {
     let shown = path.display();
     let text = files::read(path).map_err(|why| {
         anyhow::anyhow!("--audit-policy-file: loading audit policy file: failed to read file path {path:?}: {why}")

@@ -12,11 +12,11 @@ use auth::{
 };
 use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
-use outbound::egress::{Egress, Network};
-use prometheus::Registry;
+use outbound::egress::Network;
 use tokio_util::sync::CancellationToken;
 
-use crate::{config::Config, files, flags::Parsed};
+use super::assembly::Assembly;
+use crate::{files, flags::Parsed};
 
 /// Returns the warning for a command line that chooses no authorizer.
 pub(crate) fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
@@ -28,20 +28,18 @@ pub(crate) fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
 }
 
 /// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
-/// reloaded on change until `cancel`. `server` is this server's name in metrics.
-pub(crate) fn authorizer(
-    config: &Config,
+/// reloaded on change until the server stops.
+pub(super) fn authorizer(
+    Assembly { config, server, egress, metrics, lifecycle, environment, .. }: &Assembly<'_>,
     rbac: &Arc<Rbac>,
     nodes: &Arc<NodeAuthorizer>,
-    registry: &Registry,
-    (server, egress): (&str, &Egress),
-    cancel: &CancellationToken,
 ) -> Result<Arc<dyn Authorizer>> {
-    let authorization = &config.authorization;
+    let (authorization, registry, cancel) = (&config.authorization, metrics.registry(), lifecycle.stopped_listening());
+    let policies = |path| environment.step(abac(path).context("--authorization-policy-file"));
     let authorizers = Authorizers {
         node: nodes.clone(),
         rbac: rbac.clone(),
-        abac: authorization.policies.as_deref().map(abac).transpose().context("--authorization-policy-file")?,
+        abac: authorization.policies.as_deref().map(policies).transpose()?.map(Option::unwrap_or_default),
         dial: egress.to(Network::ControlPlane).cloned(),
         metrics: AuthorizerMetrics::new(registry),
     };

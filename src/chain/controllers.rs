@@ -13,7 +13,7 @@ use registry::{Lister, Listers};
 use crate::{config::Config, pki::Pki};
 
 /// Builds the controller tasks and the slot they send requests through, which is filled once the pipeline is built.
-pub(crate) fn controllers(
+pub(super) fn controllers(
     config: &Config,
     pki: &Pki,
     (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),

@@ -31,7 +31,7 @@ impl Assembly<'_> {
         storage: &Storage,
         access: Access,
     ) -> Result<Builder> {
-        let Assembly { config, egress, server, metrics, lifecycle, tables, .. } = self;
+        let Assembly { config, egress, server, metrics, lifecycle, tables, environment, .. } = self;
         let front = self.with_storage_versions(aggregator, core);
         let front = pages::add(front, config, storage.stores.embedded.as_ref(), tables.all());
         Ok(health::add(front, config, storage.backing.encryption.as_ref())
@@ -39,9 +39,9 @@ impl Assembly<'_> {
             .lifecycle((*lifecycle).clone())
             .build_info(version::build(&config.version, config.versions))
             .metrics(metrics.clone(), config.shown_metrics.clone())
-            .auditor(auditing::auditor(config, egress, &audit::Metrics::new(metrics.registry()))?)
-            .tracing(tracing(config, server, egress, metrics.registry())?)
-            .cors(cors(config)?)
+            .auditor(auditing::auditor(self)?)
+            .tracing(environment.step(tracing(config, server, egress, metrics.registry()))?.flatten())
+            .cors(environment.step(cors(config))?.flatten())
             .flow_control(access.flow_control)
             .authorizer(access.authorizer))
     }
@@ -93,7 +93,7 @@ fn options(config: &Config) -> Options {
 }
 
 /// Builds the configured tracer, and starts its exporter.
-pub(crate) fn tracing(
+fn tracing(
     config: &Config,
     server: &str,
     egress: &Egress,

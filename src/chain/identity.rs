@@ -17,13 +17,14 @@ use kube_core::{
     groups::authentication::ClusterAuthenticationInfo,
     service_accounts::{ExternalSigner, KeySource, Keys, TokenSettings},
 };
-pub(crate) use tokens::bearer_tokens;
+pub(super) use tokens::bearer_tokens;
 use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
+use super::{Environment, environment::writable};
 use crate::{config::Config, pki::Pki};
 
-fn read(path: &Path) -> Result<Vec<u8>> {
+pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
 }
 
@@ -62,7 +63,12 @@ pub(crate) fn authentication(
 }
 
 /// Loads the CAs of clients and front proxies, and reloads them until `cancel`.
-pub(crate) fn authorities(config: &Config, pki: &Pki, cancel: &CancellationToken) -> Result<Authorities> {
+pub(crate) fn authorities(
+    config: &Config,
+    pki: &Pki,
+    cancel: &CancellationToken,
+    environment: &Environment,
+) -> Result<Authorities> {
     let header = &pki.request_header;
     let trust = ClusterAuthenticationInfo {
         allowed_names: texts(&header.allowed_names),
@@ -72,7 +78,7 @@ pub(crate) fn authorities(config: &Config, pki: &Pki, cancel: &CancellationToken
         extra_prefixes: texts(&header.extra_header_prefixes),
         ..ClusterAuthenticationInfo::default()
     };
-    Authorities::follow((&pki.client_ca, &pki.front_proxy_ca), trust, cancel)
+    Authorities::follow((&pki.client_ca, &pki.front_proxy_ca), trust, cancel, environment)
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.
@@ -88,7 +94,12 @@ pub(crate) fn public_address(config: &Config, address: SocketAddr) -> Str {
 
 /// Builds the service account token settings. Generates the server's own key in the background if missing, and waits
 /// for an external signer.
-pub(crate) async fn service_accounts(config: &Config, pki: &Pki, metrics: &Metrics) -> Result<TokenSettings> {
+pub(crate) async fn service_accounts(
+    config: &Config,
+    pki: &Pki,
+    metrics: &Metrics,
+    environment: &Environment,
+) -> Result<TokenSettings> {
     let given = &config.authentication.service_accounts;
     let endpoint = &given.signing_endpoint;
     let mut settings = TokenSettings {
@@ -102,9 +113,10 @@ pub(crate) async fn service_accounts(config: &Config, pki: &Pki, metrics: &Metri
     };
     if endpoint.is_empty() {
         let KeySource::Files(keys) = &settings.keys else { return Ok(settings) };
-        keys_of_files(config, pki, keys.clone())?;
+        environment.step(keys_of_files(config, pki, keys.clone(), environment))?;
     } else {
-        let signer = ExternalSigner::connect(endpoint, metrics.registry()).await?;
+        let signer = ExternalSigner::connect(endpoint, metrics.registry()).await;
+        let Some(signer) = environment.step(signer.map_err(Into::into))? else { return Ok(settings) };
         let bears = signer.max_expiration();
         let duration =
             |seconds: i64| apimachinery::meta::GoDuration { nanoseconds: seconds.saturating_mul(1_000_000_000) };
@@ -155,7 +167,7 @@ fn warn_of_expiration(settings: &TokenSettings, is_external: bool) {
     }
 }
 
-fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>) -> Result<()> {
+fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>, environment: &Environment) -> Result<()> {
     let given = &config.authentication.service_accounts;
     let (signing, checking) = (pki.service_account_signing_key.clone(), pki.service_account_keys.clone());
     let read_keys = move || Keys::read(signing.as_deref(), &checking);
@@ -170,6 +182,9 @@ fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>) -> Result
         })?;
         let _ = keys.set(loaded); // only set here
         return Ok(());
+    }
+    if environment.is_dry_run() {
+        return writable(&config.data_dir.join("pki"), true).context("--data-dir");
     }
     let config = config.clone();
     tokio::task::spawn_blocking(move || {

@@ -13,7 +13,7 @@ use generic_server::{
 };
 use storage::Store;
 
-use super::{Environment, prepare};
+use super::{Environment, assemble};
 use crate::{config::Config, pki::Pki};
 
 /// The server chain, ready to serve, and the components that must shut down with it.
@@ -37,7 +37,7 @@ pub struct Chain {
 /// Opens the store, builds and links the servers, binds the port, and starts the background tasks.
 pub async fn build(config: &Config, pki: &Pki, lifecycle: &Lifecycle) -> Result<Chain> {
     let PreparedServer { listener, pipeline, tasks, exporting, mut stores, .. } =
-        prepare(config, pki, lifecycle, &Environment::default()).await?;
+        assemble(config, pki, lifecycle, &Environment::default()).await?.prepare().await?;
     let (auditor, store) = (pipeline.auditor.clone(), stores.remove(0));
     Ok(Chain { listener, pipeline, tasks, auditor, exporting, store, others: stores })
 }

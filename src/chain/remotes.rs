@@ -8,7 +8,9 @@ use auth::User;
 use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
 use outbound::egress::{Egress, EgressMetrics, Network};
 use registry::Listers;
+use x509::pem::{Bundle, Pem};
 
+use super::identity::read;
 use crate::{
     config::{Config, egress_ca_files},
     pki::Pki,
@@ -21,7 +23,8 @@ pub(crate) fn egress(config: &Config, metrics: &prometheus::Registry) -> Result<
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
     let configuration = config.flags.get("egress-selector-config-file").map(Path::new);
     let ca_files = configuration.and_then(egress_ca_files).unwrap_or_default();
-    Ok(Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))?)
+    Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))
+        .context("--egress-selector-config-file")
 }
 
 /// Serves the calls to webhooks at the service `default/kubernetes` in this process, as the server's own user.
@@ -37,11 +40,10 @@ pub(crate) fn kubelets(
     egress: &Egress,
     metrics: &prometheus::Registry,
 ) -> Result<kube_core::subresources::connect::KubeletSettings> {
-    let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     Ok(kube_core::subresources::connect::KubeletSettings {
         identity: reloading_identity(&pki.kubelet_client)?,
         dial: egress.to(Network::Cluster).cloned(),
-        authorities: config.kubelet.ca.as_deref().map(read).transpose()?,
+        authorities: config.kubelet.ca.as_deref().map(authorities).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         default_port: config.kubelet.port,
         streams_need_create: config.features.is_on("AuthorizePodWebsocketUpgradeCreatePermission"),
@@ -73,13 +75,11 @@ pub(crate) fn peers<'a>(
     if !config.peers.meets || config.storage.etcd.is_none() {
         return Ok(None);
     }
-    let read =
-        |path: &std::path::PathBuf| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
     Ok(Some(aggregator::PeerOptions {
         name: name.to_owned(),
         address: peer_address(config, port),
         leases: listers.of("coordination.k8s.io", "leases").clone(),
-        authorities: config.peers.authorities.as_ref().map(read).transpose()?,
+        authorities: config.peers.authorities.as_deref().map(authorities).transpose()?,
         identity,
         dial: egress.to(Network::ControlPlane),
         metrics,
@@ -96,7 +96,15 @@ fn reloading_identity(files: &CertificateFiles) -> Result<outbound::Identity> {
     if files.certificate.as_os_str().is_empty() {
         return Ok(outbound::Identity::default());
     }
-    let read = |path: &std::path::Path| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let paths = (files.certificate.clone(), files.key.clone());
-    Ok(outbound::Identity { certificate: read(&files.certificate)?, key: read(&files.key)?, files: Some(paths) })
+    let (certificate, key) = (read(&files.certificate)?, read(&files.key)?);
+    let (_, leaf) = Pem::parse(&certificate).chain().with_context(|| files.certificate.display().to_string())?;
+    Pem::parse(&key).key_for(&leaf, &x509::provider()).with_context(|| files.key.display().to_string())?;
+    Ok(outbound::Identity { certificate, key, files: Some((files.certificate.clone(), files.key.clone())) })
+}
+
+/// Reads the CAs that other servers' certificates must come from.
+fn authorities(path: &Path) -> Result<Vec<u8>> {
+    let content = read(path)?;
+    Pem::parse(&content).authorities(Bundle::Servers).with_context(|| path.display().to_string())?;
+    Ok(content)
 }

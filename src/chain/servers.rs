@@ -39,8 +39,10 @@ impl Assembly<'_> {
         access: &Access,
         delegate: Arc<GenericServer>,
     ) -> Result<(KubeCore, KeySource)> {
-        let Assembly { config, pki, egress, server, metrics, address, .. } = self;
-        let service_accounts = identity::service_accounts(config, pki, metrics).await?;
+        let Assembly { config, pki, egress, metrics, address, environment, .. } = self;
+        let service_accounts = identity::service_accounts(config, pki, metrics, environment).await?;
+        let kubelets = environment.step(remotes::kubelets(config, pki, egress, metrics.registry()))?;
+        let kubelet_ca = config.kubelet.ca.as_deref().filter(|_| kubelets.is_some());
         let keys = service_accounts.keys.clone();
         let trust = self.authorities.trust.borrow().clone();
         let options = kube_core::CoreOptions {
@@ -51,21 +53,18 @@ impl Assembly<'_> {
             table: &self.tables.core,
             delegate,
             network: &service_network(config, address.port()),
-            tokens: identity::bearer_tokens(config, metrics, (server, egress), self.lifecycle.stopped_listening())?,
+            tokens: identity::bearer_tokens(self)?,
             service_accounts,
             metrics: metrics.registry(),
             trust,
-            kubelets: remotes::kubelets(config, pki, egress, metrics.registry())?,
+            kubelets: kubelets.unwrap_or_default(),
             address: identity::public_address(config, *address),
             peer_address: remotes::peer_address(config, address.port()),
             host: self.host.clone(),
             leadership: config.leadership,
             flow_control: access.flow_control.as_ref(),
         };
-        let reloads = kube_core::Reloads {
-            trust: Some(self.authorities.trust.clone()),
-            kubelet_ca: config.kubelet.ca.as_deref(),
-        };
+        let reloads = kube_core::Reloads { trust: Some(self.authorities.trust.clone()), kubelet_ca };
         let core = kube_core::build_reloading(options, reloads);
         Ok((core.map_err(|why| anyhow::anyhow!("cannot load the kubelet client certificate or CA: {why}"))?, keys))
     }
@@ -76,10 +75,11 @@ impl Assembly<'_> {
         access: &Access,
         delegate: Arc<GenericServer>,
     ) -> Result<Aggregator> {
-        let Assembly { config, egress, server, metrics, tables, address, .. } = self;
-        let client = remotes::proxy_client(self.pki)?;
+        let Assembly { config, egress, server, metrics, tables, address, environment, .. } = self;
+        let client = environment.step(remotes::proxy_client(self.pki))?.unwrap_or_default();
         let peers =
-            remotes::peers(config, &storage.listers, egress, (server, &client, address.port()), metrics.registry())?;
+            remotes::peers(config, &storage.listers, egress, (server, &client, address.port()), metrics.registry());
+        let peers = environment.step(peers)?.flatten();
         let options = aggregator::AggregatorOptions {
             backing: &storage.backing,
             admission: &access.admission,
@@ -107,7 +107,8 @@ impl Assembly<'_> {
         keys: KeySource,
     ) -> Result<(Vec<Task>, PipelineSlot)> {
         let sources = (&storage.listers, extensions.definitions.lister(), self.tables.all());
-        controllers(self.config, self.pki, sources, keys, self.metrics.registry())
+        let built = controllers(self.config, self.pki, sources, keys, self.metrics.registry());
+        Ok(self.environment.step(built)?.unwrap_or_default())
     }
 }
 

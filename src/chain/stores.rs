@@ -2,14 +2,16 @@
 
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;
+mod prefix;
 
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use outbound::egress::Egress;
+pub(crate) use prefix::check_prefix;
 use registry::Placement;
 use storage::{
-    Store,
+    Memory, Store,
     embedded::{self, Embedded, UnsyncedFiles},
 };
 
@@ -94,6 +96,10 @@ pub(crate) async fn open(config: &Config, egress: &Egress, is_disposable: bool) 
         }
         _ => Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?,
     };
+    if let Err(error) = check_prefix(&storage.prefix, &*store).await {
+        store.close().await;
+        return Err(error);
+    }
     if storage.encryption.is_some() {
         store.scrub_forks();
     }
@@ -101,6 +107,11 @@ pub(crate) async fn open(config: &Config, egress: &Egress, is_disposable: bool) 
 }
 
 impl Stores {
+    /// Returns an empty store, for a dry run.
+    pub(super) fn in_memory() -> Self {
+        Stores { main: Memory::new(), embedded: None, placement: Placement::default(), others: Vec::new() }
+    }
+
     /// Returns the distinct per-resource stores, in the order of the flag.
     pub(crate) fn others(&self) -> Vec<Arc<dyn Store>> {
         self.others.clone()

@@ -1,8 +1,8 @@
-//! The `check` subcommand: runs the steps of a start that only read, and reports everything that they find.
+//! The `check` subcommand: makes a dry run of a start, reads the store, and reports everything that it finds.
 
 mod objects;
 mod report;
-mod setup;
+mod start;
 mod store;
 
 use anyhow::{Result, ensure};
@@ -46,7 +46,7 @@ fn run(flags: &Parsed) -> Result<()> {
     let runtime = crate::run::runtime()?;
     let (opened, logged) = collect_warnings(|| {
         pem_files.warn();
-        runtime.block_on(setup::check(&config, &mut report))
+        runtime.block_on(start::check(&config, &mut report))
     });
     logged.iter().for_each(|warning| report.warning(warning));
     let is_etcd = config.storage.etcd.is_some();

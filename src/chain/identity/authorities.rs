@@ -10,6 +10,8 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use x509::pem::{Bundle, Pem};
 
+use crate::{chain::Environment, pki::is_unset};
+
 /// The current CAs.
 pub(crate) struct Authorities {
     /// `None` if there is no client CA.
@@ -29,10 +31,12 @@ impl Authorities {
         (clients, front_proxies): (&Path, &Path),
         trust: ClusterAuthenticationInfo,
         cancel: &CancellationToken,
+        environment: &Environment,
     ) -> Result<Self> {
         let (published, trust) = watch::channel(trust);
         let follow = |what, path: &Path, field: Field| {
-            (!path.as_os_str().is_empty()).then(|| follow(what, path, (published.clone(), field), cancel)).transpose()
+            let followed = (!is_unset(path)).then(|| follow(what, path, (published.clone(), field), cancel));
+            environment.step(followed.transpose()).map(Option::flatten)
         };
         let clients = follow("client CA bundle", clients, |trust| &mut trust.client_ca)?;
         let front_proxies = follow("front proxy CA bundle", front_proxies, |trust| &mut trust.proxy_ca)?;

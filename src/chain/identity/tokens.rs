@@ -20,32 +20,34 @@ use outbound::{
 use tokio_util::sync::CancellationToken;
 
 use super::{read, texts};
-use crate::config::{Config, IdentityProviders};
+use crate::{
+    chain::assembly::Assembly,
+    config::{Config, IdentityProviders},
+};
 
-/// Builds the bearer token authenticators, other than for service accounts. Files are watched until `cancel`. `server`
-/// is this server's name in metrics.
-pub(crate) fn bearer_tokens(
-    config: &Config,
-    metrics: &Metrics,
-    (server, egress): (&str, &Egress),
-    cancel: &CancellationToken,
-) -> Result<BearerTokens> {
+/// Builds the bearer token authenticators, other than for service accounts. Files are watched until the server stops.
+pub(in crate::chain) fn bearer_tokens(assembly: &Assembly<'_>) -> Result<BearerTokens> {
+    let Assembly { config, metrics, server, egress, environment, .. } = assembly;
+    let cancel = assembly.lifecycle.stopped_listening();
     let cache_metrics = CacheMetrics::new(metrics.registry());
     let mut remote: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
     let providers = &config.authentication.identity_providers;
     if providers.file.is_some() || !providers.config.jwt.is_empty() {
-        remote.push(issuers(config, providers, metrics, (server, egress), cancel)?);
+        let issuers = environment.step(issuers(config, providers, metrics, (server, egress), cancel))?;
+        remote.extend(issuers.map(|issuers| issuers as Arc<dyn TokenAuthenticator>));
     }
     if let Some(given) = &config.authentication.token_webhook {
-        let webhook = KubeconfigWebhook::load_through(&given.file, egress.to(Network::ControlPlane))?;
-        let audiences = texts(&config.authentication.service_accounts.audiences).into();
-        let tokens = WebhookTokens::new(webhook, given.version, audiences)?;
-        let ttl = given.cache_ttl;
-        let cached = CachedTokens::new(vec![Arc::new(tokens)], ttl, ttl, cache_metrics.clone());
-        remote.push(Arc::new(cached?));
+        let webhook = || -> Result<Arc<dyn TokenAuthenticator>> {
+            let webhook = KubeconfigWebhook::load_through(&given.file, egress.to(Network::ControlPlane))?;
+            let audiences = texts(&config.authentication.service_accounts.audiences).into();
+            let (tokens, ttl) = (WebhookTokens::new(webhook, given.version, audiences)?, given.cache_ttl);
+            Ok(Arc::new(CachedTokens::new(vec![Arc::new(tokens)], ttl, ttl, cache_metrics.clone())?))
+        };
+        remote.extend(environment.step(webhook())?);
     }
+    let local = environment.step(static_tokens(config, cancel).context("--token-auth-file"))?;
     Ok(BearerTokens {
-        local: static_tokens(config, cancel).context("--token-auth-file")?.into_iter().collect(),
+        local: local.flatten().into_iter().collect(),
         bootstrap: config.authentication.bootstrap_tokens,
         remote,
         metrics: cache_metrics,

@@ -14,7 +14,7 @@ use storage::{
     embedded::{self, Embedded},
 };
 
-use super::{objects, report::Report, setup::Opened};
+use super::{objects, report::Report, start::Opened};
 use crate::{chain, chain::stores, config::Config};
 
 /// How long etcd may take to answer for the first time.

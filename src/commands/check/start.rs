@@ -1,0 +1,45 @@
+//! Makes a dry run of a start, and reports its errors.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use outbound::egress::Egress;
+use storage::encrypt::Encryption;
+
+use super::report::Report;
+use crate::{chain::Environment, config::Config, instance};
+
+/// What reading the store needs.
+pub(super) struct Opened {
+    pub(super) egress: Egress,
+    pub(super) encryption: Option<Arc<Encryption>>,
+}
+
+/// Checks everything but the store. Returns `None` if the errors leave no way to read it.
+pub(super) async fn check(config: &Config, report: &mut Report) -> Option<Opened> {
+    let environment = Environment { dry_run: Some(Mutex::default()), ..Environment::default() };
+    let ended = instance::dry_run(config, &environment).await;
+    let errors = environment.dry_run.unwrap_or_default().into_inner().unwrap_or_else(PoisonError::into_inner);
+    for error in errors.iter().chain(ended.as_ref().err()).map(|error| format!("{error:#}")) {
+        if !is_known(config, report, &error) {
+            report.error(error);
+        }
+    }
+    let (egress, encryption) = ended.ok()?;
+    for (name, health) in encryption.iter().flat_map(|encryption| encryption.kms_health()) {
+        if let Err(error) = health {
+            report.error(format!("KMS provider {name} is unavailable; check the plugin: {error}"));
+        }
+    }
+    (encryption.is_some() == config.storage.encryption.is_some()).then_some(Opened { egress, encryption })
+}
+
+/// Returns whether an earlier error is about the same flag or, if this one names none, about the same file.
+fn is_known(config: &Config, report: &Report, error: &str) -> bool {
+    if let Some((flag, _)) = error.split_once(": ").filter(|_| error.starts_with("--")) {
+        return report.mentions(&format!("{flag}: "));
+    }
+    config.flags.iter().any(|(flag, value)| {
+        let mut paths = value.split(['[', ']', ',', ';']).filter(|path| !path.is_empty());
+        paths.any(|path| error.contains(path) && report.mentions(&format!("--{flag}: {path}: ")))
+    })
+}
