@@ -48,6 +48,8 @@ pub struct GenericServer {
     pub(crate) deferred: Mutex<Deferred>,
 }
 
+thread_safe::prove!(GenericServer { name, claims, table, paths, prefixes, unlisted, versions, delegate, deferred });
+
 /// What a server leaves for the front of its chain to start.
 #[derive(Default)]
 pub(crate) struct Deferred {

@@ -46,6 +46,13 @@ pub struct Metrics {
     pub(crate) watches: WatchMetrics,
 }
 
+thread_safe::prove! {
+    Metrics {
+        registry, requests, durations, sizes, long_running, inflight, inqueue, own, aborts, slis, body_sizes,
+        deprecated, terminations, series, access, watches
+    }
+}
+
 /// The kinds by which in-progress requests are counted.
 const KINDS: [&str; 2] = ["readOnly", "mutating"];
 

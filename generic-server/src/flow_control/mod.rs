@@ -32,6 +32,8 @@ pub struct FlowControl {
     levels: Levels,
 }
 
+thread_safe::prove!(FlowControl { flows, levels });
+
 /// A flow schema whose priority level exists.
 pub struct Flow {
     precedence: i64,

@@ -90,6 +90,13 @@ pub struct Pipeline {
     pub lifecycle: Lifecycle,
 }
 
+thread_safe::prove! {
+    Pipeline {
+        front, auditor, authentication, tracer, impersonation, authorizer, authorizes_selectors, concurrency, ready,
+        cors, request_timeout, compress, serves_cbor, parts_with_strangers, metrics, lifecycle
+    }
+}
+
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 impl Pipeline {

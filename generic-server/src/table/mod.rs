@@ -47,6 +47,8 @@ pub struct TableEntry {
     pub openapi: RowParts,
 }
 
+thread_safe::prove!(TableEntry { row, registry, endpoints, after_write, openapi });
+
 impl TableEntry {
     /// Creates an entry with neither a registry nor endpoints.
     pub(crate) fn unstored(row: Resource) -> Self {
@@ -68,6 +70,8 @@ pub struct ResourceTable {
     /// The groups that servers earlier in the chain claim in full.
     shadowed: Arc<HashSet<Str>>,
 }
+
+thread_safe::prove!(ResourceTable { groups, size, source, loading, shadowed });
 
 impl ResourceTable {
     /// Builds a table from these rows, preserving their order within each group for listings.

@@ -63,6 +63,14 @@ pub struct Resource {
     pub availability: Availability,
 }
 
+thread_safe::prove! {
+    Resource {
+        group, version, plural, singular, kind, list_kind, short_names, categories, namespaced, verbs,
+        storage_version_hash, subresources, schema, built_in, storage_path, storage_version, conversion, strategy,
+        printer, selectable_fields, unknown_field, deprecation, availability
+    }
+}
+
 /// The deprecation notice of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Deprecation {

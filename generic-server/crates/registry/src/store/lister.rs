@@ -45,6 +45,8 @@ pub struct Lister {
     pub(super) conversion_locks: ConversionLocks,
 }
 
+thread_safe::prove!(Lister { row, store, cache, form, settings, prefix, versions, conversion_locks });
+
 impl Lister {
     /// Creates a lister for a single-version resource and starts its cache.
     pub fn start(row: Resource, backing: &Backing) -> Arc<Self> {

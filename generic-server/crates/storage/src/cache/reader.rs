@@ -96,6 +96,8 @@ pub struct Cache {
     past_reads: Semaphore,
 }
 
+thread_safe::prove!(Cache { shared, store, asking, history, keeper, past_reads });
+
 impl Cache {
     /// Starts a cache of the keys under `prefix` (which ends in `/`). Returns immediately; use [`Cache::ready`] to wait
     /// until it serves. Must be called within a tokio runtime.

@@ -52,6 +52,8 @@ pub struct Encryption {
     metrics: Arc<EncryptionMetrics>,
 }
 
+thread_safe::prove!(Encryption { file, allowed, current, metrics });
+
 struct Loaded {
     content: Vec<u8>,
     /// Providers by configured resource name: `secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`.
