@@ -142,7 +142,7 @@ impl Monitors {
         }
     }
 
-    /// Returns the revisions of what a check depends on: the APIService's creation, its Service and its endpoints.
+    /// Returns numbers that change with what a check depends on: the APIService's creation, its Service and its endpoints.
     fn inputs(&self, backend: &Backend) -> Vec<u64> {
         let (resolver, namespace, name) = (&backend.resolver, &backend.service.namespace, &backend.service.name);
         let caches = (self.registry.cache().synced(), resolver.services.synced(), resolver.slices.synced());
@@ -153,6 +153,7 @@ impl Monitors {
         let slices = slices.range(&prefix, None).filter_map(CacheEntry::object);
         let slices = slices.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(name.as_str()));
         let created = registered.map(|object| object.create_revision());
-        created.into_iter().chain(service.map(CacheEntry::revision)).chain(slices.map(|s| s.revision())).collect()
+        let objects = service.and_then(CacheEntry::object).into_iter().chain(slices);
+        created.into_iter().chain(objects.map(|object| object.serial())).collect()
     }
 }

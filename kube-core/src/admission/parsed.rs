@@ -1,4 +1,4 @@
-//! Parses cached objects that plugins read frequently, once per revision.
+//! Parses cached objects that plugins read frequently, once for each state.
 
 use std::{
     collections::HashMap,
@@ -15,7 +15,7 @@ use storage::cache::{Object, Snapshot};
 const ASKED_FOR: Duration = Duration::from_secs(30);
 const MAX_ASKED: usize = 10_000;
 
-/// Parsed objects by key, each with its revision.
+/// Parsed objects by key, each with its [`Object::serial`].
 type Kept<T> = HashMap<Arc<str>, (u64, Arc<T>)>;
 
 /// A cache of one kind's objects, parsed for use by plugins.
@@ -94,8 +94,8 @@ impl<T> Parsed<T> {
 
     fn read(&self, object: &Object, snapshot: &Snapshot) -> Result<Arc<T>, Status> {
         let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((revision, parsed)) = kept.get(object.key())
-            && *revision == object.revision()
+        if let Some((serial, parsed)) = kept.get(object.key())
+            && *serial == object.serial()
         {
             return Ok(parsed.clone());
         }
@@ -103,7 +103,7 @@ impl<T> Parsed<T> {
         if kept.len() > 2 * snapshot.len() + 16 {
             kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
         }
-        kept.insert(object.key().clone(), (object.revision(), parsed.clone()));
+        kept.insert(object.key().clone(), (object.serial(), parsed.clone()));
         Ok(parsed)
     }
 }

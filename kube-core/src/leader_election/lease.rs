@@ -45,7 +45,8 @@ impl Lease {
 #[derive(Default)]
 pub(super) struct Seen {
     holder: Str,
-    revision: u64,
+    /// The revision and the spec. A restored etcd may use the revision for another holder.
+    state: Option<(u64, Option<Value>)>,
     until: Option<Instant>,
 }
 
@@ -56,14 +57,15 @@ impl Seen {
             *self = Seen::default();
             return;
         };
-        if lease.revision == self.revision {
+        let state = Some((lease.revision, lease.value.get("spec").cloned()));
+        if state == self.state {
             return;
         }
-        let is_first = self.revision == 0;
+        let is_first = self.state.is_none();
         let free = lease.holder().is_empty() || is_first && lease.is_past(clock);
         let duration = Duration::from_secs(lease.duration().unsigned_abs());
         let until = now.checked_add(duration).filter(|_| !free);
-        *self = Seen { holder: lease.holder().into(), revision: lease.revision, until };
+        *self = Seen { holder: lease.holder().into(), state, until };
     }
 
     /// Returns when the lease expires unless renewed.
@@ -120,5 +122,15 @@ mod tests {
         seen.look(Some(&lease(1, 990)), now, clock);
         assert_eq!(seen.held_until(), Some(now + Duration::from_secs(15)));
         assert_eq!(seen.holder(), "kcm");
+    }
+
+    #[test]
+    fn reused_revision_may_have_another_holder() {
+        let (mut seen, now, clock) = (Seen::default(), Instant::now(), Timestamp::new(1_000, 0));
+        let mut lease = lease(1, 990);
+        seen.look(Some(&lease), now, clock);
+        lease.value.set(&["spec", "holderIdentity"], "other");
+        seen.look(Some(&lease), now, clock);
+        assert_eq!(seen.holder(), "other");
     }
 }

@@ -180,10 +180,10 @@ impl Sources {
         pods.any(|pod| holds(&self.names(snapshot, pod)))
     }
 
-    /// Returns the references of a pod in the snapshot, parsed once per revision.
+    /// Returns the references of a pod in the snapshot, parsed once for each state.
     fn names(&self, snapshot: &Snapshot, pod: &Object) -> Arc<Names> {
         let kept = || self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, names)) = kept().get(pod.key()).filter(|(revision, _)| *revision == pod.revision()) {
+        if let Some((_, names)) = kept().get(pod.key()).filter(|(serial, _)| *serial == pod.serial()) {
             return names.clone();
         }
         let names = Arc::new(self.pods.decode(pod.bytes()).map(|pod| names_in(&pod)).unwrap_or_default());
@@ -191,7 +191,7 @@ impl Sources {
         if kept.len() > 2 * snapshot.len() + 16 {
             kept.retain(|key, _| snapshot.get(key).is_some()); // deleted objects are not requested again
         }
-        kept.insert(pod.key().clone(), (pod.revision(), names.clone()));
+        kept.insert(pod.key().clone(), (pod.serial(), names.clone()));
         names
     }
 }

@@ -44,7 +44,7 @@ pub(super) struct Bound {
     name: Str,
     uid: Str,
     key: String,
-    /// The revision at which the object last matched. It still matches while the revision is unchanged.
+    /// The [`Object::serial`] of the state that last matched, which need not be examined again.
     seen: AtomicU64,
 }
 
@@ -89,7 +89,7 @@ impl Lookup {
         let lister = self.lister(bound.kind);
         if let Ok(snapshot) = lister.cache().synced()
             && let Some(object) = snapshot.get(&bound.key).and_then(CacheEntry::object)
-            && (object.revision() == bound.seen.load(Ordering::Relaxed) || bound.judge(object, now).is_ok())
+            && (object.serial() == bound.seen.load(Ordering::Relaxed) || bound.judge(object, now).is_ok())
         {
             return Ok(());
         }
@@ -127,7 +127,7 @@ impl Bound {
             return Err(self.another(&uid));
         }
         match text(&["metadata", "deletionTimestamp"]) {
-            None => self.seen.store(object.revision(), Ordering::Relaxed),
+            None => self.seen.store(object.serial(), Ordering::Relaxed),
             Some(at) => {
                 let at = Timestamp::parse(&at, TimeForm::Seconds).map_or(i64::MAX, Timestamp::seconds);
                 if self.kind == Kind::LegacyAccount || at < now - LEEWAY {

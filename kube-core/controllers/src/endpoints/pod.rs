@@ -172,7 +172,7 @@ impl Pods {
 
 /// Decodes pods of one namespace, reusing cached ones that are unchanged.
 pub(super) fn read(known: &mut Known, pods: &[&Arc<Object>], lister: &Lister) -> Result<Vec<Pod>, Status> {
-    read_by(known, pods.iter().map(|pod| (pod.name(), pod.revision(), *pod)), |pod| lister.decode(pod.bytes()))
+    read_by(known, pods.iter().map(|pod| (pod.name(), pod.serial(), *pod)), |pod| lister.decode(pod.bytes()))
 }
 
 fn read_by<'a, T>(
@@ -182,12 +182,12 @@ fn read_by<'a, T>(
 ) -> Result<Vec<Pod>, Status> {
     let mut before = std::mem::take(known);
     let mut all = Vec::new();
-    for (name, revision, object) in pods {
+    for (name, serial, object) in pods {
         let pod = match before.remove(name) {
-            Some((same, pod)) if same == revision => pod,
+            Some((same, pod)) if same == serial => pod,
             _ => Pod::of(&decode(object)?),
         };
-        known.insert(pod.name().clone(), (revision, pod.clone()));
+        known.insert(pod.name().clone(), (serial, pod.clone()));
         all.push(pod);
     }
     Ok(all)
@@ -254,7 +254,7 @@ mod tests {
                 decoded.borrow_mut().push(name.to_owned());
                 Ok(object! { "metadata" => object! { "name" => name } })
             };
-            let all = read_by(&mut known, pods.iter().map(|(name, revision)| (*name, *revision, *name)), decode);
+            let all = read_by(&mut known, pods.iter().map(|(name, serial)| (*name, *serial, *name)), decode);
             let names: Vec<Str> = all.expect("they are read").iter().map(|pod| pod.name().clone()).collect();
             assert_eq!(names, pods.iter().map(|(name, _)| Str::from(*name)).collect::<Vec<_>>());
             assert_eq!(decoded.take(), expect, "{pods:?}");

@@ -31,13 +31,6 @@ pub(super) struct State {
     pub(super) is_latest: bool,
 }
 
-impl State {
-    /// Returns the revision that a write expects; 0 if there is no object.
-    fn revision(&self) -> u64 {
-        self.entry.as_ref().map_or(0, CacheEntry::revision)
-    }
-}
-
 /// An existing object, as an attempt sees it.
 pub(super) struct Current {
     /// The object in the storage version, including resourceVersion.
@@ -100,7 +93,7 @@ impl<'a> GuaranteedUpdate<'a> {
             Err(status) if self.state.is_latest || super::may_be_written(&status) => return Err(status),
             Err(status) => {
                 let stored = self.stored().await?;
-                if stored.revision() == self.state.revision() {
+                if stored.entry == self.state.entry {
                     return Err(status);
                 }
                 self.state = stored;

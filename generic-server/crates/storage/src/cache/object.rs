@@ -5,7 +5,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -45,6 +45,7 @@ pub struct DecodeError(pub String);
 
 /// One object at one revision. Immutable; shared by snapshots, events and watchers.
 pub struct Object {
+    serial: u64,
     key: Arc<str>,
     revision: Revision,
     create_revision: Revision,
@@ -63,6 +64,12 @@ pub struct Object {
 /// The number of values that can be memoized per object.
 const NOTES: usize = 2;
 
+/// Returns a serial number that no other object in the process has.
+fn next_serial() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Relaxed)
+}
+
 impl Object {
     /// Builds an object. The key's last segment is the name, preceded by the namespace if `namespaced`.
     pub(super) fn new(key: Arc<str>, revision: Revision, create: Revision, namespaced: bool, decoded: Decoded) -> Self {
@@ -75,6 +82,7 @@ impl Object {
             None => 0..0,
         };
         Object {
+            serial: next_serial(),
             key,
             revision,
             create_revision: create,
@@ -105,7 +113,14 @@ impl Object {
         self.namespace_at.map(|at| &self.key[at as usize..self.name_at as usize - 1])
     }
 
-    /// Returns the revision that wrote the object, which is its resourceVersion.
+    /// Returns a number, never 0, that identifies this object within the process. It is the key for whatever is computed
+    /// from the object and kept. The same write gets another number when it is read from the store again.
+    pub fn serial(&self) -> u64 {
+        self.serial
+    }
+
+    /// Returns the revision that wrote the object, which is its resourceVersion. It does not identify the object's
+    /// content, because a restored etcd uses revisions again: see [`Object::serial`].
     pub fn revision(&self) -> Revision {
         self.revision
     }
@@ -162,6 +177,7 @@ impl Object {
             (bytes.freeze(), digits.len() as u32)
         };
         Object {
+            serial: next_serial(),
             key: self.key.clone(),
             revision,
             create_revision: self.create_revision,
@@ -287,6 +303,14 @@ mod tests {
         assert_eq!(&later.bytes()[..], br#"{"metadata":{"resourceVersion":"1234"},"data":"99"}"#);
         assert_eq!(later.revision(), 1234);
         assert_eq!(&later.at_revision(5).bytes()[..], br#"{"metadata":{"resourceVersion":"5"},"data":"99"}"#);
+    }
+
+    #[test]
+    fn reused_revision_has_another_serial() {
+        let (old, new) = (object("/r/a", false, "7", "7"), object("/r/a", false, "[7]", "7"));
+        assert_eq!(old.revision(), new.revision());
+        assert_ne!(old.serial(), new.serial());
+        assert_ne!(old.serial(), old.at_revision(8).serial());
     }
 
     #[test]
