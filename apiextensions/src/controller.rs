@@ -224,7 +224,7 @@ impl Controller {
     }
 
     fn serve(&self, slot: &mut Slot, definition: Definition<'_>, object: &Object) {
-        let (name, text, revision) = (object.name(), object.bytes(), object.revision());
+        let (name, text) = (object.name(), object.bytes());
         if slot.served.as_ref().is_some_and(|served| served.uid() != definition.uid()) {
             self.withdraw(name, slot);
         }
@@ -234,7 +234,7 @@ impl Controller {
             }
             return;
         }
-        if let Some(new) = Served::new(definition, (text, revision), slot.served.as_ref(), &self.dependencies) {
+        if let Some(new) = Served::new(definition, text, slot.served.as_ref(), &self.dependencies) {
             slot.cleanup = None; // it restarts with the new registry
             self.tables.set(&new);
             if let Some(old) = slot.served.replace(new) {

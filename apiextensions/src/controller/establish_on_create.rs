@@ -113,10 +113,9 @@ impl Taken {
     }
 
     fn serve(&mut self, definition: &Value) {
-        let Controller { definitions, dependencies, tables, .. } = &*self.controller;
-        // None of its objects predates the store's current revision.
-        let stored = (&json::encode(definition).into(), definitions.cache().revision());
-        if let Some(served) = Served::new(Definition(definition), stored, None, dependencies) {
+        let Controller { dependencies, tables, .. } = &*self.controller;
+        let text = json::encode(definition).into();
+        if let Some(served) = Served::new(Definition(definition), &text, None, dependencies) {
             self.paused = served.creates().pause();
             tables.set(&served);
             self.slot.served = Some(served);

@@ -6,8 +6,8 @@ use apimachinery::{Value, codec::json, meta::GroupResource};
 use generic_server::custom::cel::RuleTree;
 use registry::{Backing, Lister};
 
-use super::{BUILT_IN_PATHS, CreateGate, rows, schemas::Schemas, strategy};
-use crate::definition::{Definition, ESTABLISHED, NAMES_ACCEPTED, is_true};
+use super::{BUILT_IN_PATHS, CreateGate, has_names, rows, schemas::Schemas, strategy};
+use crate::definition::Definition;
 
 /// What a server would make of a stored CRD.
 #[non_exhaustive]
@@ -33,9 +33,8 @@ pub fn inspect(definition: &Value, backing: &Backing) -> Inspection {
     let creates = CreateGate::new(GroupResource::new(view.group(), view.asked_names().plural));
     let strategy = strategy::of(view, &schemas, creates);
     let rows = rows::rows(view, &view.accepted_names(), false, &strategy, None);
-    let is_accepted = is_true(definition, NAMES_ACCEPTED) || is_true(definition, ESTABLISHED);
     let stored = rows.iter().find(|row| row.is_storage_version());
-    let stored = stored.filter(|row| is_accepted && !BUILT_IN_PATHS.contains(&row.storage_path.as_str()));
-    // Every object counts as written under an older schema, so that each is parsed in full.
+    let stored = stored.filter(|row| has_names(view) && !BUILT_IN_PATHS.contains(&row.storage_path.as_str()));
+    // This lister parses every object in full.
     Inspection { lister: stored.map(|row| Lister::custom(row.clone(), &rows, u64::MAX, backing)), rule_errors }
 }

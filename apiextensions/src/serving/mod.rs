@@ -58,15 +58,15 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    /// Builds the served resource of a CRD, given its JSON and revision, and what was served for its previous spec.
+    /// Builds the served resource of a CRD, given its JSON and what was served for its previous spec.
     /// Returns `None` until its names are accepted, and if its objects would be those of a built-in resource.
     pub(crate) fn new(
         view: Definition<'_>,
-        (text, revision): (&Bytes, u64),
+        text: &Bytes,
         previous: Option<&Served>,
         dependencies: &Dependencies,
     ) -> Option<Self> {
-        if !is_true(view.0, NAMES_ACCEPTED) && !is_true(view.0, ESTABLISHED) {
+        if !has_names(view) {
             return None;
         }
         let (names, terminating) = (view.accepted_names(), is_terminating(view));
@@ -81,7 +81,10 @@ impl Served {
         if BUILT_IN_PATHS.contains(&stored.storage_path.as_str()) {
             return None;
         }
-        let lister = Lister::custom(stored.clone(), &rows, revision, &dependencies.backing);
+        let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
+        if let Some(previous) = previous {
+            previous.registry.hand_over(&lister);
+        }
         let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()).reserving(creates.clone()));
         Some(Served {
             uid: view.uid(),
@@ -152,6 +155,11 @@ impl Served {
             self.registry.stop();
         });
     }
+}
+
+/// Returns whether a CRD has the accepted names that serving it requires.
+pub(crate) fn has_names(definition: Definition<'_>) -> bool {
+    is_true(definition.0, NAMES_ACCEPTED) || is_true(definition.0, ESTABLISHED)
 }
 
 fn is_terminating(definition: Definition<'_>) -> bool {

@@ -39,6 +39,13 @@ impl Schemas {
             || spec.and_then(|spec| json::decode(spec).ok()).as_ref() == definition.0.get("spec")
     }
 
+    /// Returns a text that differs whenever objects are pruned or defaulted differently.
+    pub(super) fn fingerprint(&self) -> Vec<u8> {
+        let text = self.text.load();
+        let versions = scan::field(&text, &["spec", "versions"]).unwrap_or(&text);
+        [versions, &[u8::from(self.preserves_unknown_fields)]].concat()
+    }
+
     /// Replaces the JSON with that of a CRD with the same spec.
     pub(super) fn share(&self, text: Bytes) {
         self.text.store(Arc::new(text));

@@ -167,6 +167,17 @@ fn events(watcher: Watcher, frames: Frames, request: &Request, listing: Option<(
             if frames.failed {
                 return None;
             }
+            // The initial state is sent whole, since a client cannot resume within it.
+            let is_initial =
+                matches!(next, Some(Ok(WatchEvent::Object { change: None, .. } | WatchEvent::Bookmark { .. })));
+            if frames.lister.is_outdated() && !is_initial {
+                // The client resumes under the new schema. If it may hold objects that the old one altered, it lists.
+                if !frames.lister.has_altered_objects() {
+                    return None;
+                }
+                frames.failed = true;
+                break (frames.status(&Status::expired("the resource's schema has changed")), false);
+            }
             let event = match next? {
                 Err(_) if watcher.is_void() => {
                     frames.failed = true;

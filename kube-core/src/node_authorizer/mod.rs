@@ -2,7 +2,7 @@
 //! related to their node.
 //!
 //! A node's related objects are looked up in the caches that serve every request, so a pod counts from the first
-//! request after its binding. A pod's references are parsed once per revision.
+//! request after its binding. A pod's references are parsed once for each state.
 
 mod related;
 mod volumes;

@@ -70,7 +70,7 @@ impl Names {
     }
 }
 
-/// Cached pod references, by pod key and revision.
+/// Cached pod references, by pod key, each with its [`Object::serial`].
 type Kept = HashMap<Arc<str>, (u64, Arc<Names>)>;
 
 /// The listers used to find a node's related objects.

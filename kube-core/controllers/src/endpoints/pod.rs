@@ -153,7 +153,7 @@ fn ports_of(pod: &Value) -> Vec<(Str, Str, i64)> {
 #[derive(Default)]
 pub(super) struct Pods(Mutex<HashMap<Key, Known>>);
 
-/// Pods by name, each with its revision.
+/// Pods by name, each with its [`Object::serial`].
 type Known = HashMap<Str, (u64, Pod)>;
 
 impl Pods {

@@ -4,8 +4,9 @@
 //! resourceVersion. That is spliced in once, at the end of the metadata, when the revision is known. Custom resources
 //! are stored the same way but sent with apiVersion first, as upstream does.
 //!
-//! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). Values without an intact seal
-//! are normalized on their way into the cache.
+//! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). A custom resource is sealed if
+//! it fits its schema, and the seal names that schema. Values without an intact seal are normalized, or pruned and
+//! defaulted, on their way into the cache.
 
 mod malformed;
 mod normalize;
@@ -26,6 +27,7 @@ use storage::{
     Revision,
     cache::{Decode, DecodeError, Decoded, Fields, Labels},
     encrypt,
+    limits::MAX_VALUE,
 };
 
 use self::{
@@ -57,8 +59,10 @@ pub struct StoredForm {
 /// The state needed to read stored custom resources.
 struct Custom {
     versions: Vec<CustomVersion>,
-    /// The revision after which objects were written with the current schemas.
-    settled: Revision,
+    /// The seal of objects that fit the current schemas. Without one, every object is parsed.
+    seal: Option<Seal>,
+    /// Whether the schemas have changed any value that was read.
+    has_altered: AtomicBool,
 }
 
 /// A version that custom resources may be stored in.
@@ -89,16 +93,37 @@ impl StoredForm {
         }
     }
 
-    /// Creates the form of custom resources, which each stay in whichever of `versions` they were stored in. Those
-    /// written up to `settled` may have a different schema.
-    pub fn custom(row: &Resource, versions: &[Resource], settled: Revision) -> Self {
+    /// Creates the form of custom resources, which each stay in whichever of `versions` they were stored in. Every object
+    /// is pruned and defaulted on read. `_settled` has no effect: a revision does not tell an object's schema.
+    pub fn custom(row: &Resource, versions: &[Resource], _settled: Revision) -> Self {
+        Self::of_schemas(row, versions, None)
+    }
+
+    /// Like [`StoredForm::custom`], but objects written under the same text of `schemas` need not be parsed.
+    pub(super) fn of_schemas(row: &Resource, versions: &[Resource], schemas: Option<&[u8]>) -> Self {
         let version = |row: &Resource| {
             let api_version = row.api_version();
             let (head, sent) = (head(&row.kind, &api_version), custom_head(&row.kind, &api_version));
             CustomVersion { head, sent, api_version, schema: row.schema.clone() }
         };
-        let custom = Custom { versions: versions.iter().map(version).collect(), settled };
+        let (versions, seal) = (versions.iter().map(version).collect(), schemas.map(Seal::of_schemas));
+        let custom = Custom { versions, seal, has_altered: AtomicBool::new(false) };
         StoredForm { custom: Some(custom), seal: None, ..StoredForm::new(row, &[]) }
+    }
+
+    /// Returns the seal of the values that need no parsing.
+    fn any_seal(&self) -> Option<&Seal> {
+        self.custom.as_ref().map_or(&self.seal, |custom| &custom.seal).as_ref()
+    }
+
+    /// Returns whether another form is known to prune and default as this one does.
+    pub(super) fn has_schemas_of(&self, other: &StoredForm) -> bool {
+        self.any_seal().is_some() && self.any_seal() == other.any_seal()
+    }
+
+    /// Returns whether any custom resource read so far was changed to fit its schema.
+    pub(super) fn has_altered(&self) -> bool {
+        self.custom.as_ref().is_some_and(|custom| custom.has_altered.load(Relaxed))
     }
 
     /// Returns a custom resource's prefix in responses, if it differs from the stored one.
@@ -132,9 +157,15 @@ impl StoredForm {
         encode_after(self.head_of(object), object, false)
     }
 
-    /// Gives a built-in object the defaults that readers would, and encodes it so that they need not. Other objects are
-    /// only encoded.
+    /// Turns an object into what readers would see, and encodes it so that they need not parse it. A form without a seal
+    /// only encodes it.
     pub fn encode_normalized(&self, object: &mut Value) -> Bytes {
+        if self.custom.as_ref().is_some_and(|custom| custom.seal.is_some())
+            && let Ok((stored, read)) = self.encode_bare(object.clone())
+        {
+            *object = read;
+            return stored;
+        }
         let Some(seal) = &self.seal else { return self.encode(object) };
         self.normalizer.default(object);
         let mut json = json_after(&self.head, object, false);
@@ -183,17 +214,24 @@ impl StoredForm {
         encode_after(self.sent_head(head).unwrap_or(head), object, true)
     }
 
-    /// Encodes a custom resource converted from another version. It is stored with that version's defaults rather than
-    /// its own; readers detect this from the order of its first members and apply the schema's defaults at read time.
-    /// Returns the bytes and the object that readers see.
+    /// Encodes a custom resource as it is, and seals it if readers would leave it so. One that was converted from another
+    /// version has that version's defaults rather than its own, and gets the schema's at read time. Returns the bytes
+    /// and the object that readers see.
     pub fn encode_bare(&self, object: Value) -> Result<(Bytes, Value), DecodeError> {
         let mut read = object.clone();
         if let Some(custom) = &self.custom {
             custom.bring_up_to_date(&mut read)?;
         }
         if read == object {
-            return Ok((self.encode(&object), object));
+            let mut json = json_after(self.head_of(&object), &object, false);
+            let seal = self.custom.as_ref().and_then(|custom| custom.seal.as_ref());
+            // The seal must not be what makes an object too large.
+            if let Some(seal) = seal.filter(|_| json.len() + seal::LEN <= MAX_VALUE) {
+                seal.append(&mut json);
+            }
+            return Ok((json.into(), object));
         }
+        // The other order of its first members tells earlier releases to parse it.
         let mut bare = object;
         bare.remove_at(&["metadata", "resourceVersion"]);
         Ok((json::encode(&bare).into(), read))
@@ -219,18 +257,17 @@ impl StoredForm {
 
     /// Splices the revision into bytes that this form has encoded.
     pub fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
-        Ok(match self.seal.is_some() && self.is_own(stored) {
+        Ok(match self.any_seal().is_some() && self.is_own(stored) {
             true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,
             false => self.read(stored, revision)?.bytes,
         })
     }
 
     fn read(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
-        let unsettled = self.custom.as_ref().is_some_and(|custom| revision <= custom.settled);
-        let verbatim = match &self.seal {
-            _ if unsettled || !self.is_own(stored) => None,
+        let verbatim = match self.any_seal() {
+            _ if !self.is_own(stored) => None,
             Some(seal) => seal.open(stored),
-            None => Some(stored),
+            None => self.custom.is_none().then_some(stored),
         };
         match verbatim {
             Some(json) => self.read_form(json, revision),
@@ -274,8 +311,12 @@ impl StoredForm {
             self.has_read_unsealed.store(true, Relaxed);
             return Ok(self.encode(&self.normalizer.read(stored)?));
         };
-        let mut object = read_untyped(stored)?;
+        let written = read_untyped(stored)?;
+        let mut object = written.clone();
         let api_version = &custom.bring_up_to_date(&mut object)?.api_version;
+        if object != written {
+            custom.has_altered.store(true, Relaxed);
+        }
         let kind = object.str_at(&["kind"]).unwrap_or("");
         if kind != self.kind {
             let found = format!("{api_version} {kind}");

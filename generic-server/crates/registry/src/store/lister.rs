@@ -7,7 +7,10 @@
 
 use std::{
     fmt,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
     time::Duration,
 };
 
@@ -43,6 +46,8 @@ pub struct Lister {
     /// The rows of all versions, if there are several.
     versions: Vec<Resource>,
     pub(super) conversion_locks: ConversionLocks,
+    /// See [`Lister::is_outdated`].
+    is_outdated: AtomicBool,
 }
 
 impl Lister {
@@ -72,10 +77,17 @@ impl Lister {
     }
 
     /// Creates a custom resource lister whose cache starts on first use. `row` is the storage version's row, and
-    /// `versions` holds the rows of all versions. Objects written up to revision `settled` may have an older schema,
-    /// and are updated to their version's current one on read.
+    /// `versions` holds the rows of all versions. Every object is pruned and defaulted by its version's schema on read,
+    /// whatever `settled` is.
     pub fn custom(row: Resource, versions: &[Resource], settled: u64, backing: &Backing) -> Arc<Self> {
         let form = StoredForm::custom(&row, versions, settled);
+        Self::with_form(row, form, versions.to_vec(), backing)
+    }
+
+    /// Like [`Lister::custom`], but objects that were written under the same schemas are read without parsing them.
+    /// `schemas` is any text that changes whenever one of the rows' schemas does.
+    pub fn of_schemas(row: Resource, versions: &[Resource], schemas: &[u8], backing: &Backing) -> Arc<Self> {
+        let form = StoredForm::of_schemas(&row, versions, Some(schemas));
         Self::with_form(row, form, versions.to_vec(), backing)
     }
 
@@ -89,6 +101,7 @@ impl Lister {
             settings: backing.settings.clone(),
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_locks: ConversionLocks::default(),
+            is_outdated: AtomicBool::new(false),
         })
     }
 
@@ -173,6 +186,21 @@ impl Lister {
         if let Some(cache) = self.cache.get() {
             cache.stop();
         }
+    }
+
+    /// Records that another lister is about to serve the same objects.
+    pub fn hand_over(&self, successor: &Lister) {
+        self.is_outdated.store(!self.form.has_schemas_of(&successor.form), SeqCst);
+    }
+
+    /// Returns whether a lister with other schemas has taken over. This one would prune the fields that they add.
+    pub fn is_outdated(&self) -> bool {
+        self.is_outdated.load(SeqCst)
+    }
+
+    /// Returns whether any custom resource has been read that its schema pruned or defaulted.
+    pub fn has_altered_objects(&self) -> bool {
+        self.form.has_altered()
     }
 
     /// Returns the rows of all versions; empty if there is only one.

@@ -6,12 +6,15 @@
 
 use crc32fast::Hasher;
 
-/// Increment this when the built-in types, their defaults or their conversions change within a release.
+/// Increment this when the built-in types, their defaults or their conversions change within a release, or the way that
+/// custom resources are pruned and defaulted.
 const EDITION: u8 = 1;
 
-const LEN: usize = u32::BITS as usize;
+/// The length of a seal, in bytes.
+pub(super) const LEN: usize = u32::BITS as usize;
 
 /// Seals values, and recognizes those sealed under the same rules.
+#[derive(PartialEq, Eq)]
 pub(super) struct Seal {
     rules: u32,
 }
@@ -21,6 +24,13 @@ impl Seal {
     pub(super) fn new(gates: &[&str]) -> Self {
         let rules = format!("{} {EDITION} {}", env!("CARGO_PKG_VERSION"), gates.join(" "));
         Seal { rules: crc32fast::hash(rules.as_bytes()) }
+    }
+
+    /// Creates the seal of a custom resource, given a text that changes whenever one of its schemas does.
+    pub(super) fn of_schemas(schemas: &[u8]) -> Self {
+        let mut rules = Hasher::new_with_initial(Seal::new(&[]).rules);
+        rules.update(schemas);
+        Seal { rules: rules.finalize() }
     }
 
     /// Appends the seal to an object's JSON.
