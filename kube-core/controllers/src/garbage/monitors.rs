@@ -1,12 +1,13 @@
 //! One monitor per kind, which feeds all objects and their changes to the graph.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use apimachinery::{
+    Str,
     json::scan,
     meta::{GrRef, GroupResource, status::Status},
     request::Verb,
@@ -22,7 +23,10 @@ use super::{
     graph::{Graph, Place},
     source::Source,
 };
-use crate::kinds::{Kinds, List, StoredKind};
+use crate::{
+    kinds::{Kinds, List, StoredKind},
+    remote::Resource,
+};
 
 /// Number of objects processed before yielding to other tasks.
 const BATCH: usize = 128;
@@ -132,6 +136,18 @@ impl Monitors {
         self.queues.add(work);
     }
 
+    /// Queues the dependents of an aggregated resource's objects that are missing from a list of it. Their deletion is
+    /// not seen otherwise if they were in no earlier list.
+    pub(super) fn listed(&self, resource: &Resource, uids: &HashSet<Str>) {
+        let is_known = |owner: &Reference, _: &Place<Source>| {
+            uids.contains(&owner.uid)
+                || owner.api_version.split_once('/').is_none_or(|(group, _)| group != resource.group)
+        };
+        let mut work = Vec::new();
+        self.graph().recheck(&resource.kind, is_known, &mut work);
+        self.queues.add(work);
+    }
+
     /// Records that an object was found to be deleted.
     pub(super) fn removed(&self, uid: &str) {
         let mut work = Vec::new();
@@ -219,7 +235,6 @@ impl Monitors {
 
     async fn follow(&self, monitor: &Monitor) {
         let mut follower = monitor.kind.lister.cache().follow(Scope::All, Arc::new(Everything));
-        let mut is_first = true;
         while let Some(followed) = follower.next().await {
             match followed {
                 // The object may have been created and deleted between two cache reads.
@@ -228,7 +243,7 @@ impl Monitors {
                     self.removed(&uid);
                 }
                 Followed::Event(_) => {}
-                Followed::Reset(_) if std::mem::take(&mut is_first) => {}
+                // The first one too: an owner may have been found, and then deleted before the watch began.
                 Followed::Reset(_) => {
                     // The kind's accepted name may have changed since the monitor was started.
                     let now = self.kinds.list().resource(monitor.kind.group_resource().as_ref()).cloned();

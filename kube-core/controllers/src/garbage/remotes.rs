@@ -32,7 +32,8 @@ use crate::{
 
 /// The verbs a resource needs to be collected (same as upstream).
 const WANTED: &[Verb] = &[Verb::Delete, Verb::List, Verb::Watch];
-/// Interval between discovery requests (same as upstream).
+/// Interval between discovery requests (same as upstream). After a start or a change of an APIService, it grows to this
+/// from [`BACKOFF`], because a server appears in discovery only once it has been checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// Duration after which a watch is restarted.
 const WATCH: Duration = Duration::from_secs(300);
@@ -113,21 +114,18 @@ impl Remotes {
     pub(super) async fn run(self: &Arc<Self>) {
         let Some(services) = self.services() else { return std::future::pending().await };
         let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
-        let (mut tasks, mut seen) = (JoinSet::new(), Others::default());
+        let (mut tasks, mut seen, mut pause) = (JoinSet::new(), Others::default(), BACKOFF);
         loop {
             let others = self.has_others().await.unwrap_or(true);
             if others || !self.running().is_empty() {
                 self.adapt(&mut tasks).await;
             }
-            let again = async {
-                match others {
-                    true => sleep(POLL_INTERVAL).await,
-                    false => std::future::pending().await,
-                }
-            };
             tokio::select! {
-                next = seen.changed(&services.lister, &mut changes) => if next.is_none() { return },
-                () = again => {}
+                next = seen.changed(&services.lister, &mut changes) => match next {
+                    Some(()) => pause = BACKOFF,
+                    None => return,
+                },
+                () = sleep(pause), if others => pause = (pause * 2).min(POLL_INTERVAL),
                 Some(_) = tasks.join_next() => {}
             }
         }
@@ -180,6 +178,7 @@ impl Remotes {
             match self.list(resource, known).await {
                 Ok(version) => {
                     pause = BACKOFF;
+                    self.monitors.listed(resource, &*known.lock().await);
                     self.watch(resource, known, version).await;
                 }
                 Err(status) => {
