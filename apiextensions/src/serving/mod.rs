@@ -83,7 +83,7 @@ impl Served {
         }
         let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
         if let Some(previous) = previous {
-            previous.registry.hand_over(&lister);
+            previous.registry.mark_outdated();
         }
         let registry = Arc::new(Registry::new(lister, dependencies.admission.clone()).reserving(creates.clone()));
         Some(Served {

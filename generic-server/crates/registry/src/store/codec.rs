@@ -116,11 +116,6 @@ impl StoredForm {
         self.custom.as_ref().map_or(&self.seal, |custom| &custom.seal).as_ref()
     }
 
-    /// Returns whether another form is known to prune and default as this one does.
-    pub(super) fn has_schemas_of(&self, other: &StoredForm) -> bool {
-        self.any_seal().is_some() && self.any_seal() == other.any_seal()
-    }
-
     /// Returns whether any custom resource read so far was changed to fit its schema.
     pub(super) fn has_altered(&self) -> bool {
         self.custom.as_ref().is_some_and(|custom| custom.has_altered.load(Relaxed))

@@ -183,17 +183,18 @@ impl Lister {
 
     /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
     pub fn stop(&self) {
+        self.mark_outdated();
         if let Some(cache) = self.cache.get() {
             cache.stop();
         }
     }
 
     /// Records that another lister is about to serve the same objects.
-    pub fn hand_over(&self, successor: &Lister) {
-        self.is_outdated.store(!self.form.has_schemas_of(&successor.form), SeqCst);
+    pub fn mark_outdated(&self) {
+        self.is_outdated.store(true, SeqCst);
     }
 
-    /// Returns whether a lister with other schemas has taken over. This one would prune the fields that they add.
+    /// Returns whether the lister has been replaced or stopped. It would prune the fields that a new schema adds.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated.load(SeqCst)
     }

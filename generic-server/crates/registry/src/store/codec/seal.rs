@@ -14,7 +14,6 @@ const EDITION: u8 = 1;
 pub(super) const LEN: usize = u32::BITS as usize;
 
 /// Seals values, and recognizes those sealed under the same rules.
-#[derive(PartialEq, Eq)]
 pub(super) struct Seal {
     rules: u32,
 }
