@@ -35,14 +35,14 @@ use tokio_util::sync::CancellationToken;
 use self::{
     backoff::Backoff,
     cleanup::Cleanup,
-    naming::{Edit, NameClaims, Step},
+    naming::{Decision, Edit, NameClaims, Step},
     refresh::Stored,
     state::{Slot, Slots},
 };
 pub(crate) use self::{establish_on_create::Acceptances, refresh::Refresh};
 use crate::{
     definition::Definition,
-    serving::{Dependencies, Served, Tables},
+    serving::{Dependencies, Served, Tables, has_names},
 };
 
 /// The number of CRDs handled concurrently at startup.
@@ -93,8 +93,6 @@ impl Controller {
             let snapshot = cache.ready().await.and_then(|()| cache.synced()).map_err(|error| read_error(&error))?;
             let objects = snapshot.range(self.definitions.prefix(), None).filter_map(CacheEntry::object);
             let objects: Vec<Arc<Object>> = objects.cloned().collect();
-            // Restore previously accepted names before considering new claims.
-            objects.iter().for_each(|object| self.claims.restore(object));
             self.for_each(objects, |controller, object| async move {
                 let mut slot = controller.slots.lock(object.name()).await;
                 // The follower's first sync repeats and reports a failure, and makes the pending writes.
@@ -184,8 +182,7 @@ impl Controller {
         if !definition.is_well_formed(name) {
             return Err(unreadable(name, "its spec does not match its name or has no storage version"));
         }
-        let claim = self.claims.claim(name, &decoded);
-        self.reconsider(claim.released);
+        let names = self.claim(name, &decoded);
         // Serve the resource before any client can see it as established.
         offload::once(size, || self.serve(slot, definition, object));
         slot.observed = object.revision();
@@ -199,7 +196,7 @@ impl Controller {
             let cleanup = Cleanup::new(self.definitions.clone(), slot.served.as_ref(), name, definition.uid());
             slot.cleanup = Some(cleanup.start(self.stop.child_token()));
         }
-        let Step::Write(edit) = naming::next(&decoded, &claim.names) else {
+        let Step::Write(edit) = naming::next(&decoded, &names) else {
             slot.synced = object.revision();
             return Ok(None);
         };
@@ -225,7 +222,8 @@ impl Controller {
 
     fn serve(&self, slot: &mut Slot, definition: Definition<'_>, object: &Object) {
         let (name, text) = (object.name(), object.bytes());
-        if slot.served.as_ref().is_some_and(|served| served.uid() != definition.uid()) {
+        // A restore may bring back the time before its names were accepted.
+        if slot.served.as_ref().is_some_and(|served| served.uid() != definition.uid() || !has_names(definition)) {
             self.withdraw(name, slot);
         }
         if let Some(served) = slot.served.as_mut().filter(|served| served.has_spec_of(definition, text)) {
@@ -265,6 +263,18 @@ impl Controller {
         self.reconsider(self.claims.release(name));
     }
 
+    /// Decides which names a CRD gets, given those of all stored CRDs, and reserves them.
+    fn claim(self: &Arc<Self>, name: &str, definition: &Value) -> Decision {
+        self.follow_names();
+        let claim = self.claims.claim(name, definition);
+        self.reconsider(claim.released);
+        claim.names
+    }
+
+    fn follow_names(self: &Arc<Self>) {
+        self.reconsider(self.claims.follow(self.definitions.cache()));
+    }
+
     /// Resyncs CRDs whose requested names have become free.
     fn reconsider(self: &Arc<Self>, names: Vec<Str>) {
         for name in names {
@@ -294,6 +304,7 @@ impl Controller {
         context.ready();
         let mut follower = self.definitions.cache().follow(Scope::All, Arc::new(Everything));
         while let Some(followed) = follower.next().await {
+            self.follow_names();
             match followed {
                 Followed::Reset(snapshot) => self.on_reset(&snapshot).await,
                 Followed::Event(WatchEvent::Object { object, .. }) => self.on_change(&object).await,
@@ -314,7 +325,6 @@ impl Controller {
             let is_served = slot.served.as_ref().zip(entry.object()).is_some_and(|(s, o)| s.is_of(o.bytes()));
             if slot.synced != entry.revision() || !is_served {
                 slot.synced = 0;
-                entry.object().into_iter().for_each(|object| self.claims.restore(object));
                 names.push(name_of(&entry).into());
             }
         }

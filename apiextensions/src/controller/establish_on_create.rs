@@ -101,10 +101,10 @@ impl Reservation for Acceptance {
 impl Taken {
     /// Returns the CRD's state after each write.
     fn states(&self, definition: &Value) -> Vec<Value> {
-        let claim = self.controller.claims.claim(&self.name, definition);
+        let names = self.controller.claim(&self.name, definition);
         let (mut states, mut current) = (Vec::new(), definition.clone());
         while states.len() < MAX_WRITES
-            && let Step::Write(edit) = naming::next(&current, &claim.names)
+            && let Step::Write(edit) = naming::next(&current, &names)
         {
             edit(&mut current);
             states.push(current.clone());

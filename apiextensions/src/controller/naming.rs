@@ -12,8 +12,9 @@ use apimachinery::{
     schema::structural,
     value::Path,
 };
-use storage::cache::Object;
+use storage::cache::{Cache, CacheEntry, Snapshot};
 
+use super::name_of;
 use crate::definition::{
     API_APPROVED, Approval, Condition, Definition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, Names, approval_of,
     approval_problem, condition, has_bad_ca_bundle, is_true, set_condition,
@@ -28,15 +29,22 @@ pub(super) enum Step {
     Done,
 }
 
-/// Name ownership, by group and CRD name.
+/// Name ownership. A name is held by the CRD that has claimed it here, and by the one that has it in its stored status.
+/// The two differ until each CRD that another server or a restore has changed is synced, in whatever order.
 #[derive(Default)]
-pub(super) struct NameClaims(Mutex<HashMap<Str, Group>>);
+pub(super) struct NameClaims {
+    groups: Mutex<HashMap<Str, Group>>,
+    /// The state that the stored names are from.
+    followed: Mutex<Option<Snapshot>>,
+}
 
 /// The names held in one group.
 #[derive(Default)]
 struct Group {
-    /// The accepted names, by CRD name.
+    /// The claimed names, by CRD name.
     accepted: HashMap<Str, Names>,
+    /// The accepted names in the store, by CRD name.
+    stored: HashMap<Str, Names>,
     /// How often each plural, singular and short name is among them.
     resources: HashMap<Str, usize>,
     /// How often each kind and list kind is among them.
@@ -55,6 +63,20 @@ impl Group {
     fn remove(&mut self, name: &str) -> Option<Names> {
         self.wanting.remove(name);
         self.accepted.remove(name).inspect(|names| self.count(names, -1))
+    }
+
+    /// Sets a CRD's stored names, and returns the previous ones.
+    fn store(&mut self, name: &str, names: Option<Names>) -> Option<Names> {
+        let before = self.stored.remove(name).inspect(|names| self.count(names, -1));
+        if let Some(names) = names {
+            self.count(&names, 1);
+            self.stored.insert(name.into(), names);
+        }
+        before
+    }
+
+    fn is_empty(&self) -> bool {
+        self.accepted.is_empty() && self.stored.is_empty()
     }
 
     fn count(&mut self, names: &Names, by: isize) {
@@ -90,19 +112,38 @@ pub(super) struct Claimed {
 
 impl NameClaims {
     fn lock(&self) -> MutexGuard<'_, HashMap<Str, Group>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Restores the accepted names of a stored CRD.
-    pub(super) fn restore(&self, object: &Object) {
-        let part = |path: &[&str]| scan::field(object.bytes(), path).and_then(|raw| json::decode(raw).ok());
-        let Some(group) = part(&["spec", "group"]).as_ref().and_then(Value::as_shared_str).cloned() else { return };
-        let accepted = Names::read(part(&["status", "acceptedNames"]).as_ref());
-        let mut claims = self.lock();
-        let group = claims.entry(group).or_default();
-        if !group.accepted.contains_key(object.name()) {
-            group.insert(object.name(), accepted);
-        }
+    /// Brings the stored names up to date with the cache of CRDs. Returns the CRDs that request a name that may have
+    /// become free.
+    pub(super) fn follow(&self, definitions: &Cache) -> Vec<Str> {
+        let mut followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let Ok(snapshot) = definitions.synced() else { return Vec::new() };
+        let mut released = BTreeSet::new();
+        snapshot.changes_since(followed.as_ref(), |old, new| {
+            let names = match new {
+                Some(CacheEntry::Broken(_)) => return, // unreadable, but not deleted
+                Some(CacheEntry::Object(new)) => {
+                    let names = scan::field(new.bytes(), &["status", "acceptedNames"]);
+                    Some(Names::read(names.and_then(|raw| json::decode(raw).ok()).as_ref()))
+                }
+                None => None,
+            };
+            let name = new.or(old).map_or("", name_of);
+            let Some((_, group)) = name.split_once('.') else { return };
+            let mut claims = self.lock();
+            let members = claims.entry(group.into()).or_default();
+            let before = members.store(name, names.clone());
+            if before.is_some_and(|before| before != Names::default() && Some(before) != names) {
+                released.extend(members.wanting.iter().cloned());
+            }
+            if members.is_empty() {
+                claims.remove(group);
+            }
+        });
+        *followed = Some(snapshot);
+        released.into_iter().collect()
     }
 
     /// Decides which names a CRD gets and reserves them.
@@ -112,7 +153,9 @@ impl NameClaims {
         let mut claims = self.lock();
         let group = claims.entry(definition.group()).or_default();
         let before = group.remove(name);
+        let stored = group.store(name, None);
         let decision = decide(&asks, &has, group);
+        group.store(name, stored);
         let changed = before.is_some_and(|before| before != decision.accepted);
         let released = if changed { group.wanting.iter().cloned().collect() } else { Vec::new() };
         group.insert(name, decision.accepted.clone());
@@ -129,7 +172,7 @@ impl NameClaims {
         let Some(members) = claims.get_mut(group) else { return Vec::new() };
         let released =
             if members.remove(name).is_some() { members.wanting.iter().cloned().collect() } else { Vec::new() };
-        if members.accepted.is_empty() {
+        if members.is_empty() {
             claims.remove(group);
         }
         released
