@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    meta::{Meta, status::Status},
+    json::scan,
+    meta::{Meta, TimeForm, Timestamp, status::Status},
 };
 use storage::cache::{Object, ReadAt};
 
@@ -57,11 +58,15 @@ impl Live {
         }
     }
 
-    /// Returns the revision that created the object, or 0 if it is in another server's store.
-    pub(super) fn created(&self) -> u64 {
+    /// Returns the time and the revision that created the object. One in another server's store has neither, and counts
+    /// as the oldest.
+    pub(super) fn created(&self) -> (Option<Timestamp>, u64) {
         match &self.form {
-            Form::Stored(_, object) => object.create_revision(),
-            Form::Decoded(_) => 0,
+            Form::Stored(_, object) => {
+                let time = scan::text(object.bytes(), &["metadata", "creationTimestamp"]);
+                (time.and_then(|time| Timestamp::parse(&time, TimeForm::Seconds).ok()), object.create_revision())
+            }
+            Form::Decoded(_) => (None, 0),
         }
     }
 

@@ -2,11 +2,17 @@
 //!
 //! A reference to a kind that is not served proves nothing about its owner, since the kind may be served later. The
 //! dependents of a deleted CRD's objects may still be waiting for the garbage collector when the CRD is gone, so the
-//! store remembers for a while where its objects were.
+//! store remembers for a while where its objects were, and when they went. A live restore and a migration write keys in
+//! another order, so that moment is part of the value.
 
 use std::time::Duration;
 
-use apimachinery::{Value, codec::json, meta::status::Status, object};
+use apimachinery::{
+    Value,
+    codec::{json, scan},
+    meta::{Timestamp, status::Status},
+    object,
+};
 use storage::{Error, Expect, KeyValue, Revision, cache::CacheError};
 
 use crate::store::{Lister, read_error};
@@ -23,19 +29,24 @@ impl Lister {
         if kind.is_empty() {
             return Ok(()); // it never had objects
         }
-        let tombstone = json::encode(&object! {
+        let mut tombstone = object! {
             "uid" => text(&["metadata", "uid"]),
             "plural" => text(&["spec", "names", "plural"]),
             "scope" => text(&["spec", "scope"]),
-        });
+        };
+        let is_same =
+            |found: &KeyValue| scan::text(&found.value, &["uid"]).is_some_and(|uid| uid == text(&["metadata", "uid"]));
         let key = self.tombstone_key(group, kind);
         loop {
-            let expect = match self.read_key(&key).await? {
-                Some(found) if found.value == tombstone => return Ok(()),
+            let (found, revision) = self.store.get(&key).await.map_err(failed)?;
+            let expect = match found {
+                Some(found) if is_same(&found) => return Ok(()),
                 Some(found) => Expect::Revision(found.mod_revision),
                 None => Expect::Absent,
             };
-            match self.store.put(&key, tombstone.clone().into(), expect, Some(TTL)).await {
+            tombstone.set(&["time"], Timestamp::now().seconds());
+            tombstone.set(&["revision"], revision.cast_signed());
+            match self.store.put(&key, json::encode(&tombstone).into(), expect, Some(TTL)).await {
                 Err(Error::Conflict { .. }) => {}
                 written => return written.map(drop).map_err(failed),
             }
@@ -46,13 +57,25 @@ impl Lister {
     /// place. `namespace` is that of the dependent.
     pub async fn is_deleted_with_kind(
         &self,
-        (group, kind): (&str, &str),
-        (namespace, name): (&str, &str),
+        kind: (&str, &str),
+        owner: (&str, &str),
         since: Revision,
     ) -> Result<bool, Status> {
-        let found = self.read_key(&self.tombstone_key(group, kind)).await?;
-        let Some(found) = found.filter(|found| found.mod_revision > since) else { return Ok(false) };
+        self.is_deleted_with_kind_after(kind, owner, (None, since)).await
+    }
+
+    /// Like [`Lister::is_deleted_with_kind`], given the time and the revision at which the dependent was created.
+    pub async fn is_deleted_with_kind_after(
+        &self,
+        (group, kind): (&str, &str),
+        (namespace, name): (&str, &str),
+        created: (Option<Timestamp>, Revision),
+    ) -> Result<bool, Status> {
+        let Some(found) = self.read_key(&self.tombstone_key(group, kind)).await? else { return Ok(false) };
         let tombstone = json::decode(&found.value).map_err(Status::internal_error)?;
+        if !is_after((&tombstone, found.mod_revision), created) {
+            return Ok(false);
+        }
         let objects = format!("{}/{group}/{}", self.root(), tombstone.str_at(&["plural"]).unwrap_or_default());
         let key = match tombstone.str_at(&["scope"]) {
             Some("Cluster") => format!("{objects}/{name}"),
@@ -77,6 +100,36 @@ impl Lister {
     }
 }
 
+/// Returns whether a tombstone, stored at a revision, is known to be later than a dependent's creation.
+fn is_after((tombstone, stored): (&Value, Revision), (time, revision): (Option<Timestamp>, Revision)) -> bool {
+    let number = |member| tombstone.get(member).and_then(Value::as_i64);
+    match (number("time").zip(time), number("revision").map(i64::cast_unsigned)) {
+        (Some((deleted, created)), _) if deleted != created.seconds() => deleted > created.seconds(),
+        // Within one second only revisions can tell. A recorded one that is not below the key's is another store's.
+        (_, Some(recorded)) => revision <= recorded && recorded < stored,
+        // Earlier releases recorded neither.
+        (_, None) => revision < stored,
+    }
+}
+
 fn failed(error: Error) -> Status {
     read_error(&CacheError::Store(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn order_survives_rewritten_keys() {
+        let tombstone = object! { "time" => 100, "revision" => 50 };
+        let after = |stored, time, revision| is_after((&tombstone, stored), (Some(Timestamp::new(time, 0)), revision));
+        for (stored, revision) in [(51, 40), (51, 60), (90, 60), (90, 95), (7, 3), (3, 7)] {
+            assert!(after(stored, 99, revision) && !after(stored, 101, revision), "{stored} {revision}");
+        }
+        assert!(after(51, 100, 50) && after(90, 100, 50));
+        assert!(!after(51, 100, 52) && !after(90, 100, 52) && !after(7, 100, 3));
+        let old = |revision| is_after((&object! {}, 51), (Some(Timestamp::new(100, 0)), revision));
+        assert!(old(50) && !old(52));
+    }
 }
