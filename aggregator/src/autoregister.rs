@@ -44,11 +44,12 @@ pub(crate) fn registration(
     core: Arc<ArcSwap<ResourceTable>>,
     custom: Arc<ArcSwap<ResourceTable>>,
 ) -> Task {
+    let lister = registry.lister().clone();
     let task = Task::new("kube-apiserver-autoregistration", move |cx| {
         let local = Local::new(registry.clone(), &core, custom.clone());
         async move { cx.cancel_token().run_until_cancelled(local.run(&cx)).await.unwrap_or(Ok(())) }
     });
-    task.after("crd-informer-synced")
+    task.after("crd-informer-synced").repeated_after_restores(&lister)
 }
 
 /// Parses an APIService name into its group version.
@@ -62,7 +63,7 @@ struct Local {
     /// The group versions that are always served.
     built_in: HashSet<GroupVersion>,
     custom: Arc<ArcSwap<ResourceTable>>,
-    /// The revision at which the APIServices were first read.
+    /// The revision at which the APIServices were first read, after the start or the last restore.
     started_at: OnceLock<u64>,
     /// Set once all CRDs have been read.
     definitions_read: OnceCell<bool>,

@@ -160,6 +160,8 @@ pub fn build_reloading(options: CoreOptions<'_>, reloads: Reloads<'_>) -> Result
     if backing.settings.features.is_on("APIServerIdentity") {
         tasks.extend(coordination::identity_tasks(leases, &options.host, options.peer_address));
     }
+    let repeated = |task: Task| task.repeated_after_restores(config_maps.lister());
+    let mut tasks: Vec<Task> = tasks.into_iter().map(repeated).collect();
     if backing.settings.features.is_on("CoordinatedLeaderElection") {
         match registries.get("coordination.k8s.io", "leasecandidates") {
             Some(found) => tasks.push(coordination::elections(leases, found, &options.host, options.leadership)),

@@ -3,8 +3,9 @@
 
 mod supervisor;
 
-use std::{future::Future, pin::Pin};
+use std::{future::Future, pin::Pin, sync::Arc};
 
+use registry::Lister;
 pub use supervisor::{Tasks, TasksError};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -82,12 +83,37 @@ impl Task {
         self
     }
 
+    /// Runs the task anew after each restore of a lister's store, as a server that starts from the restored state would.
+    /// A run that is under way is dropped before a live restore commits.
+    #[must_use]
+    pub fn repeated_after_restores(mut self, lister: &Arc<Lister>) -> Self {
+        let (run, lister) = (Arc::new(self.run), lister.clone());
+        self.run = Box::new(move |context| Box::pin(repeat(run.clone(), lister.clone(), context)));
+        self
+    }
+
     /// Overrides the default restart policy, `OnFailure`.
     #[must_use]
     pub fn restart(mut self, restart: Restart) -> Self {
         self.restart = restart;
         self
     }
+}
+
+async fn repeat(run: Arc<Run>, lister: Arc<Lister>, context: TaskContext) -> TaskResult {
+    while let Some(hold) = context.cancel.run_until_cancelled(lister.hold_restores()).await {
+        let once = async {
+            run(context.clone()).await?;
+            context.ready();
+            context.cancelled().await;
+            Ok(())
+        };
+        tokio::select! {
+            ended = once => return ended,
+            () = hold.interrupted() => {}
+        }
+    }
+    Ok(())
 }
 
 /// The state of a task.

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use generic_server::tasks::{Task, TaskContext};
+use generic_server::{
+    table::Lookup,
+    tasks::{Task, TaskContext},
+};
 
 use crate::{
     context::ControllerContext,
@@ -16,6 +19,7 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
     let run = move |context: TaskContext| {
         let (shared, leadership) = (shared.clone(), leadership.clone());
         async move {
+            let mut is_first = true;
             loop {
                 let term = tokio::select! {
                     term = next_term(&shared, &leadership, &context) => Arc::new(term),
@@ -23,8 +27,16 @@ pub(crate) fn task(controller: &'static Name, shared: ControllerContext, leaders
                 };
                 let shared = Arc::new(ControllerContext { term: Arc::downgrade(&term), ..shared.clone() });
                 tracing::debug!(controller = controller.name, "starting controller");
+                let work = async {
+                    // After a restore, a write under the schema from before it would prune the restored fields. If the
+                    // CRDs cannot be read, the controller finds out itself where that matters.
+                    if !std::mem::take(&mut is_first) {
+                        let _ = shared.kinds.confirmed(Lookup::All).await;
+                    }
+                    (controller.work)(shared, Ready::new(context.clone())).await;
+                };
                 tokio::select! {
-                    () = (controller.work)(shared, Ready::new(context.clone())) => {
+                    () = work => {
                         return Err("a watch cache that it follows has stopped".into());
                     }
                     () = term.ended() => {}

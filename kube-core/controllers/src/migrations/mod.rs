@@ -58,9 +58,11 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
             added.add(Resource { group, plural });
         }
     };
+    // A restore ends the term, and may have written objects in old versions at revisions up to this one.
+    let began = lister.cache().revision();
     let sync = move |resource: Resource| {
         let shared = shared.clone();
-        async move { sync(&shared, &resource).await }
+        async move { sync(&shared, &resource, began).await }
     };
     tokio::select! {
         () = follow(&lister, changed, || ready.synced()) => {}
@@ -83,7 +85,7 @@ async fn all(shared: &ControllerContext, resource: &Resource) -> Result<Vec<Valu
 }
 
 /// Performs the next step for a resource. Its write triggers the following step.
-async fn sync(shared: &ControllerContext, resource: &Resource) -> Result<Outcome, Status> {
+async fn sync(shared: &ControllerContext, resource: &Resource, began: u64) -> Result<Outcome, Status> {
     let migrations = all(shared, resource).await?;
     for migration in migrations.iter().filter(|migration| state::is_running(migration) && state::is_over(migration)) {
         if is_stale(definition::end(shared, resource, state::has_succeeded(migration)).await)? {
@@ -96,7 +98,7 @@ async fn sync(shared: &ControllerContext, resource: &Resource) -> Result<Outcome
         }
     }
     if let Some(running) = migrations.iter().find(|m| state::is_running(m) && !state::is_over(m)) {
-        return proceed(shared, resource, running.clone()).await;
+        return proceed(shared, resource, running.clone(), began).await;
     }
     let Some(mut next) = state::next(&migrations).cloned() else { return Ok(Outcome::Done) };
     if is_stale(definition::begin(shared, resource, Meta::of(&next).name()).await)? {
@@ -126,8 +128,13 @@ async fn fail(shared: &ControllerContext, mut migration: Value, why: &str) -> Re
     write(shared, &migration).await
 }
 
-/// Continues the active migration.
-async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration: Value) -> Result<Outcome, Status> {
+/// Continues the active migration. `began` is the revision at the start of the term.
+async fn proceed(
+    shared: &ControllerContext,
+    resource: &Resource,
+    mut migration: Value,
+    began: u64,
+) -> Result<Outcome, Status> {
     let kind = match objects::find(shared, resource) {
         Ok(kind) => kind,
         Err(objects::Unfit::Absent) => {
@@ -155,7 +162,7 @@ async fn proceed(shared: &ControllerContext, resource: &Resource, mut migration:
     let Ok(until) = until.parse() else {
         return fail(shared, migration, "the resourceVersion of the status is no number").await;
     };
-    match objects::migrate(shared, &kind, until).await? {
+    match objects::migrate(shared, &kind, began.max(until)).await? {
         Some(why) => fail(shared, migration, &format!("migration encountered unhandled error: {why}")).await,
         None => {
             state::add(&mut migration, state::SUCCEEDED, "StorageVersionMigrationSucceeded", "");

@@ -64,7 +64,7 @@ impl StorageVersionPublisher {
                 }
             }
         });
-        task.after("start-kube-apiserver-identity-lease-controller")
+        task.after("start-kube-apiserver-identity-lease-controller").repeated_after_restores(self.registry.lister())
     }
 
     /// Returns a server that answers 503 to writes of a resource whose version is not published yet, and passes all
