@@ -28,7 +28,7 @@ pub(super) fn add(
         front = front.unlisted("/logs", logs()).prefix("/logs/", logs());
     }
     if let Some(store) = embedded {
-        let snapshots = Snapshots::new(store.clone(), &config.data_dir);
+        let snapshots = Snapshots::new(store.clone(), &config.data_dir).with_tables(tables.clone());
         let forks = Arc::new(Forks::new(store.clone(), &config.data_dir));
         front = front
             .unlisted("/debug/storage/snapshot", Arc::new(snapshots))

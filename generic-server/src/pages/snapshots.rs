@@ -19,6 +19,7 @@ use apimachinery::{
     object,
     request::resource_info,
 };
+use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::{NonResourceRule, authorize_info};
 use bytes::Bytes;
@@ -43,6 +44,7 @@ use crate::{
     endpoint::Endpoint,
     request::Request,
     response::{self, Response},
+    table::{Lookup, ResourceTable, confirm},
 };
 
 /// The name prefix of temporary directories in the data directory.
@@ -59,6 +61,7 @@ pub struct Snapshots {
     dir: PathBuf,
     turn: Semaphore,
     readers: Arc<Semaphore>,
+    tables: Vec<Arc<ArcSwap<ResourceTable>>>,
 }
 
 impl Snapshots {
@@ -71,7 +74,13 @@ impl Snapshots {
             }
         }
         let (turn, readers) = (Semaphore::new(1), Arc::new(Semaphore::new(READERS)));
-        Snapshots { store, dir: dir.to_owned(), turn, readers }
+        Snapshots { store, dir: dir.to_owned(), turn, readers, tables: Vec::new() }
+    }
+
+    /// Makes a restore wait until these tables serve the restored CRDs.
+    #[must_use]
+    pub fn with_tables(self, tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
+        Snapshots { tables, ..self }
     }
 
     fn take_turn(&self) -> Result<SemaphorePermit<'_>, Status> {
@@ -101,6 +110,10 @@ impl Snapshots {
         let path = folder.path().join("store");
         receive(&mut request, &path).await?;
         let restored = restore_into(&self.store, path).await.map_err(status_of)?;
+        for table in self.tables.chunks(1) {
+            // The restore is done, also if it has brought back a definition that cannot be served.
+            let _ = confirm(table, Lookup::All).await;
+        }
         tracing::warn!(?restored, "restored the running store from an uploaded snapshot");
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         let answer = object! { "written" => count(restored.written), "deleted" => count(restored.deleted) };
