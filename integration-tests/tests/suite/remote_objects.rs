@@ -98,6 +98,31 @@ fn objects_of_other_servers_own_and_are_owned() {
 }
 
 #[test]
+fn owner_deleted_before_it_is_watched() {
+    let (mut server, other) = servers();
+    let lose_owner = |server: &Server, name: &str| {
+        server.in_the_end("its objects are served", || code(server, BOXES) == 200);
+        let owner = server.made(BOXES, object(name, &[]));
+        let absent = json!({"kind": "Box", "apiVersion": "boxes.test/v1", "metadata": {"name": "absent", "uid": "u"}});
+        map(server, name, &[&owner, &absent]);
+        // The reference to the absent owner goes once the collector has found the other.
+        let path = format!("{MAPS}/{name}");
+        let is_checked = || server.request("GET", &path, None).json()["metadata"]["ownerReferences"][1].is_null();
+        server.in_the_end("the owners are looked up", is_checked);
+        delete(server, &format!("{BOXES}/{name}"), "Background");
+        is_gone(server, &path);
+    };
+    server.kill();
+    server.run();
+    lose_owner(&server, "after-restart");
+    // The collector's watch breaks, and it lists again a second later.
+    other.set_down(true);
+    server.in_the_end("it is down", || code(&server, BOXES) != 200);
+    other.set_down(false);
+    lose_owner(&server, "after-outage");
+}
+
+#[test]
 fn while_a_server_is_down_all_that_may_be_its_concern_stays_and_tells() {
     let (server, other) = servers();
     server.made("/api/v1/namespaces", json!({"metadata": {"name": "doomed"}}));

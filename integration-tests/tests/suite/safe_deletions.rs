@@ -1,5 +1,7 @@
 //! Deletions that the server starts itself are confirmed against the store.
 
+mod restored_clusters;
+
 use std::sync::{Arc, Mutex};
 
 use integration_tests::{Answer, Etcd, Server, Webhook, send};

@@ -1,6 +1,8 @@
 //! Several servers on one etcd: shared resources are allocated only once, and the others clean up what one leaves
 //! behind.
 
+mod reused_revisions;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
