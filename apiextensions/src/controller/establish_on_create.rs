@@ -101,10 +101,10 @@ impl Reservation for Acceptance {
 impl Taken {
     /// Returns the CRD's state after each write.
     fn states(&self, definition: &Value) -> Vec<Value> {
-        let claim = self.controller.claims.claim(&self.name, definition);
+        let names = self.controller.claim(&self.name, definition);
         let (mut states, mut current) = (Vec::new(), definition.clone());
         while states.len() < MAX_WRITES
-            && let Step::Write(edit) = naming::next(&current, &claim.names)
+            && let Step::Write(edit) = naming::next(&current, &names)
         {
             edit(&mut current);
             states.push(current.clone());
@@ -113,10 +113,9 @@ impl Taken {
     }
 
     fn serve(&mut self, definition: &Value) {
-        let Controller { definitions, dependencies, tables, .. } = &*self.controller;
-        // None of its objects predates the store's current revision.
-        let stored = (&json::encode(definition).into(), definitions.cache().revision());
-        if let Some(served) = Served::new(Definition(definition), stored, None, dependencies) {
+        let Controller { dependencies, tables, .. } = &*self.controller;
+        let text = json::encode(definition).into();
+        if let Some(served) = Served::new(Definition(definition), &text, None, dependencies) {
             self.paused = served.creates().pause();
             tables.set(&served);
             self.slot.served = Some(served);
