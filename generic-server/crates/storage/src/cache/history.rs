@@ -17,7 +17,12 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{change::Change, object::CacheEntry, window::Scope, writer::Shared};
+use super::{
+    change::Change,
+    object::CacheEntry,
+    window::{BATCH_BYTES, Scope},
+    writer::Shared,
+};
 use crate::{Epoch, Error, Event, Range, Revision, Sink, Store};
 
 /// How often the store is asked whether the history is complete.
@@ -77,8 +82,8 @@ impl History {
         Arc::new(History { chunks: watch::Sender::new(VecDeque::new()), turn: Semaphore::new(1) })
     }
 
-    /// Reads the changes in `scope` after a revision, if they are loaded, examining up to `limit` revisions. Returns
-    /// the revision up to which they are complete.
+    /// Reads the changes in `scope` after a revision, if they are loaded, examining up to `limit` revisions or one
+    /// batch of bytes. Returns the revision up to which they are complete.
     pub(super) fn read(
         &self,
         scope: &Scope,
@@ -90,9 +95,13 @@ impl History {
         let chunk = chunks.iter().find(|chunk| chunk.continues(after))?;
         let changes = chunk.candidates(scope);
         let later = &changes[changes.partition_point(|change| change.revision <= after)..];
+        let mut bytes = 0;
         for (examined, revision) in later.chunk_by(|a, b| a.revision == b.revision).enumerate() {
-            into.extend(revision.iter().filter(|change| scope.admits_change(change)).cloned());
-            if examined + 1 >= limit {
+            for change in revision.iter().filter(|change| scope.admits_change(change)) {
+                bytes += change.weight() + change.frame_size();
+                into.push_back(change.clone());
+            }
+            if examined + 1 >= limit || bytes >= BATCH_BYTES {
                 return Some(revision[0].revision);
             }
         }
@@ -144,7 +153,19 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
     if after >= floor || after < epoch.start() || floor == Revision::MAX {
         return Err(lost);
     }
-    let (events, end) = replay(store, shared, after, floor).await?;
+    // An old etcd reports progress while it prepares a large backlog, so it is not asked before events that are known.
+    let known = match store.delivered_revision() {
+        Some(_) => 0,
+        None => {
+            let latest = shared.latest();
+            spawn_blocking(move || latest.range("", None).map(CacheEntry::revision).max())
+                .await
+                .ok()
+                .flatten()
+                .unwrap_or(0)
+        }
+    };
+    let (events, end) = replay(store, shared, after, known, floor).await?;
     let last = events.last().map_or(after, |event| event.revision);
     // An old etcd can report progress ahead of its events, so they are checked against the states at both ends.
     let is_doubtful = matches!(end, End::Progress) && store.delivered_revision().is_none();
@@ -185,10 +206,12 @@ fn change_of(shared: &Shared, event: Event) -> Option<Arc<Change>> {
     }
 }
 
+/// Collects the events after a revision. Unless it is `after` or earlier, there is one at `known`.
 async fn replay(
     store: &dyn Store,
     shared: &Shared,
     after: Revision,
+    known: Revision,
     upto: Revision,
 ) -> Result<(Vec<Event>, End), Error> {
     let limits = shared.options.window;
@@ -197,7 +220,10 @@ async fn replay(
     let mut state = sink.state.subscribe();
     let _watch = store.watch(&shared.prefix, after, sink.clone()).await?;
     while !sink.is_done() {
-        store.request_progress(&shared.prefix).await?;
+        let last = state.borrow().events.last().map_or(after, |event| event.revision);
+        if last >= known {
+            store.request_progress(&shared.prefix).await?;
+        }
         let _ = timeout(PROGRESS_INTERVAL, state.wait_for(|state| state.end.is_some())).await;
     }
     let replayed = sink.state.send_replace(Replayed { end: Some(Err(Error::Closed)), ..Replayed::default() });

@@ -25,6 +25,8 @@ use crate::Revision;
 const HOT: usize = 256;
 /// The size limit for those frames, in bytes per form.
 const HOT_BYTES: usize = 4 << 20;
+/// The size of objects at which a watcher's batch ends, in bytes. A stalled watcher keeps its batch alive.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
 
 /// Limits on the history that the window retains.
 #[derive(Clone, Copy, Debug)]
@@ -135,7 +137,8 @@ impl Log {
         Log { scope, changes: RwLock::new(changes), waiters: WaitList::default(), users: AtomicUsize::new(0) }
     }
 
-    /// Reads `limit` changes from `position`, and the rest of the last one's revision, and advances the position.
+    /// Reads a batch of up to `limit` changes from `position`, and the rest of the last one's revision, and advances the
+    /// position.
     fn read(&self, position: &mut u64, limit: usize, into: &mut VecDeque<Arc<Change>>) -> Found {
         let changes = self.changes.read();
         if *position < changes.first {
@@ -144,7 +147,14 @@ impl Log {
         let from = (*position - changes.first) as usize;
         let before = into.len();
         let mut later = changes.list.range(from.min(changes.list.len())..);
-        into.extend(later.by_ref().take(limit).cloned());
+        let mut bytes = 0;
+        for change in later.by_ref().take(limit) {
+            into.push_back(change.clone());
+            bytes += change.weight() + change.frame_size();
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
         let last = into.back().map(|change| change.revision);
         into.extend(later.take_while(|change| Some(change.revision) == last).cloned());
         let read = into.len() - before;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use etcd_client::ResponseHeader;
 use tonic::Code;
 
-use crate::{Error, Event, KeyValue, Revision};
+use crate::{Error, KeyValue, Revision};
 
 /// The answers with which a member turns a request away before it proposes it.
 const TURNED_AWAY: [&str; 5] =
@@ -118,27 +118,6 @@ fn text(key: &[u8]) -> Result<Arc<str>, Error> {
     let text = std::str::from_utf8(key);
     text.map(Arc::from)
         .map_err(|_| Error::Corrupt(format!("etcd has a key that is not UTF-8: {:?}", String::from_utf8_lossy(key))))
-}
-
-/// Converts an etcd event. Returns `None` for a non-UTF-8 key.
-pub(super) fn event(event: &etcd_client::Event) -> Option<Event> {
-    let kv = event.kv()?;
-    let key = text(kv.key()).ok()?;
-    let previous = event.prev_kv().filter(|previous| previous.mod_revision() > 0).map(|previous| KeyValue {
-        key: key.clone(),
-        value: Bytes::copy_from_slice(previous.value()),
-        create_revision: previous.create_revision() as Revision,
-        mod_revision: previous.mod_revision() as Revision,
-    });
-    let put = event.event_type() == etcd_client::EventType::Put;
-    let created = if put { kv.create_revision() } else { 0 } as Revision;
-    Some(Event {
-        revision: kv.mod_revision() as Revision,
-        key,
-        value: put.then(|| Bytes::copy_from_slice(kv.value())),
-        create_revision: previous.as_ref().map_or(created, |previous| previous.create_revision),
-        previous,
-    })
 }
 
 #[cfg(test)]

@@ -22,10 +22,11 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{
+    Status,
     body::Body,
     transport::{Endpoint, channel::Change},
 };
-use tower::{BoxError, Service, util::BoxCloneSyncService};
+use tower::{BoxError, Service, ServiceExt as _, util::BoxCloneSyncService};
 use traces::{Dial, Stream};
 
 use super::{
@@ -55,6 +56,8 @@ pub(super) struct Dialer {
 /// An open connection.
 pub(super) struct Connection {
     pub(super) client: Client,
+    /// The same connection, for calls that the client library cannot make.
+    pub(super) transport: BoxCloneSyncService<Request<Body>, Response<Body>, Status>,
     /// Cancelled once the connection takes no new requests. Those in flight may still complete.
     pub(super) closed: CancellationToken,
     tls: Option<Arc<ClientConfig>>,
@@ -88,12 +91,13 @@ impl Dialer {
         if self.traced {
             service = BoxCloneSyncService::new(Traced { service, server: Arc::new(self.address.place.clone()) });
         }
+        let transport = BoxCloneSyncService::new(service.clone().map_err(Status::from_error));
         // The library insists on announcing an endpoint to a balancer. There is none, so the message is dropped.
         let (endpoints, _announced) = mpsc::channel(1);
         let options = ConnectOptions::new().with_require_leader(true);
         let channel = Opened(Channel::Custom(service), endpoints);
         let client = Client::connect_with_balanced_channel(["http://etcd"], Some(options), channel).await?;
-        Ok(Connection { client, closed, tls })
+        Ok(Connection { client, transport, closed, tls })
     }
 
     /// Returns whether the client certificate or the CA has changed since a connection was opened.

@@ -61,7 +61,11 @@ impl History {
 
     /// Records a response's revision, and returns it.
     pub(super) fn saw(&self, header: Option<&ResponseHeader>) -> Revision {
-        let revision = revision_of(header);
+        self.saw_revision(revision_of(header))
+    }
+
+    /// Records a revision that etcd has reached, and returns it.
+    pub(super) fn saw_revision(&self, revision: Revision) -> Revision {
         self.revision.fetch_max(revision, Ordering::SeqCst);
         revision
     }

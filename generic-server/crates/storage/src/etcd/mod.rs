@@ -20,6 +20,7 @@ mod progress;
 mod tls;
 mod traced;
 mod watch;
+mod watch_stream;
 mod write;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};

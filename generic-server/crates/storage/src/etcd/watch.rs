@@ -3,7 +3,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use etcd_client::{GetOptions, WatchOptions, WatchRequestSender, WatchResponse, WatchResponseStream};
+use etcd_client::GetOptions;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, timeout},
@@ -11,10 +11,11 @@ use tokio::{
 
 use super::{
     Shared,
-    convert::{Failure, event, failure, prefix_end},
+    convert::{Failure, prefix_end},
     history::History,
     members::{BACKOFF, Link},
     progress::{Asking, LOOSE_ANSWERS},
+    watch_stream::{Change, Create, Response, WatchStream},
 };
 use crate::{
     Error, Event, Revision, Sink, Watch,
@@ -23,7 +24,7 @@ use crate::{
 
 /// etcd syncs lagging watches every 100 ms, so a watch that requested history has caught up after a few such rounds.
 const SETTLED: Duration = Duration::from_millis(500);
-/// The number of revisions in one such round. A watch that gets so many events at once may still lag.
+/// The number of revisions in one such round. A watch that gets so many events at once, or fragments, may still lag.
 const FULL_BATCH: usize = 1000;
 /// How often a watch requests progress unasked, so that its position is not compacted by the time it has to resume.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
@@ -84,10 +85,9 @@ struct Feed {
 
 struct Stream {
     link: Arc<Link>,
-    requests: WatchRequestSender,
-    responses: WatchResponseStream,
+    watch: WatchStream,
     /// The first response, until it is handled.
-    first: Option<WatchResponse>,
+    first: Option<Response>,
 }
 
 /// Why a stream was abandoned.
@@ -121,30 +121,30 @@ impl Feed {
     }
 
     async fn connect(&self) -> Result<Stream, Error> {
-        let mut options = WatchOptions::new()
-            .with_range(prefix_end(&self.prefix))
-            .with_start_revision(self.resume_after as i64 + 1)
-            .with_progress_notify();
-        if self.watcher.sink.wants_previous() {
-            options = options.with_prev_key();
-        }
-        let key = if self.prefix.is_empty() { "\0" } else { &self.prefix };
-        let stream = start(&self.shared, key, &options).await?;
+        let create = Create {
+            key: if self.prefix.is_empty() { vec![0] } else { self.prefix.clone().into() },
+            range_end: prefix_end(&self.prefix),
+            start_revision: self.resume_after + 1,
+            progress_notify: true,
+            prev_kv: self.watcher.sink.wants_previous(),
+            fragment: true,
+        };
+        let stream = start(&self.shared, &create).await?;
         if self.history.epoch.is_over() { Err(RELIST) } else { Ok(stream) }
     }
 
     /// Delivers a stream's events until it is lost or ends.
-    async fn follow(&mut self, Stream { link, mut requests, mut responses, first }: Stream) -> Left {
-        if let Some(left) = first.and_then(|first| self.take(&first)) {
+    async fn follow(&mut self, Stream { link, mut watch, first }: Stream) -> Left {
+        if let Some(left) = first.and_then(|first| self.take(first)) {
             return left;
         }
         let (prompt, mut lagged, mut asking) = (self.prompt.clone(), Instant::now(), Asking::default());
         let (mut asked, mut refresh) = (pin!(prompt.notified()), pin!(sleep(REFRESH_INTERVAL)));
         loop {
             let must_ask = tokio::select! {
-                response = responses.message() => match response.map_err(failure) {
-                    Ok(Some(response)) if response.watch_id() == ASKED && !response.canceled() => {
-                        let revision = self.history.saw(response.header());
+                response = watch.next() => match response {
+                    Ok(Some(response)) if response.watch_id == ASKED && !response.canceled => {
+                        let revision = self.history.saw_revision(response.revision());
                         let (known, again) = asking.answered(link.progress, revision, Instant::now());
                         match known {
                             Some(revision) => self.progress(revision),
@@ -154,17 +154,18 @@ impl Feed {
                         again
                     }
                     Ok(Some(response)) => {
-                        if let Some(left) = self.take(&response) {
+                        let is_backlog = response.fragment || response.events.len() >= FULL_BATCH;
+                        if let Some(left) = self.take(response) {
                             return left;
                         }
-                        if response.events().len() >= FULL_BATCH {
+                        if is_backlog {
                             lagged = Instant::now();
                             asking.distrust();
                         }
                         false
                     }
                     Ok(None) => return Left::Lost("the stream ended".into()),
-                    // The backlog does not fit in one message.
+                    // A server that sends no fragments has a large backlog, or one revision is too large.
                     Err(Failure::TooLarge) => return Left::Ended(RELIST),
                     Err(failed) => return Left::Lost(Error::from(failed).to_string()),
                 },
@@ -177,28 +178,28 @@ impl Feed {
                     asking.begin(Instant::now())
                 }
             };
-            if must_ask && requests.request_progress().await.is_err() {
+            if must_ask && !watch.request_progress().await {
                 return Left::Lost("the stream is closed for requests".into());
             }
         }
     }
 
-    fn take(&mut self, response: &WatchResponse) -> Option<Left> {
-        if response.compact_revision() > 0 {
-            return Some(Left::Ended(Error::Compacted { oldest: response.compact_revision() as Revision }));
+    fn take(&mut self, response: Response) -> Option<Left> {
+        if response.compact_revision > 0 {
+            return Some(Left::Ended(Error::Compacted { oldest: response.compact_revision as Revision }));
         }
-        if response.canceled() {
-            return Some(Left::Ended(cancelled(response)));
+        if response.canceled {
+            return Some(Left::Ended(cancelled(&response)));
         }
-        if response.created() {
+        if response.created {
             return None;
         }
-        let revision = self.history.saw(response.header());
-        if response.events().is_empty() {
+        let revision = self.history.saw_revision(response.revision());
+        if response.events.is_empty() {
             self.progress(revision);
             return None;
         }
-        let events: Vec<Event> = response.events().iter().filter_map(event).collect();
+        let events: Vec<Event> = response.events.into_iter().filter_map(Change::into_event).collect();
         // After a restore, or when an old etcd reports progress ahead of a lagging watch. Skipping it would lose it.
         if events.first().is_some_and(|event| event.revision <= self.watcher.after) {
             tracing::warn!(
@@ -223,26 +224,25 @@ impl Feed {
 }
 
 /// Opens a stream with one watch, and waits until a member has accepted it.
-async fn start(shared: &Shared, key: &str, options: &WatchOptions) -> Result<Stream, Error> {
+async fn start(shared: &Shared, create: &Create) -> Result<Stream, Error> {
     let opened = shared.call(|link| async move {
-        let mut client = link.connection.client.watch_client().max_decoding_message_size(usize::MAX);
-        let (requests, mut responses) = client.watch(key, Some(options.clone())).await?.split();
-        let first = responses.message().await?;
-        Ok(Stream { link, requests, responses, first })
+        let (watch, first) = WatchStream::open(&link.connection, create.clone()).await?;
+        Ok(Stream { link, watch, first })
     });
     let (stream, _) = opened.await?;
     match &stream.first {
-        Some(first) if first.canceled() && first.compact_revision() == 0 => {
+        Some(first) if first.canceled && first.compact_revision == 0 => {
             let error = cancelled(first);
-            tracing::warn!(key, %error, "etcd refused a watch; check this client's permissions in etcd");
+            let key = String::from_utf8_lossy(&create.key);
+            tracing::warn!(key = &*key, %error, "etcd refused a watch; check this client's permissions in etcd");
             Err(error)
         }
         _ => Ok(stream),
     }
 }
 
-fn cancelled(response: &WatchResponse) -> Error {
-    match response.cancel_reason() {
+fn cancelled(response: &Response) -> Error {
+    match &response.cancel_reason {
         // SQL gateways do not always tell the revision.
         reason if reason.contains("compacted") => RELIST,
         reason => Error::Unavailable(format!("etcd ended the watch: {reason}")),
@@ -258,14 +258,14 @@ pub(super) async fn oldest(shared: &Shared) -> Result<Revision, Error> {
         Err(Failure::Compacted) => {}
         Err(failed) => return Err(failed.into()),
     }
-    let mut stream = start(shared, key, &WatchOptions::new().with_start_revision(1)).await?;
+    let mut stream = start(shared, &Create { key: key.into(), start_revision: 1, ..Create::default() }).await?;
     let told = async {
         let mut next = stream.first.take();
         while let Some(response) = next {
-            if response.compact_revision() > 0 {
-                return Ok(response.compact_revision() as Revision);
+            if response.compact_revision > 0 {
+                return Ok(response.compact_revision as Revision);
             }
-            next = stream.responses.message().await.map_err(failure)?;
+            next = stream.watch.next().await?;
         }
         Err(Error::Unavailable("etcd ended a watch without a reason".into()))
     };
