@@ -85,6 +85,17 @@ pub struct RangeResult {
     pub revision: Revision,
 }
 
+/// The result of [`Store::summarize`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RangeSummary {
+    /// The number of keys.
+    pub keys: usize,
+    /// The revision that last wrote one of them, or 0 if none was written after the given revision.
+    pub newest: Revision,
+    /// The store's revision at the time of the read.
+    pub revision: Revision,
+}
+
 /// A change to one key.
 #[derive(Clone, Debug)]
 pub struct Event {
@@ -214,6 +225,17 @@ pub trait Store: Send + Sync + 'static {
 
     /// Requests a prompt [`Sink::progress`] on the watches of this prefix (etcd's RequestProgress).
     async fn request_progress(&self, prefix: &str) -> Result<(), Error>;
+
+    /// Returns whether [`Store::request_progress`] would take many messages for a watch that is complete up to `after`.
+    fn is_progress_costly(&self, _after: Revision) -> bool {
+        false
+    }
+
+    /// Summarizes the keys that start with `prefix` in one quorum read, without their values. Returns `None` if the store
+    /// cannot.
+    async fn summarize(&self, _prefix: &str, _after: Revision) -> Result<Option<RangeSummary>, Error> {
+        Ok(None)
+    }
 
     /// Returns the current epoch. Revisions from different epochs cannot be compared.
     fn epoch(&self) -> crate::Epoch {
