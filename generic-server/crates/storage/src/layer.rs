@@ -8,7 +8,9 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch};
+use crate::{
+    Error, Expect, KeyValue, Range, RangeResult, RangeSummary, RestoreGate, Revision, Sink, Store, StoreStatus, Watch,
+};
 
 /// A wrapper around another store. Implementors override the methods they need; the rest delegate to the inner store.
 /// The methods mirror [`Store`], which every layer implements.
@@ -119,6 +121,14 @@ impl<L: Layer> Store for L {
 
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.inner().request_progress(prefix).await
+    }
+
+    fn is_progress_costly(&self, after: Revision) -> bool {
+        self.inner().is_progress_costly(after)
+    }
+
+    async fn summarize(&self, prefix: &str, after: Revision) -> Result<Option<RangeSummary>, Error> {
+        self.inner().summarize(prefix, after).await
     }
 
     fn epoch(&self) -> crate::Epoch {

@@ -12,6 +12,7 @@
 #![allow(clippy::disallowed_methods, reason = "the cache knows its own phase")]
 
 mod change;
+mod comparison;
 mod encodings;
 mod follow;
 mod history;

@@ -14,6 +14,7 @@ use tokio::{
 
 use super::{
     CacheOptions, FoundBy, Metrics,
+    comparison::Listed,
     encodings::FormId,
     history::History,
     object::{CacheEntry, Decode, Object},
@@ -88,7 +89,7 @@ impl CacheError {
 /// keep it alive.
 pub struct Cache {
     pub(super) shared: Arc<Shared>,
-    store: Arc<dyn Store>,
+    pub(super) store: Arc<dyn Store>,
     asking: ProgressRequests,
     pub(super) history: Arc<History>,
     keeper: AbortHandle,
@@ -132,11 +133,21 @@ impl Cache {
     /// Returns a snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or
     /// not ready. If it is still not ready, reads from the store, since only watches require the cache.
     pub async fn read(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
+        self.read_for(at, None).await
+    }
+
+    /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit). Other
+    /// keys in the snapshot may be older than its revision. That saves an old etcd dozens of messages.
+    pub async fn read_prefix(&self, at: ReadAt, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
+        self.read_for(at, Some(Listed { prefix, limit })).await
+    }
+
+    async fn read_for(&self, at: ReadAt, listed: Option<Listed<'_>>) -> Result<Snapshot, CacheError> {
         let counters = &self.shared.counters;
         let mut from_store = false;
         let read = match self.at_once(at)? {
             Some(snapshot) => Ok(snapshot).inspect(|_| counters.was_fresh(at != ReadAt::Any)),
-            None => self.in_time(at, &mut from_store).await,
+            None => self.in_time(at, listed, &mut from_store).await,
         };
         if at == ReadAt::Latest {
             counters.latest_reads[usize::from(read.is_ok())][usize::from(from_store)].add(1);
@@ -145,8 +156,13 @@ impl Cache {
     }
 
     /// Runs the slow path of [`Cache::read`], reporting whether it queried the store.
-    async fn in_time(&self, at: ReadAt, from_store: &mut bool) -> Result<Snapshot, CacheError> {
-        match self.read_slowly(at, from_store).await {
+    async fn in_time(
+        &self,
+        at: ReadAt,
+        listed: Option<Listed<'_>>,
+        from_store: &mut bool,
+    ) -> Result<Snapshot, CacheError> {
+        match self.read_slowly(at, listed, from_store).await {
             Err(CacheError::NotReady) => {
                 *from_store = true;
                 self.read_unready(at).await
@@ -159,7 +175,7 @@ impl Cache {
     pub(super) async fn read_cached(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         match self.at_once(at)? {
             Some(snapshot) => Ok(snapshot),
-            None => self.read_slowly(at, &mut false).await,
+            None => self.read_slowly(at, None, &mut false).await,
         }
     }
 
@@ -191,7 +207,7 @@ impl Cache {
             ReadAt::Exact(revision) => return Box::pin(self.get_exact(key, revision)).await,
             _ => match self.at_once(at)? {
                 Some(snapshot) => return Ok(snapshot.get(key).cloned()),
-                None => return Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
+                None => return Ok(Box::pin(self.in_time(at, None, &mut false)).await?.get(key).cloned()),
             },
         };
         // Each get sends at most one request. While the cache keeps up with the store, concurrent ones share it.
@@ -213,7 +229,7 @@ impl Cache {
         }
         match Box::pin(latest).await {
             Ok((entry, revision)) if revision >= least => Ok(entry),
-            Ok(_) => Ok(Box::pin(self.in_time(at, &mut false)).await?.get(key).cloned()),
+            Ok(_) => Ok(Box::pin(self.in_time(at, None, &mut false)).await?.get(key).cloned()),
             Err(error) => Err(CacheError::Store(error)),
         }
     }
@@ -293,7 +309,12 @@ impl Cache {
         }
     }
 
-    async fn read_slowly(&self, at: ReadAt, from_store: &mut bool) -> Result<Snapshot, CacheError> {
+    async fn read_slowly(
+        &self,
+        at: ReadAt,
+        listed: Option<Listed<'_>>,
+        from_store: &mut bool,
+    ) -> Result<Snapshot, CacheError> {
         let deadline = Instant::now() + self.shared.options.patience;
         match tokio::time::timeout_at(deadline, self.ready()).await {
             Ok(ready) => ready?,
@@ -321,8 +342,7 @@ impl Cache {
                 if let Some(delivered) = self.delivered() {
                     return Ok(self.known(Some(delivered)));
                 }
-                let revision = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
-                match self.wait_for(revision, Instant::now() + self.shared.options.patience).await {
+                match Box::pin(self.catch_up(listed)).await {
                     // The feed is lagging, so read from the store directly.
                     Err(CacheError::TooLarge { .. }) => {
                         *from_store = true;
@@ -332,6 +352,23 @@ impl Cache {
                 }
             }
         }
+    }
+
+    /// Waits until the cache, or its listed part, has the current state of a remote store.
+    async fn catch_up(&self, listed: Option<Listed<'_>>) -> Result<Snapshot, CacheError> {
+        if let Some(listed) = listed
+            && let Some(current) = self.compare(listed).await?
+        {
+            return Ok(current);
+        }
+        let revision = self.asking.revision(&*self.store).await.map_err(CacheError::Store)?;
+        // The answer may be the first sign of another client's write.
+        if let Some(listed) = listed.filter(|_| !self.has(revision))
+            && let Some(current) = self.compare(listed).await?
+        {
+            return Ok(current);
+        }
+        self.wait_for(revision, Instant::now() + self.shared.options.patience).await
     }
 
     /// Reads from the store while the cache is not ready. If that fails too, the client retries.

@@ -9,12 +9,16 @@ use std::sync::{
 use bytes::Bytes;
 use etcd_client::{GetOptions, KvClient, ResponseHeader};
 
-use super::convert::{Failure, failure, revision_of};
+use super::{
+    convert::{Failure, failure, revision_of},
+    own_writes::OwnWrites,
+};
 use crate::{Epoch, Event, KeyValue, Revision};
 
 /// One unbroken history. Connections and watches belong to one, and end with it.
 pub(super) struct History {
     pub(super) epoch: Epoch,
+    pub(super) own: OwnWrites,
     cluster: OnceLock<u64>,
     /// The highest revision in any response.
     revision: AtomicU64,
@@ -36,7 +40,14 @@ impl History {
     pub(super) fn new(start: Revision) -> Self {
         let epoch = Epoch::starting_at(start);
         let (revision, compacted) = Default::default();
-        History { epoch, cluster: OnceLock::new(), revision, compacted, newest: Mutex::default() }
+        History {
+            epoch,
+            own: OwnWrites::default(),
+            cluster: OnceLock::new(),
+            revision,
+            compacted,
+            newest: Mutex::default(),
+        }
     }
 
     /// Returns the newest compaction seen, or 0.

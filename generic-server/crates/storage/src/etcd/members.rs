@@ -146,6 +146,11 @@ impl Members {
         any_ranked(&self.conditions.borrow())
     }
 
+    /// Returns whether a member in the rotation can report progress ahead of its events.
+    pub(super) fn is_any_loose(&self) -> bool {
+        self.conditions.borrow().iter().filter_map(Condition::ranked).any(|(link, _)| link.progress == Progress::Loose)
+    }
+
     /// Returns each member's address, and whether it is in the rotation.
     pub(super) fn health(&self) -> Vec<(String, bool)> {
         let all = self.conditions.borrow();

@@ -16,6 +16,7 @@ mod lease;
 mod members;
 mod migration;
 mod monitor;
+mod own_writes;
 mod progress;
 mod tls;
 mod traced;
@@ -27,7 +28,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use etcd_client::{GetOptions, GetResponse};
+use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use traces::Dial;
 
@@ -46,7 +47,9 @@ pub use self::{
     address::{Address, AddressError},
     migration::Export,
 };
-use crate::{Epoch, Error, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, StoreStatus, Watch, limits};
+use crate::{
+    Epoch, Error, Expect, KeyValue, Range, RangeResult, RangeSummary, Revision, Sink, Store, StoreStatus, Watch, limits,
+};
 
 /// The number of keys in a range's first request, and the most in later ones. All are read at a single revision.
 const PAGE: (usize, usize) = (500, 2500);
@@ -364,6 +367,30 @@ impl Store for Etcd {
     async fn request_progress(&self, prefix: &str) -> Result<(), Error> {
         self.shared.progress.ask(prefix);
         Ok(())
+    }
+
+    fn is_progress_costly(&self, after: Revision) -> bool {
+        if !self.shared.members.is_any_loose() {
+            return false;
+        }
+        let history = self.shared.members.history();
+        history.revision() > history.own.unbroken(after)
+    }
+
+    async fn summarize(&self, prefix: &str, after: Revision) -> Result<Option<RangeSummary>, Error> {
+        // etcd counts the keys before it applies the filter.
+        let options = GetOptions::new().with_range(prefix_end(prefix)).with_min_mod_revision(after as i64 + 1);
+        let options = options.with_sort(SortTarget::Mod, SortOrder::Descend).with_limit(1).with_keys_only();
+        let key = if prefix.is_empty() { "\0" } else { prefix };
+        match self.shared.get(key.as_bytes(), &options).await {
+            Ok((answer, revision, _)) => {
+                let newest = answer.kvs().first().map_or(0, |kv| kv.mod_revision() as Revision);
+                Ok(Some(RangeSummary { keys: answer.count() as usize, newest, revision }))
+            }
+            // SQL gateways have neither filters nor sorting.
+            Err(Failure::Final(Error::Unavailable(_))) if self.shared.members.is_reachable() => Ok(None),
+            Err(failed) => Err(failed.into()),
+        }
     }
 
     fn known_compaction(&self) -> Revision {

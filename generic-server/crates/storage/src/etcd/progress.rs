@@ -113,8 +113,15 @@ impl Asking {
         }
     }
 
-    /// Handles a response. Returns the confirmed revision, if any, and whether another request must be sent.
-    pub(super) fn answered(&mut self, told: Progress, revision: Revision, now: Instant) -> (Option<Revision>, bool) {
+    /// Handles a response for a watch that is known to be complete up to `reached`. Returns the confirmed revision, if
+    /// any, and whether another request must be sent.
+    pub(super) fn answered(
+        &mut self,
+        told: Progress,
+        revision: Revision,
+        reached: Revision,
+        now: Instant,
+    ) -> (Option<Revision>, bool) {
         let known = match told {
             Progress::Exact => revision,
             // It answers a request that was repeated.
@@ -123,7 +130,7 @@ impl Asking {
                 if self.first == 0 {
                     self.first = revision;
                 }
-                if self.left > 1 {
+                if self.left > 1 && self.first > reached {
                     (self.left, self.sent) = (self.left - 1, Some(now));
                     return (None, true);
                 }
@@ -158,13 +165,21 @@ mod tests {
         assert!(asking.begin(now));
         assert!(!asking.begin(now), "one at a time");
         for n in 1..LOOSE_ANSWERS {
-            assert_eq!(asking.answered(Progress::Loose, Revision::from(100 + n), now), (None, true));
+            assert_eq!(asking.answered(Progress::Loose, Revision::from(100 + n), 0, now), (None, true));
         }
-        assert_eq!(asking.answered(Progress::Loose, 200, now), (Some(101), true), "asked again meanwhile");
-        assert_eq!(asking.answered(Progress::Exact, 300, now), (Some(300), false));
+        assert_eq!(asking.answered(Progress::Loose, 200, 0, now), (Some(101), true), "asked again meanwhile");
+        assert_eq!(asking.answered(Progress::Exact, 300, 0, now), (Some(300), false));
         assert!(asking.begin(now));
-        assert_eq!(asking.answered(Progress::Exact, 400, now), (Some(400), false));
-        assert_eq!(asking.answered(Progress::Loose, 500, now), (None, false), "not asked for");
+        assert_eq!(asking.answered(Progress::Exact, 400, 0, now), (Some(400), false));
+        assert_eq!(asking.answered(Progress::Loose, 500, 0, now), (None, false), "not asked for");
+    }
+
+    #[test]
+    fn reached_revision_needs_no_confirmation() {
+        let (mut asking, now) = (Asking::default(), Instant::now());
+        assert!(asking.begin(now));
+        assert_eq!(asking.answered(Progress::Loose, 7, 6, now), (None, true));
+        assert_eq!(asking.answered(Progress::Loose, 9, 7, now), (Some(7), false));
     }
 
     #[test]
@@ -174,6 +189,6 @@ mod tests {
         assert!(!asking.begin(now + IGNORED / 2), "one at a time");
         assert!(asking.begin(now + IGNORED));
         assert!(!asking.begin(now + IGNORED), "just sent");
-        assert_eq!(asking.answered(Progress::Exact, 7, now + IGNORED), (Some(7), true), "for who came in between");
+        assert_eq!(asking.answered(Progress::Exact, 7, 0, now + IGNORED), (Some(7), true), "for who came in between");
     }
 }

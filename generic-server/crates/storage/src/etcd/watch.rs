@@ -145,9 +145,13 @@ impl Feed {
                 response = watch.next() => match response {
                     Ok(Some(response)) if response.watch_id == ASKED && !response.canceled => {
                         let revision = self.history.saw_revision(response.revision());
-                        let (known, again) = asking.answered(link.progress, revision, Instant::now());
+                        self.skip_own_writes();
+                        let (known, again) = asking.answered(link.progress, revision, self.watcher.after, Instant::now());
                         match known {
-                            Some(revision) => self.progress(revision),
+                            // A loose answer must not pass an event that is known to be on its way.
+                            Some(revision) => {
+                                self.progress(revision.min(self.history.own.before_next(&self.prefix, self.watcher.after)));
+                            }
                             None if lagged.elapsed() < SETTLED => sleep(SETTLED / LOOSE_ANSWERS).await,
                             None => {}
                         }
@@ -171,11 +175,11 @@ impl Feed {
                 },
                 () = &mut asked => {
                     asked.set(prompt.notified());
-                    asking.begin(Instant::now())
+                    !self.skip_own_writes() && asking.begin(Instant::now())
                 }
                 () = &mut refresh => {
                     refresh.set(sleep(REFRESH_INTERVAL));
-                    asking.begin(Instant::now())
+                    !self.skip_own_writes() && asking.begin(Instant::now())
                 }
             };
             if must_ask && !watch.request_progress().await {
@@ -214,6 +218,16 @@ impl Feed {
         self.watcher.after = self.watcher.after.max(last);
         self.resume_after = self.resume_after.max(last);
         None
+    }
+
+    /// Advances over this client's writes to other keys. Returns whether that led to the newest revision seen.
+    fn skip_own_writes(&mut self) -> bool {
+        let unchanged = self.history.own.unchanged(&self.prefix, self.watcher.after);
+        if unchanged == self.watcher.after {
+            return false;
+        }
+        self.progress(unchanged);
+        unchanged >= self.history.revision()
     }
 
     fn progress(&mut self, revision: Revision) {

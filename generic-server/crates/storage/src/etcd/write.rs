@@ -15,8 +15,9 @@ use futures_util::future::{self, Either};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    convert::{Failure, failure, key_value},
+    convert::{Failure, failure, key_value, revision_of},
     members::{BACKOFF, Link, Members},
+    progress::Progress,
 };
 use crate::{Epoch, Error, KeyValue, Revision};
 
@@ -116,7 +117,7 @@ impl Write<'_> {
     }
 
     async fn send(&self, link: &Link) -> Result<Answer, Failure> {
-        answer_of(&link.kv.clone().txn(self.txn()).await.map_err(failure)?, link)
+        answer_of(&link.kv.clone().txn(self.txn()).await.map_err(failure)?, link, self.key)
     }
 
     async fn read(&self, at: Option<Revision>) -> Result<Option<KeyValue>, Failure> {
@@ -167,7 +168,7 @@ impl Write<'_> {
         });
         let second = async {
             let (response, link) = second.await.ok()?;
-            match answer_of(&response?, &link).ok()? {
+            match answer_of(&response?, &link, self.key).ok()? {
                 Answer::Conflict(current) => {
                     let has_lost = self.has_lost(current.clone()).await? && !epoch.is_over();
                     has_lost.then_some(Answer::Conflict(current))
@@ -206,7 +207,10 @@ impl Write<'_> {
     }
 }
 
-fn answer_of(response: &TxnResponse, link: &Link) -> Result<Answer, Failure> {
+fn answer_of(response: &TxnResponse, link: &Link, key: &str) -> Result<Answer, Failure> {
+    if response.succeeded() && link.progress == Progress::Loose {
+        link.history.own.record(revision_of(response.header()), key);
+    }
     let revision = link.history.saw(response.header());
     if response.succeeded() {
         return Ok(Answer::Applied(revision));
