@@ -68,7 +68,12 @@ pub(super) async fn read_page(
         Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
         None => options.read_at()?,
     };
-    let snapshot = match registry.cache().read(at).await {
+    let (mut prefix, mut limit) = (registry.namespace_prefix(namespace), options.limit);
+    if let Some(name) = only_name(registry, namespace, options) {
+        prefix.push_str(name);
+        limit = 1;
+    }
+    let snapshot = match registry.cache().read_prefix(at, &prefix, limit).await {
         Ok(snapshot) => snapshot,
         Err(CacheError::Expired { .. }) => return Err(expired(registry, options).await),
         Err(error) => return Err(read_error(&error)),
@@ -85,6 +90,12 @@ pub(super) async fn read_page(
     Ok(page)
 }
 
+/// Returns the selected name, if only one key can have it.
+fn only_name<'a>(registry: &Registry, namespace: &str, options: &'a ListOptions) -> Option<&'a str> {
+    let is_one_key = options.continuation.is_none() && namespace.is_empty() != registry.row.namespaced;
+    options.selection.name().filter(|_| is_one_key)
+}
+
 fn select(
     registry: &Registry,
     namespace: &str,
@@ -99,10 +110,7 @@ fn select(
     let shard = options.selection.shard();
     let mut meta = ListMeta { revision: snapshot.revision(), continuation: String::new(), remaining: None, shard };
     // A named object with only one possible key needs no pagination.
-    if let Some(name) = options.selection.name()
-        && options.continuation.is_none()
-        && namespace.is_empty() != registry.row.namespaced
-    {
+    if let Some(name) = only_name(registry, namespace, options) {
         let found = snapshot.get(&format!("{prefix}{name}"));
         let object = found.map(|e| e.object().ok_or_else(|| registry.unreadable_items(&[e]))).transpose()?;
         let objects = object.filter(|object| options.selection.matches(object)).cloned().into_iter().collect();
