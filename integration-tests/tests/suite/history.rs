@@ -52,14 +52,6 @@ fn what_was_at_a_time_is_read_by_get_and_list() {
     write(&server, "POST", "a", "1");
     let first = write(&server, "POST", "b", "1");
     let at = time(&server, &first);
-    // Wait for the clock to advance, so that the next write falls in a different millisecond.
-    loop {
-        let other = json!({"metadata": {"generateName": "other-"}});
-        let other = server.request("POST", "/api/v1/namespaces", Some(&other)).json();
-        if time(&server, other["metadata"]["resourceVersion"].as_str().expect("a version")) != at {
-            break;
-        }
-    }
     write(&server, "PUT", "b", "2");
     assert_eq!(server.request("DELETE", &format!("{MAPS}/a"), None).status, 200);
     write(&server, "POST", "c", "1");

@@ -60,6 +60,29 @@ async fn the_state_at_a_time_is_that_of_the_last_write_by_then() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn times_separate_writes() {
+    let folder = scratch::folder();
+    let options = |from_snapshot| EmbeddedOptions { relaxed: true, from_snapshot, ..EmbeddedOptions::default() };
+    let (mut moments, snapshot) = (Vec::new(), folder.path().join("snapshot"));
+    // A new store, a restart, and a store that starts from a snapshot.
+    for (dir, from_snapshot) in [("data", None), ("data", None), ("fork", Some(snapshot.clone()))] {
+        let store = Embedded::open(&folder.path().join(dir), options(from_snapshot)).unwrap();
+        let first = moments.len();
+        for _ in 0..50 {
+            // Without syncs, several writes fall into one millisecond.
+            moments.push((put(&store, "/a", "1").await, SystemTime::now()));
+        }
+        for (revision, moment) in &moments[first.saturating_sub(1)..] {
+            assert_eq!(store.revision_at(*moment).await.unwrap(), *revision, "in {dir}");
+        }
+        if first > 0 && dir == "data" {
+            store.snapshot(snapshot.clone()).await.unwrap();
+        }
+        store.close().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn history_is_kept_for_as_long_as_it_is_to_be() {
     let folder = scratch::folder();
     let start = SystemTime::now();

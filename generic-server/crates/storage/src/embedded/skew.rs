@@ -8,38 +8,46 @@ use std::ops::RangeInclusive;
 
 use redb::{Database, ReadableDatabase};
 
-use super::{data_dir::Loaded, disk::failed, memtable::Memtable, read::View, times::Records};
+use super::{
+    clock::{Clock, written_micros},
+    data_dir::Loaded,
+    disk::failed,
+    memtable::Memtable,
+    read::View,
+    times::Records,
+};
 use crate::{Error, Revision};
 
-/// How far the stored times may be ahead without a warning, in ms. The store's clock drifts from the wall clock.
-const TOLERANCE: u64 = 60_000;
+/// How far the stored times may be ahead without a warning, in microseconds.
+const TOLERANCE: u64 = 60_000_000;
 
-/// The revisions whose stored times are wrong, in order, with the times to use instead.
+/// The revisions whose stored times are wrong, in order, with the times to use instead, in microseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Corrections(Vec<(RangeInclusive<Revision>, u64)>);
 
-/// Finds the wrong times, and limits the keys that were written in the future to their TTL from `now`.
+/// Finds the wrong times, and limits the keys that were written in the future to their TTL from now.
 pub(crate) fn correct(
     loaded: &mut Loaded,
     database: &Database,
     memtable: &Memtable,
-    now: u64,
+    clock: &Clock,
 ) -> Result<Corrections, Error> {
+    let (now, steady) = (clock.wall(), clock.now());
     if loaded.is_ordered && loaded.newest <= now {
         return Ok(Corrections::default());
     }
     if loaded.newest > now + TOLERANCE {
-        let seconds = (loaded.newest - now) / 1000;
+        let seconds = (loaded.newest - now) / 1_000_000;
         tracing::warn!(seconds, "the store has writes from the future: the system clock is behind, or was ahead");
     }
     let view = View { memtable: memtable.clone(), read: database.begin_read().map_err(failed)? };
     let mut times = Vec::new();
     Records::open(&view)?.each(0, |revision, record| {
-        times.push((revision, record.written));
-        if let Some(lifetime) = record.lifetime.filter(|lifetime| lifetime.written > now)
+        times.push((revision, written_micros(record.written)));
+        if let Some(lifetime) = record.lifetime.filter(|lifetime| lifetime.written > steady)
             && let Some(found) = loaded.index.latest(record.key).filter(|found| found.revision == revision)
         {
-            loaded.index.expire_by(found, lifetime.as_of(now).deadline());
+            loaded.index.expire_by(found, lifetime.as_of(steady).deadline());
         }
         true
     })?;
@@ -71,7 +79,7 @@ impl Corrections {
         Corrections(ranges)
     }
 
-    /// Returns the time of a revision whose record says `written`.
+    /// Returns the time of a revision that was stored with the time `written`.
     pub(crate) fn time(&self, revision: Revision, written: u64) -> u64 {
         let next = self.0.get(self.0.partition_point(|(range, _)| *range.end() < revision));
         next.filter(|(range, _)| range.contains(&revision)).map_or(written, |(_, time)| *time)

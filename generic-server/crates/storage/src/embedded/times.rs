@@ -1,8 +1,8 @@
 //! Maps times to revisions and computes the differences between two revisions.
 //!
-//! Each record has a timestamp. Times increase with revisions, once [`super::skew`] has corrected them. Every
-//! record since the oldest readable revision is retained, so a binary search of the log finds the state at a given
-//! time. None of this is kept in memory.
+//! Each record has a timestamp. Times increase with revisions, once [`super::skew`] and [`super::clock`] have
+//! corrected them. Every record since the oldest readable revision is retained, so a binary search of the log finds the
+//! state at a given time. None of this is kept in memory.
 
 use std::{
     sync::Arc,
@@ -10,7 +10,10 @@ use std::{
 };
 
 use super::{
-    Embedded, Shared, blocking,
+    Embedded, Shared,
+    batch::Batch,
+    blocking,
+    clock::{micros, written_micros},
     data_dir::in_table,
     disk::{failed, sound},
     format::{LOG, Record},
@@ -43,7 +46,7 @@ pub struct Differences {
 }
 
 fn time_of(written: u64) -> Option<SystemTime> {
-    (written != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(written))
+    (written != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_micros(written))
 }
 
 /// The records of a view, by revision: those in the database, and then those in memory.
@@ -96,9 +99,32 @@ impl<'a> Records<'a> {
 }
 
 impl Shared {
-    /// Returns the revision that was current at a time (ms by the store's clock). Fails with [`Error::Compacted`]
-    /// unless that state is known to be retained.
-    pub(crate) fn revision_at(&self, time: u64) -> Result<Revision, Error> {
+    /// Gives planned writes their time. All of them must have arrived, and none be acknowledged.
+    pub(crate) fn stamp(&self, batch: &mut Batch) {
+        let Some(first) = batch.planned.first() else { return };
+        let written = self.clock.stamp(first.revision - 1);
+        batch.planned.iter_mut().for_each(|planned| planned.entry.written = written);
+    }
+
+    /// Returns the time of a revision whose record says `written`, in microseconds.
+    fn time(&self, revision: Revision, written: u64) -> u64 {
+        self.clock.limit(revision, self.corrections.time(revision, written_micros(written)))
+    }
+
+    /// Returns the revision that was current at a time. Fails with [`Error::Compacted`] unless that state is known to be
+    /// retained.
+    pub(crate) fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {
+        // The clock may have been set back since the last write.
+        self.clock.wall();
+        self.revision_at_micros(micros(time))
+    }
+
+    /// Like [`Shared::revision_at`], for a time that long ago.
+    pub(crate) fn revision_before(&self, age: Duration) -> Result<Revision, Error> {
+        self.revision_at_micros(self.clock.wall().saturating_sub(age.as_micros().try_into().unwrap_or(u64::MAX)))
+    }
+
+    fn revision_at_micros(&self, time: u64) -> Result<Revision, Error> {
         self.reading(|| {
             let ((oldest, newest), _, view) = self.consult(|index| Ok((index.oldest, index.revision)))?;
             let records = Records::open(&view)?;
@@ -107,7 +133,7 @@ impl Shared {
             while low < high {
                 let middle = low + (high - low) / 2;
                 let first = records.first(middle)?;
-                let first = first.map(|(revision, written)| (revision, self.corrections.time(revision, written)));
+                let first = first.map(|(revision, written)| (revision, self.time(revision, written)));
                 match first.filter(|(revision, written)| *revision <= newest && *written <= time) {
                     Some((revision, written)) => (low, last) = (revision + 1, Some(written)),
                     None => high = middle,
@@ -168,7 +194,7 @@ impl Shared {
         (before.is_some() || after.is_some()).then(|| Difference {
             key,
             revision,
-            written: time_of(self.corrections.time(revision, record.written)),
+            written: time_of(self.time(revision, record.written)),
             before,
             after,
         })
