@@ -14,6 +14,7 @@ use std::{
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable};
 
 use super::{
+    clock::written_micros,
     disk::{Unsynced, failed, io_failed, make_database, open_database, sound},
     files::{self, FileSystem},
     format::{
@@ -63,7 +64,7 @@ pub(crate) struct State {
 /// The in-memory state loaded from a database.
 pub(crate) struct Loaded {
     pub(crate) index: Index,
-    /// The newest known write time, by the store's clock (ms).
+    /// The newest known write time, in microseconds.
     pub(crate) newest: u64,
     /// Whether the write times never decrease.
     pub(crate) is_ordered: bool,
@@ -300,8 +301,10 @@ pub(crate) fn load(database: &impl ReadableDatabase) -> Result<Loaded, Error> {
 impl Loaded {
     /// Applies the next revision.
     pub(crate) fn take(&mut self, revision: Revision, record: &Record<'_>, key: Arc<str>) {
-        self.is_ordered &= record.written == 0 || record.written >= self.newest;
-        self.newest = self.newest.max(record.written).max(record.lifetime.map_or(0, |lifetime| lifetime.written));
+        let written = written_micros(record.written);
+        self.is_ordered &= written == 0 || written >= self.newest;
+        self.newest =
+            self.newest.max(written).max(written_micros(record.lifetime.map_or(0, |lifetime| lifetime.written)));
         self.index.apply(revision, record, key);
     }
 }

@@ -70,7 +70,7 @@ pub(crate) struct Record<'a> {
     /// The revision of the key's previous write, or 0 if none.
     pub(crate) previous: Revision,
     pub(crate) value_len: u32,
-    /// The write time by the store's clock, in ms, or 0 if unknown because an older version wrote it.
+    /// The write time ([`super::clock::written_micros`]), or 0 if unknown because an older version wrote it.
     pub(crate) written: u64,
     pub(crate) lifetime: Option<Lifetime>,
 }

@@ -17,7 +17,7 @@ pub(crate) struct Entry {
     pub(crate) create_revision: Revision,
     /// The revision that it replaces, 0 if none.
     pub(crate) previous: Revision,
-    /// The write time by the store's clock, in ms, or 0 if unknown.
+    /// The write time ([`super::clock::written_micros`]), or 0 if unknown.
     pub(crate) written: u64,
     pub(crate) lifetime: Option<Lifetime>,
 }

@@ -185,6 +185,7 @@ impl Embedded {
 
     fn open_in(folder: Folder, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
         let begins = options.from_snapshot.as_deref().filter(|_| folder.is_used().is_ok_and(|used| !used));
+        let clock = Clock::new(options.wall_clock);
         let now = options.wall_clock.unwrap_or_else(SystemTime::now);
         let Opened { database, mut loaded, journal } = match begins {
             Some(snapshot) => folder.open_as(snapshot, options.cache, &options.key_prefix, Some(now))?,
@@ -200,8 +201,7 @@ impl Embedded {
         }
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
-        let clock = Clock::new(now);
-        let corrections = skew::correct(&mut loaded, &database, &memtable, clock.now())?;
+        let corrections = skew::correct(&mut loaded, &database, &memtable, &clock)?;
         let shared = Arc::new(Shared {
             scrubs_forks: AtomicBool::new(false),
             clock,
@@ -446,8 +446,7 @@ impl Store for Embedded {
     }
 
     async fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {
-        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        let (shared, time) = (self.shared.clone(), u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        let shared = self.shared.clone();
         blocking(move || {
             shared.open()?;
             shared.revision_at(time)

@@ -97,6 +97,7 @@ impl Writer {
             batch.plan_all(&index, (index.revision, self.shared.clock.now()), &mut HashMap::new(), writes, None);
             index.revision + 1
         };
+        self.shared.stamp(&mut batch);
         disk_space::check(&self.shared, batch.planned.iter().map(|planned| planned.entry.record().stored()).sum())?;
         let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
         self.commit_whole(entries)?;

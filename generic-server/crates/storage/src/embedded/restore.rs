@@ -57,7 +57,8 @@ impl Writer {
         self.usable()?;
         // Drain the journal first, so that a single database commit covers the whole restore.
         self.settle_all()?;
-        let (batch, restored) = self.shared.reading(|| self.plan(content))?;
+        let (mut batch, restored) = self.shared.reading(|| self.plan(content))?;
+        self.shared.stamp(&mut batch);
         if batch.planned.is_empty() {
             return Ok(restored);
         }

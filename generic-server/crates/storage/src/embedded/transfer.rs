@@ -1,10 +1,6 @@
 //! Moves keys out of a store and into a new one, with their remaining TTLs.
 
-use std::{
-    path::Path,
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use redb::Database;
 
@@ -68,7 +64,7 @@ impl Import {
         let EmbeddedOptions { files, cache, .. } = EmbeddedOptions::default();
         let folder = Folder::take(dir, files)?;
         let database = create_database(&*folder.files, &dir.join(DATABASE), cache)?;
-        Ok(Import { folder, database, clock: Clock::new(SystemTime::now()), revision: after })
+        Ok(Import { folder, database, clock: Clock::new(None), revision: after })
     }
 
     /// Adds new keys at consecutive revisions, in one commit on the caller's thread.

@@ -212,9 +212,8 @@ impl Writer {
         if history.is_zero() {
             return mark;
         }
-        let since = self.shared.clock.now().saturating_sub(history.as_millis() as u64);
         // An error means that less history is retained, or that the disk is currently unreadable.
-        self.shared.revision_at(since).ok()
+        self.shared.revision_before(history).ok()
     }
 
     fn compact(&mut self, revision: Revision) -> Result<(), Error> {

@@ -38,6 +38,7 @@ impl Writer {
         let now = self.shared.clock.now();
         let (mut batch, expired) = (Batch::default(), self.take_due(now));
         batch.decide(&self.shared.index(), now, &expired, writes);
+        self.shared.stamp(&mut batch);
         let begun = Instant::now();
         if let Err(error) = self.log(&batch.planned) {
             self.shared.index_mut().put_back(expired, now + BACKOFF.as_millis() as u64);
