@@ -360,6 +360,21 @@ async fn health_version_and_metrics_are_served_where_clients_connect() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn half_closed_watch_ends_with_its_client() {
+    let Running { server, mut client, folder: _folder } = running(|_| {}).await;
+    let (requests, mut responses) = client.watch("a", None).await.unwrap().split();
+    drop(requests);
+    assert!(responses.message().await.unwrap().unwrap().created());
+    let has_open =
+        async |streams: u8| http(&server, "/metrics").await.contains(&format!("watch_stream_total {streams}"));
+    assert!(has_open(1).await);
+    drop(responses);
+    let ended = async { while !has_open(0).await {} };
+    tokio::time::timeout(Duration::from_secs(60), ended).await.expect("the stream is released without an event");
+    server.stop().await;
+}
+
 async fn post(server: &Own, path: &str, body: &str) -> (String, serde_json::Value) {
     let mut stream = tokio::net::TcpStream::connect(server.address).await.unwrap();
     let head =

@@ -367,3 +367,45 @@ async fn histories_of_random_requests_are_answered_alike() {
         server.stop().await;
     }
 }
+
+/// Returns what the calls that take a stream of requests answer once the client has finished sending.
+async fn half_closed(client: &mut Client) -> Vec<String> {
+    let mut seen = Vec::new();
+    client.put("k", "past", None).await.unwrap();
+    for (start, value) in [(0, "first"), (1, "second")] {
+        let options = WatchOptions::new().with_start_revision(start);
+        let (mut requests, mut responses) = client.watch("k", Some(options)).await.unwrap().split();
+        requests.watch("other", None).await.unwrap();
+        drop(requests);
+        let (mut created, mut values) = (0, Vec::new());
+        while values.last() != Some(&value.to_owned()) {
+            let response = responses.message().await.unwrap().expect("the watch goes on");
+            values.extend(response.events().iter().map(|event| event.kv().unwrap().value_str().unwrap().to_owned()));
+            created += usize::from(response.created());
+            if response.created() && created == 2 {
+                client.put("k", value, None).await.unwrap();
+            }
+        }
+        seen.push(values.join(" "));
+    }
+    let lease = client.lease_grant(60, None).await.unwrap().id();
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease).await.unwrap();
+    keeper.keep_alive().await.unwrap();
+    keeper.keep_alive().await.unwrap();
+    drop(keeper);
+    while let Some(response) = responses.message().await.unwrap() {
+        seen.push(format!("renewed for {}", response.ttl()));
+    }
+    seen
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn half_closed_streams_are_answered_alike() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = Own::start(config(&folder.path().join("own"))).await;
+    let process = Process::real(&folder.path().join("real")).await;
+    let expect = half_closed(&mut Client::connect([process.url()], None).await.unwrap()).await;
+    assert_eq!(expect, ["first", "past first second", "renewed for 60", "renewed for 60"]);
+    assert_eq!(half_closed(&mut server.client().await).await, expect);
+    server.stop().await;
+}

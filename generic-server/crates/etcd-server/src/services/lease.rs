@@ -47,10 +47,13 @@ impl lease_server::Lease for Lease {
         tokio::spawn(async move {
             let stopped = context.stopped.clone();
             let serve = async {
-                while let Ok(Some(LeaseKeepAliveRequest { id })) = requests.message().await {
-                    let ttl = context.database.keep_alive(id);
-                    let header = Some(context.database.header());
-                    if send.send(Ok(LeaseKeepAliveResponse { header, id, ttl })).await.is_err() {
+                while let Some(request) = requests.message().await.transpose() {
+                    let response = request.map(|LeaseKeepAliveRequest { id }| {
+                        let ttl = context.database.keep_alive(id);
+                        LeaseKeepAliveResponse { header: Some(context.database.header()), id, ttl }
+                    });
+                    let has_failed = response.is_err();
+                    if send.send(response).await.is_err() || has_failed {
                         break;
                     }
                 }

@@ -55,18 +55,18 @@ impl Stream {
         Stream { database, responses, watchers: BTreeMap::new(), position, next_id: 0, progress_interval }
     }
 
-    /// Serves the stream until the client closes it or the server stops.
+    /// Serves the stream until the client cancels it or the server stops. The end of the requests does not end it.
     pub(crate) async fn run(mut self, mut requests: Streaming<WatchRequest>, stopped: CancellationToken) {
         let mut newest = self.database.window().newest();
         // Also pick up changes made before subscribing.
         newest.mark_changed();
         let left = tokio::select! {
             left = self.serve(&mut requests, &mut newest) => left,
-            () = stopped.cancelled() => Ok(Some(Refusal::Stopped)),
+            () = stopped.cancelled() => Ok(Refusal::Stopped.into()),
         };
-        if let Ok(Some(refusal)) = left {
+        if let Ok(status) = left {
             // The client may be gone as well.
-            let _ = self.responses.try_send(Err(refusal.into()));
+            let _ = self.responses.try_send(Err(status));
         }
     }
 
@@ -75,23 +75,26 @@ impl Stream {
         &mut self,
         requests: &mut Streaming<WatchRequest>,
         newest: &mut watch::Receiver<i64>,
-    ) -> Result<Option<Refusal>, Gone> {
+    ) -> Result<Status, Gone> {
+        let (client, mut has_requests) = (self.responses.clone(), true);
         let mut tick = tokio::time::interval_at(Instant::now() + self.progress_interval, self.progress_interval);
         loop {
             let lagging = self.watchers.values().any(|watcher| watcher.lags);
             tokio::select! {
-                request = requests.message() => match request {
+                request = requests.message(), if has_requests => match request {
                     Ok(Some(request)) => self.act(request).await?,
-                    Ok(None) | Err(_) => return Ok(None),
+                    Ok(None) => has_requests = false,
+                    Err(status) => return Ok(status),
                 },
+                () = client.closed() => return Err(Gone),
                 changed = newest.changed() => match changed {
                     Ok(()) => self.tell_news().await?,
-                    Err(_) => return Ok(Some(Refusal::Stopped)),
+                    Err(_) => return Ok(Refusal::Stopped.into()),
                 },
                 // Lagging watchers catch up whenever there is no other work.
                 () = std::future::ready(()), if lagging => {
                     if let Some(refusal) = self.catch_up().await? {
-                        return Ok(Some(refusal));
+                        return Ok(refusal.into());
                     }
                 }
                 _ = tick.tick() => self.tell_progress().await?,
