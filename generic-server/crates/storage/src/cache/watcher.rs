@@ -262,6 +262,11 @@ impl Watcher {
         self.loading.is_some()
     }
 
+    #[cfg(test)]
+    pub(super) fn buffered(&self) -> usize {
+        self.batch.len()
+    }
+
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<WatchEvent, WatchEnd>>> {
         if self.ended {
             return Poll::Ready(None);

@@ -4,19 +4,23 @@
 //! Requires the `etcd` binary on PATH (Debian: etcd-server) or at the path in `ETCD`.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod lists;
 #[path = "../scratch/mod.rs"]
 mod scratch;
 mod server;
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use server::{Proxy, Server, certificates, cluster};
 use storage::{
-    Error, Expect, Range, Revision, Store, Watch,
+    Error, Event, Expect, Range, Revision, Sink, Store, Watch,
     conformance::{self, Recorder, create},
     etcd::{Etcd, EtcdOptions},
 };
@@ -103,10 +107,10 @@ async fn requests_to_a_stalled_etcd_time_out_and_work_again_after() {
         health_timeout: Duration::from_millis(300),
         ..options(&[server.url()])
     };
-    // Use the short-timeout client only while etcd is stalled: a slow disk could exceed its timeout.
+    // A busy machine can exceed the short timeouts too, so whatever must succeed with them is retried.
     let (store, patient) = (Etcd::connect(stalled).await.unwrap(), connect(&server.url()).await);
-    let (recorder, _watch) = watch(&store, patient.revision().await.unwrap()).await;
-    create(&*patient, "/a/1", "").await;
+    let (recorder, _watch) = watch(&patient, patient.revision().await.unwrap()).await;
+    create_in_the_end(&store, "/a/1").await;
     server.stall(true);
     let get = store.get("/a/1").await;
     assert!(matches!(get, Err(Error::Timeout(_))), "{get:?}");
@@ -298,4 +302,54 @@ async fn paged_range_reports_the_revision_it_read() {
             break writing.await.unwrap();
         }
     }
+}
+
+/// Records the size of the largest delivery.
+#[derive(Default)]
+struct Largest {
+    recorder: Recorder,
+    bytes: AtomicUsize,
+}
+
+impl Sink for Largest {
+    fn apply(&self, events: &[Event]) {
+        let values =
+            events.iter().flat_map(|event| event.value.iter().chain(event.previous.iter().map(|kv| &kv.value)));
+        self.bytes.fetch_max(values.map(Bytes::len).sum(), Ordering::SeqCst);
+        self.recorder.apply(events);
+    }
+
+    fn progress(&self, _: Revision) {}
+
+    fn closed(&self, error: Error) {
+        panic!("{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_arrives_in_parts() {
+    let server = Server::start().await;
+    let store = connect(&server.url()).await;
+    let (start, value) = (store.revision().await.unwrap(), Bytes::from(vec![7; 400_000]));
+    for n in 0..30 {
+        store
+            .put(
+                &format!("/a/{}", n / 3),
+                value.clone(),
+                if n % 3 == 0 { Expect::Absent } else { Expect::Revision(start + n) },
+                None,
+            )
+            .await
+            .unwrap();
+    }
+    // One revision of 4 MB, which spans fragments. The recorder checks that it arrives in one call.
+    let mut raw = etcd_client::Client::connect([server.url()], None).await.unwrap();
+    raw.delete("/a/", Some(etcd_client::DeleteOptions::new().with_prefix())).await.unwrap();
+    let sink = Arc::new(Largest::default());
+    let _watch = store.watch("/a/", start, sink.clone()).await.unwrap();
+    let events = sink.recorder.wait(|seen| seen.events.len() == 40).await.events;
+    assert_eq!(events.iter().filter(|event| event.previous.as_ref().is_some_and(|kv| kv.value == value)).count(), 30);
+    let largest = sink.bytes.load(Ordering::SeqCst);
+    assert!(largest <= 6_000_000, "{largest} of 24 MB came at once");
+    store.close().await;
 }

@@ -10,8 +10,9 @@ use std::{
     time::Duration,
 };
 
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tokio::{
-    io::copy_bidirectional,
+    io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
     sync::Notify,
 };
@@ -75,6 +76,16 @@ impl Server {
         format!("{}://127.0.0.1:{}", self.scheme, self.port)
     }
 
+    /// Returns the number of messages that the server has received on watch streams.
+    pub(crate) async fn watch_messages(&self) -> u64 {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut text = String::new();
+        stream.read_to_string(&mut text).await.unwrap();
+        let line = text.lines().find(|line| line.starts_with("grpc_server_msg_received_total{grpc_method=\"Watch\""));
+        line.unwrap().rsplit(' ').next().unwrap().parse().unwrap()
+    }
+
     /// Kills the server.
     pub(crate) async fn kill(&mut self) {
         self.child.kill().unwrap();
@@ -89,8 +100,12 @@ impl Server {
 
     /// Suspends or resumes the process.
     pub(crate) fn stall(&self, stall: bool) {
-        let signal = if stall { rustix::process::Signal::STOP } else { rustix::process::Signal::CONT };
-        rustix::process::kill_process(rustix::process::Pid::from_child(&self.child), signal).unwrap();
+        let pid = Pid::from_child(&self.child);
+        kill_process(pid, if stall { Signal::STOP } else { Signal::CONT }).unwrap();
+        if stall {
+            // Until one thread is scheduled to take the signal, the others go on answering.
+            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED).unwrap();
+        }
     }
 
     async fn ready(&mut self) {

@@ -34,6 +34,24 @@ async fn watch_resumes_before_the_window() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stalled_watcher_keeps_few_objects() {
+    for max_changes in [8, 100] {
+        let store = Memory::new();
+        let window = WindowLimits { min_changes: 4, max_changes, ..WindowLimits::default() };
+        let cache = cache_with(store.clone(), CacheOptions { window, ..options() }).await;
+        let value = format!("l f {}", "x".repeat(200_000));
+        let start = put(&*store, "a/x", &value).await;
+        for _ in 0..12 {
+            put(&*store, "a/x", &value).await;
+        }
+        let mut watcher = cache.watch(Start::After(start), all()).await.unwrap();
+        watcher.next().await.unwrap().unwrap();
+        assert_eq!(watcher.buffered(), 0, "with a window of {max_changes}");
+        assert_eq!(catch_up(&mut watcher).await.len(), 11);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_watch_list_misses_nothing() {
     let store = Memory::new();
     let cache = small_cache(store.clone()).await;
