@@ -9,12 +9,16 @@ use std::sync::{
 use bytes::Bytes;
 use etcd_client::{GetOptions, KvClient, ResponseHeader};
 
-use super::convert::{Failure, failure, revision_of};
+use super::{
+    convert::{Failure, failure, revision_of},
+    own_writes::OwnWrites,
+};
 use crate::{Epoch, Event, KeyValue, Revision};
 
 /// One unbroken history. Connections and watches belong to one, and end with it.
 pub(super) struct History {
     pub(super) epoch: Epoch,
+    pub(super) own: OwnWrites,
     cluster: OnceLock<u64>,
     /// The highest revision in any response.
     revision: AtomicU64,
@@ -36,7 +40,14 @@ impl History {
     pub(super) fn new(start: Revision) -> Self {
         let epoch = Epoch::starting_at(start);
         let (revision, compacted) = Default::default();
-        History { epoch, cluster: OnceLock::new(), revision, compacted, newest: Mutex::default() }
+        History {
+            epoch,
+            own: OwnWrites::default(),
+            cluster: OnceLock::new(),
+            revision,
+            compacted,
+            newest: Mutex::default(),
+        }
     }
 
     /// Returns the newest compaction seen, or 0.
@@ -61,7 +72,11 @@ impl History {
 
     /// Records a response's revision, and returns it.
     pub(super) fn saw(&self, header: Option<&ResponseHeader>) -> Revision {
-        let revision = revision_of(header);
+        self.saw_revision(revision_of(header))
+    }
+
+    /// Records a revision that etcd has reached, and returns it.
+    pub(super) fn saw_revision(&self, revision: Revision) -> Revision {
         self.revision.fetch_max(revision, Ordering::SeqCst);
         revision
     }
