@@ -30,7 +30,7 @@ use http::{Method, StatusCode};
 use storage::embedded::Embedded;
 use tokio::task::spawn_blocking;
 
-use super::snapshots::status_of;
+use super::snapshots::not_saved;
 use crate::{
     body::Body,
     endpoint::Endpoint,
@@ -75,7 +75,7 @@ impl Forks {
         };
         // The name is unique, and is released if it goes unused.
         let name = spawn_blocking(name).await.map_err(Status::internal_error)?.map_err(Status::internal_error)?;
-        let fork = self.store.fork(name.to_path_buf()).await.map_err(status_of)?;
+        let fork = self.store.fork(name.to_path_buf()).await.map_err(not_saved)?;
         let path = name.keep().map_err(Status::internal_error)?;
         let answer = object! {
             "name" => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),

@@ -86,13 +86,15 @@ impl Snapshots {
     async fn make(&self) -> Result<Response, Status> {
         let busy = |_| Status::too_many_requests("other snapshots are being made", 10);
         let permit = self.readers.clone().try_acquire_owned().map_err(busy)?;
-        let snapshot = self.store.read_snapshot().await.map_err(status_of)?;
+        let snapshot = self.store.read_snapshot().await.map_err(not_saved)?;
         let (revision, length) = (snapshot.revision(), snapshot.size());
         tracing::info!(revision, bytes = length, "sending snapshot");
+        let warning = |key| format!("the stored value of {key} is damaged, and will be unreadable after a restore");
+        let warnings: Vec<_> = snapshot.damaged().iter().map(warning).collect();
         let (pieces, taken) = mpsc::channel(1);
         tokio::spawn(send(snapshot, pieces, permit));
         let body = Body::large(stream::unfold(taken, next), Some(length), length);
-        Ok(response::bytes(StatusCode::OK, "application/octet-stream", body))
+        Ok(response::add_warnings(response::bytes(StatusCode::OK, "application/octet-stream", body), &warnings))
     }
 
     async fn restore(&self, mut request: Request) -> Result<Response, Status> {
@@ -100,7 +102,7 @@ impl Snapshots {
         let folder = self.folder()?;
         let path = folder.path().join("store");
         receive(&mut request, &path).await?;
-        let restored = restore_into(&self.store, path).await.map_err(status_of)?;
+        let restored = restore_into(&self.store, path).await.map_err(not_restored)?;
         tracing::warn!(?restored, "restored the running store from an uploaded snapshot");
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         let answer = object! { "written" => count(restored.written), "deleted" => count(restored.deleted) };
@@ -182,8 +184,16 @@ async fn receive(request: &mut Request, path: &Path) -> Result<(), Status> {
     written.await.map_err(|error: io::Error| Status::internal_error(format!("cannot keep the snapshot: {error}")))
 }
 
-/// Converts a store error to a Status for a snapshot or fork request.
-pub(super) fn status_of(error: Error) -> Status {
+/// Converts the error of making a snapshot or a fork.
+pub(super) fn not_saved(error: Error) -> Status {
+    match error {
+        Error::Corrupt(_) => Status::internal_error(error),
+        error => Status::service_unavailable(error.to_string()),
+    }
+}
+
+/// Converts the error of a restore.
+fn not_restored(error: Error) -> Status {
     match error {
         Error::NewerSnapshot { .. } | Error::NewerFormat { .. } => Status::bad_request(error.to_string()),
         Error::Corrupt(why) => Status::bad_request(format!("this is no snapshot of a store, or a damaged one: {why}")),

@@ -1,6 +1,6 @@
 //! Snapshots of the embedded store, taken and restored while serving.
 
-use std::process::Output;
+use std::process::{Command, Output};
 
 use integration_tests::{Server, send};
 use serde_json::{Value, json};
@@ -195,4 +195,39 @@ fn restart_needs_no_snapshot_file() {
     std::fs::remove_file(&file).expect("removed");
     server.run();
     assert_eq!(server.request("GET", "/api/v1/namespaces/saved", None).status, 200);
+}
+
+/// Packs the snapshot of form 1 that an earlier release wrote into a backup, as that release did.
+const PACK: &str = r#"tar -xf "$0" snapshot && mv snapshot store.snapshot &&
+    sha256sum manifest.json store.snapshot > SHA256SUMS &&
+    tar --format=ustar -cf backup.tar manifest.json store.snapshot SHA256SUMS"#;
+
+#[test]
+fn earlier_backup_restores_in_every_way() {
+    let (live, mut started, mut restored) = (Server::start(), Server::prepare(), Server::prepare());
+    let manifest = json!({"kind": "kube-apiserver backup", "format": 1, "version": "", "created": "", "host": "",
+        "flags": {}, "files": [], "leftOut": []});
+    std::fs::write(live.dir().join("manifest.json"), manifest.to_string()).expect("written");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/format3.tar.xz");
+    assert!(Command::new("sh").args(["-c", PACK, archive]).current_dir(live.dir()).status().expect("sh").success());
+    let backup = live.dir().join("backup.tar");
+    let keys = json!([{"name": "test", "secret": "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="}]);
+    let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration",
+        "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}]});
+    std::fs::write(live.dir().join("encryption.json"), config.to_string()).expect("written");
+    let encryption = format!("--encryption-provider-config={}/encryption.json", live.dir().display());
+
+    let reply = send(live.port(), "PUT", PATH, "", &std::fs::read(&backup).expect("read")).expect("an answer");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    started.set_arguments(&[&encryption, &format!("--from-snapshot={}", backup.display())]);
+    started.run();
+    let mut restore = Command::new(integration_tests::binary());
+    let output = restore.arg("restore").arg(&backup).arg("--data-dir").arg(restored.data()).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    restored.set_arguments(&[&encryption]);
+    restored.run();
+    for server in [&live, &started, &restored] {
+        let large = server.request("GET", "/api/v1/namespaces/kept/configmaps/large", None).json();
+        assert!(large["data"]["a"] == "x".repeat(300_000));
+    }
 }

@@ -300,7 +300,7 @@ async fn a_snapshot_is_what_another_server_starts_on() {
     let restored = Own::start(on("restored", &file)).await;
     assert_eq!(keys(&mut restored.client().await).await.len(), 101, "a folder that holds something stays as it is");
     restored.stop().await;
-    bytes[5000] ^= 1;
+    bytes[100] ^= 1;
     std::fs::write(&file, &bytes).unwrap();
     let refused = etcd_server::Server::start(on("damaged", &file)).await.map(drop).unwrap_err();
     assert!(format!("{refused:#}").contains("checksum mismatch"), "{refused:#}");

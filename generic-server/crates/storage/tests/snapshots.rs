@@ -1,6 +1,8 @@
 //! Snapshot and restore of the embedded store.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+#[path = "snapshots/content.rs"]
+mod content;
 mod faulty;
 mod scratch;
 
@@ -171,10 +173,6 @@ async fn a_snapshot_is_what_was_when_it_was_asked_for_whatever_is_written_while_
     let left: Vec<_> = fs::read_dir(folder.path().join("data")).unwrap().flatten().map(|e| e.file_name()).collect();
     assert!(!left.iter().any(|name| name == "store.kept"), "{left:?}");
     store.close().await;
-    // The engine finds every page intact.
-    bytes.truncate(bytes.len() - 544);
-    fs::write(&file, &bytes).unwrap();
-    assert!(redb::Database::open(&file).unwrap().check_integrity().unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,28 +187,29 @@ async fn a_snapshot_that_was_cut_or_altered_or_is_newer_is_refused_and_leaves_no
     let (before, whole) = (all(&store).await.unwrap(), fs::read(&file).unwrap());
     let end = whole.len() - 544;
     let dir = folder.path().join("begun");
-    for len in [0, 1, 511, 4096, end - 4096, end, end + 1, end + 512, whole.len() - 1] {
+    for len in [0, 1, 511, end / 2, end - 1, end, end + 1, end + 512, whole.len() - 1] {
         fs::write(&file, &whole[..len]).unwrap();
         let refused = start_from(&file, &dir);
         assert!(matches!(refused, Err(Error::Corrupt(_))), "{len}: {refused:?}");
         let refused = restore_into(&store, file.clone()).await;
         assert!(matches!(refused, Err(Error::Corrupt(_))), "{len}: {refused:?}");
     }
-    let cut_inside = [&whole[..8192], &whole[12288..]].concat();
+    let cut_inside = [&whole[..100], &whole[200..]].concat();
     fs::write(&file, cut_inside).unwrap();
     let refused = start_from(&file, &dir).unwrap_err().to_string();
     assert!(refused.contains("wrong size"), "{refused}");
     let mut altered = whole.clone();
     altered[end / 2] ^= 1;
     fs::write(&file, &altered).unwrap();
-    let refused = restore_into(&store, file.clone()).await.unwrap_err().to_string();
-    assert!(refused.contains("checksum mismatch"), "{refused}");
+    for refused in [start_from(&file, &dir).unwrap_err(), restore_into(&store, file.clone()).await.unwrap_err()] {
+        assert!(refused.to_string().contains("checksum mismatch"), "{refused}");
+    }
     let mut newer = whole.clone();
     let form = whole[end..].iter().position(|byte| *byte == b'\n').unwrap() + end - 1;
     newer[form] = b'9';
     fs::write(&file, &newer).unwrap();
     for refused in [start_from(&file, &dir).map(drop), restore_into(&store, file.clone()).await.map(drop)] {
-        assert!(matches!(refused, Err(Error::NewerSnapshot { found: 9, supported: 1 })), "{refused:?}");
+        assert!(matches!(refused, Err(Error::NewerSnapshot { found: 9, supported: 2 })), "{refused:?}");
     }
     assert_eq!(all(&store).await.unwrap(), before);
     fs::write(&file, &whole).unwrap();

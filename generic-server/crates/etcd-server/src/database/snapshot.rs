@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use storage::embedded::{holds_store, start_from, verify};
+use storage::embedded::{holds_store, start_from};
 
 /// Restores a snapshot into a data directory. Does nothing if the directory already contains a store.
 ///
@@ -13,7 +13,6 @@ pub fn start_from_saved(snapshot: &Path, dir: &Path) -> anyhow::Result<()> {
     if holds_store(dir) {
         return Ok(());
     }
-    verify(snapshot)?;
     start_from(snapshot, dir).context("it cannot be restored")?;
     Ok(())
 }

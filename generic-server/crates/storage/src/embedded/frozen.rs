@@ -1,12 +1,12 @@
 //! A point-in-time view of the database file during writes. Data is saved before it is overwritten.
 //!
-//! Only blocks that are overwritten before being read are copied. They go to an unlinked file, so a slow reader costs
-//! disk space rather than memory. A reader can never fail a write: if a block cannot be preserved, the reader gets the
-//! error.
+//! Only blocks that are overwritten are copied. They go to an unlinked file, so a slow reader costs disk space rather
+//! than memory, and at most the file's size. A reader can never fail a write: if a block cannot be preserved, the
+//! reader gets the error. Unlike a read transaction, the view outlasts a defragmentation or a reopening of the database.
 
 use std::{
     collections::BTreeMap,
-    io,
+    fmt, io,
     ops::Range,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -15,7 +15,6 @@ use std::{
 use redb::StorageBackend;
 
 use super::files::FileSystem;
-use crate::Error;
 
 /// The unit of preservation, in bytes. Engine pages span one or more such blocks.
 const BLOCK: u64 = 4096;
@@ -32,8 +31,6 @@ pub(crate) struct Frozen {
 
 #[derive(Default)]
 struct State {
-    /// The byte offset up to which the file has been read.
-    read: u64,
     /// A map from each preserved block's number to its block number in the spill file.
     kept: BTreeMap<u64, u64>,
     blocks: u64,
@@ -50,7 +47,7 @@ impl Frozen {
     }
 
     /// Returns the file's length when it was frozen, in bytes.
-    pub(crate) fn len(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.len
     }
 
@@ -64,9 +61,8 @@ impl Frozen {
         if state.failed.is_some() {
             return;
         }
-        let first = range.start.max(state.read) / BLOCK;
-        for block in first..range.end.min(self.len).div_ceil(BLOCK) {
-            if (block + 1) * BLOCK <= state.read || state.kept.contains_key(&block) {
+        for block in range.start / BLOCK..range.end.min(self.len).div_ceil(BLOCK) {
+            if state.kept.contains_key(&block) {
                 continue;
             }
             if let Err(error) = self.keep_block(&mut state, block) {
@@ -95,40 +91,46 @@ impl Frozen {
         state.blocks += 1;
         Ok(())
     }
+}
 
-    /// Reads up to `most` more bytes (a multiple of 4096). Returns an empty buffer at the end.
-    pub(crate) fn read(&self, most: usize) -> Result<Vec<u8>, Error> {
-        let mut state = self.state();
-        let (start, end) = (state.read, self.len.min(state.read + most as u64));
-        let mut content = vec![0; (end - start) as usize];
-        self.fill(&state, start, &mut content)?;
-        state.read = end;
-        state.kept = state.kept.split_off(&(end / BLOCK));
-        Ok(content)
+impl fmt::Debug for Frozen {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Frozen").field("len", &self.len).finish_non_exhaustive()
+    }
+}
+
+impl StorageBackend for Frozen {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.len)
     }
 
-    /// Reads whole blocks that [`Self::read`] has not reached yet.
-    pub(crate) fn peek(&self, start: u64, content: &mut [u8]) -> Result<(), Error> {
-        self.fill(&self.state(), start, content)
-    }
-
-    fn fill(&self, state: &State, start: u64, content: &mut [u8]) -> Result<(), Error> {
+    fn read(&self, start: u64, out: &mut [u8]) -> io::Result<()> {
+        let (state, end) = (self.state(), start + out.len() as u64);
         if let Some(why) = &state.failed {
-            return Err(Error::Unavailable(format!("snapshot aborted: cannot save overwritten pages: {why}")));
+            return Err(io::Error::other(format!("snapshot aborted: cannot save overwritten pages: {why}")));
         }
-        let end = start + content.len() as u64;
-        let told = |error: io::Error| super::disk::io_failed(&error, "cannot read the database for a snapshot");
         // Anything truncated in the meantime was preserved.
-        let there = self.file.len().map_err(told)?.clamp(start, end) - start;
-        self.file.read(start, &mut content[..there as usize]).map_err(told)?;
+        let there = self.file.len()?.clamp(start, end) - start;
+        self.file.read(start, &mut out[..there as usize])?;
         if let Some(room) = &state.room {
             for (block, slot) in state.kept.range(start / BLOCK..end.div_ceil(BLOCK)) {
-                let at = (block * BLOCK - start) as usize;
-                let until = content.len().min(at + BLOCK as usize);
-                room.read(slot * BLOCK, &mut content[at..until]).map_err(told)?;
+                let (from, to) = (start.max(block * BLOCK), end.min((block + 1) * BLOCK));
+                room.read(slot * BLOCK + from % BLOCK, &mut out[(from - start) as usize..(to - start) as usize])?;
             }
         }
         Ok(())
+    }
+
+    fn set_len(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, _offset: u64, _data: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -159,16 +161,11 @@ mod tests {
         write(&frozen, &*file, 10..20);
         write(&frozen, &*file, 2 * BLOCK - 1..4 * BLOCK + 1);
         write(&frozen, &*file, 9 * BLOCK..11 * BLOCK);
-        let mut found = frozen.read(2 * BLOCK as usize).expect("read");
-        write(&frozen, &*file, 0..8 * BLOCK);
         frozen.keep(5 * BLOCK..u64::MAX);
         file.set_len(5 * BLOCK).expect("cut");
-        loop {
-            let next = frozen.read(3 * BLOCK as usize).expect("read");
-            if next.is_empty() {
-                break;
-            }
-            found.extend(next);
+        let mut found = vec![0; 8 * BLOCK as usize];
+        for (at, piece) in (0..).step_by(5000).zip(found.chunks_mut(5000)) {
+            frozen.read(at, piece).expect("read");
         }
         let expect: Vec<u8> = (1..=8).flat_map(|n| [n; BLOCK as usize]).collect();
         assert!(found == expect);
@@ -181,6 +178,6 @@ mod tests {
         let (dir, file, mut frozen) = frozen(2);
         frozen.spill = dir.path().join("no folder/kept");
         write(&frozen, &*file, 0..1);
-        assert!(matches!(frozen.read(BLOCK as usize), Err(Error::Unavailable(_))));
+        assert!(frozen.read(0, &mut [0]).is_err());
     }
 }

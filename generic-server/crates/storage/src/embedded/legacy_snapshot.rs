@@ -2,6 +2,8 @@
 //!
 //! The engine's header gives the file's length, and its checksums cover every page in use. A later snapshot that has
 //! lost its trailer, like the database of a data directory, names a journal and is refused.
+//!
+//! The engine has no interface to its header, which is why its version is pinned.
 
 use std::{io, path::Path};
 
@@ -10,7 +12,6 @@ use redb::{ReadableDatabase, StorageBackend};
 use super::{
     data_dir::read_state,
     disk::{failed, io_failed, sound},
-    files,
     overlay::Overlay,
 };
 use crate::Error;
@@ -48,9 +49,8 @@ pub(crate) fn is_closed_database(file: &dyn StorageBackend) -> io::Result<bool> 
 }
 
 /// Verifies every page of a closed database, and that it is a snapshot. Fails with [`Error::Corrupt`].
-pub(crate) fn verify(path: &Path) -> Result<(), Error> {
+pub(crate) fn verify(file: Box<dyn StorageBackend>, path: &Path) -> Result<(), Error> {
     let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
-    let file = files::open_to_read(path).map_err(tell)?;
     let (len, mut header) = (file.len().map_err(tell)?, [0; HEADER]);
     file.read(0, &mut header).map_err(tell)?;
     // The engine follows the pointers of a closed file unchecked. After a crash it checks each page first, and falls

@@ -1,30 +1,23 @@
 //! Restores a snapshot into a running store.
 
-use std::{iter::Peekable, path::PathBuf, sync::atomic::Ordering};
+use std::{collections::BTreeMap, path::PathBuf, sync::atomic::Ordering};
 
 use bytes::Bytes;
-use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::oneshot;
 
+pub(crate) use super::snapshot::Content;
 use super::{
     Embedded,
     batch::{Batch, Planned},
-    blocking,
-    data_dir::{in_table, load},
-    disk::{failed, sound},
-    disk_space,
-    format::{LOG, Lifetime, Record, value_sum},
-    index::{Index, IndexedKey},
+    blocking, disk_space,
+    format::Lifetime,
+    index::IndexedKey,
     memtable::{Entries, Entry},
-    read::{Values, View},
     request::Request,
-    snapshot::{check_prefix, open_snapshot, verify},
+    snapshot::{Row, Saved, Tables, check_prefix, warn_of_damage},
     writer::Writer,
 };
-use crate::{Error, KeyValue, Revision};
-
-/// The number of keys examined at a time.
-const CHUNK: usize = 500;
+use crate::Error;
 
 /// The number of keys that a restore changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,15 +28,16 @@ pub struct Restored {
     pub deleted: usize,
 }
 
-/// Restores a snapshot's content into a running store.
+/// Restores the content of a snapshot, a fork or a backup into a running store.
 ///
 /// Writes each differing key at its own revision, in one commit that is atomic across crashes. Other writes are ordered
-/// before or after it, and every watch sees the changes. Keys with a TTL are restored with their remaining time. Fails
-/// with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors, and then changes nothing.
+/// before or after it, and every watch sees the changes. Keys with a TTL are restored with their remaining time, and
+/// damaged values as damaged. Fails with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors,
+/// and then changes nothing.
 ///
 /// Interrupts every [`RestoreHold`](crate::RestoreHold), and waits until they are dropped.
 pub async fn restore_into(store: &Embedded, snapshot: PathBuf) -> Result<Restored, Error> {
-    let content = Box::new(blocking(move || Content::read(snapshot)).await?);
+    let content = Box::new(blocking(move || Saved::verified(&snapshot)?.content()).await?);
     check_prefix(&content.index, &store.shared.options.key_prefix)?;
     let (answer, answered) = oneshot::channel();
     let restoring = store.shared.restore_gate.enter().await;
@@ -71,127 +65,50 @@ impl Writer {
         Ok(restored)
     }
 
+    /// Returns the writes that make the store equal to a snapshot, in key order.
     fn plan(&self, content: &Content) -> Result<(Batch, Restored), Error> {
-        let (wanted, wanted_values) = (content.index.all(), Side::of(content.database.begin_read().map_err(failed)?)?);
-        let (current, revision) = {
+        let (current, newest) = {
             let index = self.shared.index();
             (index.all(), index.revision)
         };
-        let current_values = Side::of(self.shared.begin_read()?)?;
-        let now = self.shared.clock.now();
-        let mut plan = Plan { batch: Batch::default(), revision, now, restored: Restored::default() };
-        for (wanted, current) in pairs(wanted.into_iter().peekable(), current.into_iter().peekable()) {
-            let wanted = wanted.map(|found| wanted_values.read(found, now)).transpose()?;
-            let wanted = wanted.filter(|(_, lifetime)| lifetime.is_none_or(|lifetime| lifetime.deadline() > now));
-            match (wanted, current) {
-                (None, Some(current)) => plan.delete(current),
-                (Some((found, lifetime)), current) => {
-                    let current = current.map(|found| current_values.read(found, now)).transpose()?;
-                    let deadline = |lifetime: Option<Lifetime>| lifetime.map(|lifetime| lifetime.deadline());
-                    let same = current.as_ref().is_some_and(|(current, current_lifetime)| {
-                        current.value == found.value && deadline(*current_lifetime) == deadline(lifetime)
-                    });
-                    if !same {
-                        let lifetime = deadline(lifetime).map(|at| Lifetime { written: now, ttl: at - now });
-                        plan.put(found, current.map(|(current, _)| current), lifetime);
-                    }
-                }
-                (None, None) => {}
+        let mut unwanted: BTreeMap<_, _> = current.into_iter().map(|found| (found.key.clone(), found)).collect();
+        let (tables, now) = (Tables::open(self.shared.begin_read()?)?, self.shared.clock.now());
+        let deadline = |row: &Row<'_>| row.record.lifetime.map(|lifetime| lifetime.as_of(now).deadline());
+        let (mut entries, mut damaged) = (Vec::new(), Vec::new());
+        content.each(|key, wanted| {
+            if deadline(&wanted).is_some_and(|deadline| deadline <= now) {
+                return Ok(true);
             }
-        }
-        Ok((plan.batch, plan.restored))
-    }
-}
-
-/// The writes planned so far for a restore.
-struct Plan {
-    batch: Batch,
-    revision: Revision,
-    now: u64,
-    restored: Restored,
-}
-
-impl Plan {
-    fn put(&mut self, wanted: KeyValue, current: Option<KeyValue>, lifetime: Option<Lifetime>) {
-        self.revision += 1;
-        self.restored.written += 1;
-        let create_revision = current.as_ref().map_or(self.revision, |current| current.create_revision);
-        let previous = current.as_ref().map_or(0, |current| current.mod_revision);
-        let key = current.map_or(wanted.key, |current| current.key);
-        let value = Some((Bytes::clone(&wanted.value), value_sum(&wanted.value)));
-        self.push(Entry { key, value, create_revision, previous, written: self.now, lifetime });
-    }
-
-    fn delete(&mut self, current: IndexedKey) {
-        self.revision += 1;
-        self.restored.deleted += 1;
-        let IndexedKey { key, revision: previous, create_revision } = current;
-        self.push(Entry { key, value: None, create_revision, previous, written: self.now, lifetime: None });
-    }
-
-    fn push(&mut self, entry: Entry) {
-        self.batch.planned.push(Planned { revision: self.revision, entry, answer: None });
-    }
-}
-
-/// Merges two lists in key order.
-fn pairs(
-    mut one: Peekable<impl Iterator<Item = IndexedKey>>,
-    mut other: Peekable<impl Iterator<Item = IndexedKey>>,
-) -> impl Iterator<Item = (Option<IndexedKey>, Option<IndexedKey>)> {
-    std::iter::from_fn(move || {
-        let order = match (one.peek(), other.peek()) {
-            (None, None) => return None,
-            (Some(_), None) => std::cmp::Ordering::Less,
-            (None, Some(_)) => std::cmp::Ordering::Greater,
-            (Some(one), Some(other)) => one.key.cmp(&other.key),
-        };
-        let one = if order.is_le() { one.next() } else { None };
-        Some((one, if order.is_ge() { other.next() } else { None }))
-    })
-}
-
-/// One of the two databases being compared.
-struct Side {
-    values: Values,
-    log: redb::ReadOnlyTable<u64, &'static [u8]>,
-}
-
-impl Side {
-    fn of(read: ReadTransaction) -> Result<Side, Error> {
-        let view = View::of(read);
-        Ok(Side { values: Values::open(&view)?, log: view.read.open_table(LOG).map_err(failed)? })
-    }
-
-    /// Reads a key's value and lifetime.
-    fn read(&self, found: IndexedKey, now: u64) -> Result<(KeyValue, Option<Lifetime>), Error> {
-        let revision = found.revision;
-        let lifetime = sound("table log", || {
-            let record = self.log.get(revision).map_err(|error| in_table("log", error))?;
-            let missing = || Error::Corrupt(format!("table log: the record of revision {revision} is missing"));
-            Ok(Record::decode(revision, record.ok_or_else(missing)?.value())?.lifetime)
+            damaged.extend(wanted.value.is_none().then(|| key.clone()));
+            let found = unwanted.remove(&key).unwrap_or(IndexedKey { key, revision: 0, create_revision: 0 });
+            let is_same = |current: Row<'_>| current.value == wanted.value && deadline(&current) == deadline(&wanted);
+            match (found.revision != 0).then(|| tables.row(found.revision, is_same)) {
+                Some(Ok(true)) => return Ok(true),
+                // A restore is also a way to replace what is damaged.
+                None | Some(Ok(false) | Err(Error::Corrupt(_))) => {}
+                Some(Err(error)) => return Err(error),
+            }
+            let (value, sum) = wanted.summed();
+            let lifetime = deadline(&wanted).map(|deadline| Lifetime { written: now, ttl: deadline - now });
+            entries.push(Entry { value: Some((Bytes::copy_from_slice(value), sum)), lifetime, ..delete(found, now) });
+            Ok(true)
         })?;
-        Ok((self.values.key_value(found)?, lifetime.map(|lifetime| lifetime.as_of(now))))
-    }
-}
-
-/// A snapshot's content.
-pub(crate) struct Content {
-    database: Database,
-    index: Index,
-}
-
-impl Content {
-    /// Reads a snapshot, and checks every value in it.
-    fn read(file: PathBuf) -> Result<Content, Error> {
-        verify(&file)?;
-        let database = open_snapshot(&file)?;
-        let index = load(&database)?.index;
-        let content = Content { database, index };
-        for chunk in content.index.all().chunks(CHUNK) {
-            let read = content.database.begin_read().map_err(failed)?;
-            Values::open(&View::of(read))?.key_values(chunk.to_vec())?;
+        warn_of_damage(damaged.iter());
+        let restored = Restored { written: entries.len(), deleted: unwanted.len() };
+        entries.extend(unwanted.into_values().map(|found| delete(found, now)));
+        entries.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let mut batch = Batch::default();
+        for (revision, mut entry) in (newest + 1..).zip(entries) {
+            if entry.previous == 0 {
+                entry.create_revision = revision;
+            }
+            batch.planned.push(Planned { revision, entry, answer: None });
         }
-        Ok(content)
+        Ok((batch, restored))
     }
+}
+
+/// Returns the entry that deletes a key.
+fn delete(IndexedKey { key, revision: previous, create_revision }: IndexedKey, written: u64) -> Entry {
+    Entry { key, value: None, create_revision, previous, written, lifetime: None }
 }
