@@ -30,8 +30,6 @@ mod recover;
 mod replay;
 mod request;
 mod restore;
-mod scan;
-mod scrub;
 mod skew;
 mod snapshot;
 mod times;
@@ -72,8 +70,7 @@ pub use self::{
     files::{FileSystem, LocalFiles, UnsyncedFiles},
     multi_key::LogPart,
     restore::{Restored, restore_into},
-    scan::scan_snapshot,
-    snapshot::{Fork, Snapshot, holds_store, start_from, verify},
+    snapshot::{Fork, Salvaged, Snapshot, holds_store, salvage_snapshot, scan_snapshot, start_from, verify},
     times::{Difference, Differences},
     transfer::Import,
 };
@@ -100,9 +97,9 @@ pub struct EmbeddedOptions {
     /// The minimum history retention; historical reads can request any time within it. If zero, `compaction_interval`
     /// determines retention.
     pub history: Duration,
-    /// A snapshot that initializes the store if the directory has none. The snapshot is not modified. If the file
-    /// system supports it, the two share blocks, and this takes little longer than reading the snapshot's log. An
-    /// existing store is opened as is.
+    /// A snapshot, fork or backup that initializes the store if the directory has none. The file is not modified. A
+    /// fork that shares its blocks also shares them with the new store, which then takes little longer than reading
+    /// the fork's log. An existing store is opened as is.
     ///
     /// New revisions continue far above the snapshot's. Those in between, which its source may have issued, fail with
     /// [`Error::Compacted`].
@@ -164,7 +161,7 @@ struct Shared {
     restore_gate: RestoreGate,
     /// The number of times the database has been replaced.
     replaced: AtomicU64,
-    /// Whether forks that share their blocks are scrubbed.
+    /// Whether forks must leave out deleted data, and so cannot share blocks.
     scrubs_forks: AtomicBool,
     clock: Clock,
     corrections: Corrections,
