@@ -38,7 +38,7 @@ pub(crate) fn verify(path: &Path, prefix: &str, observe: Observer<'_>) -> Result
         (None, 0..metadata.len())
     };
     let (mut objects, mut has_prefix, mut encrypted, mut by_kms, mut observed) = (0, false, 0, 0, Ok(()));
-    let revision = embedded::scan_snapshot(path, part, &mut |stored| {
+    let embedded::Salvaged { revision, damaged, .. } = embedded::salvage_snapshot(path, part, &mut |stored| {
         objects += 1;
         has_prefix |= stored.key.starts_with(prefix);
         encrypted += u64::from(stored.value.starts_with(b"k8s:enc:"));
@@ -65,6 +65,7 @@ pub(crate) fn verify(path: &Path, prefix: &str, observe: Observer<'_>) -> Result
     if by_kms > 0 {
         left_out.push(format!("the KMS plugin's keys, without which {by_kms} encrypted objects are lost"));
     }
+    left_out.extend(damaged.iter().map(|key| format!("the value of {key}, which was damaged in the store")));
     Ok(Verified { manifest, size: metadata.len(), revision, objects, left_out })
 }
 
