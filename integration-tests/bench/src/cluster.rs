@@ -171,6 +171,20 @@ impl Cluster {
         Limit::count(count).drive(add).await.map(drop)
     }
 
+    /// Renews the nodes' leases in turn, this many times in all.
+    pub(crate) async fn renew_leases(&self, count: usize) -> Result<()> {
+        Limit::count(count).in_flight(FILLING).drive(|i| self.renew_lease(i % self.kubelets.len())).await.map(drop)
+    }
+
+    /// Returns the size of the pods, nodes, leases and services as JSON, in bytes.
+    pub(crate) async fn json_size(&self) -> Result<usize> {
+        let mut size = 0;
+        for collection in [PODS, NODES, LEASES, "/api/v1/services"] {
+            size += self.admin.open(&Request::get(collection).accept_json()).await?.drain().await?;
+        }
+        Ok(size)
+    }
+
     /// Returns a number that no earlier call has returned.
     pub(crate) fn tick(&self) -> usize {
         self.ticks.fetch_add(1, Relaxed)

@@ -41,6 +41,7 @@ scale (and --node-watches for the `nodes` curve):
   --lease-rate N       Lease renewals per second [500]
   --pod-rate N         Pod writes per second [200]
   --relist-seconds S   [60]
+  --renewals N         Lease renewals before the load, as fast as possible, to give a short run a history [0]
   --node-watches N     How many of a kubelet's watches each node holds: its pods, its node, services, a ConfigMap,
                        CSI drivers, runtime classes [6]
 ";
@@ -71,6 +72,7 @@ pub(crate) struct Options {
     pub(crate) lease_rate: u32,
     pub(crate) pod_rate: u32,
     pub(crate) relist: Duration,
+    pub(crate) renewals: usize,
     pub(crate) node_watches: usize,
 }
 
@@ -147,6 +149,7 @@ impl Options {
             "lease-rate" => self.lease_rate = positive()?,
             "pod-rate" => self.pod_rate = positive()?,
             "relist-seconds" => self.relist = seconds()?,
+            "renewals" => self.renewals = value.parse()?,
             "node-watches" => self.node_watches = value.parse()?,
             _ => anyhow::bail!("unknown flag; see --help"),
         }

@@ -60,6 +60,7 @@ pub(crate) async fn run(options: &Options, report: &Report) -> Result<()> {
         );
     }
     cluster.add_services(options.services).await?;
+    cluster.renew_leases(options.renewals).await?;
     println!("{}\n", cluster.sizes().await?);
     let mut results = Results::default();
     results.add("Filling the cluster", format!("{:.0?}", start.elapsed()));
@@ -262,9 +263,6 @@ async fn steady_load(
         "Relists",
         format!("{}; median {} s, longest {} s", lists.len(), figure(median(lists.clone())), figure(longest)),
     );
-    if let Some((bytes, took)) = report.check("backup", backup) {
-        results.add("Backup", format!("{} MiB in {took:.1?}", count((bytes >> 20) as usize)));
-    }
     if let Some(after) = report.check("usage", cluster.server.usage().await) {
         let cores = |cpu: Duration| cpu.div_duration_f64(start.elapsed());
         results.add("Server CPU", format!("{:.2} cores", cores(after.cpu - before.cpu)));
@@ -273,6 +271,13 @@ async fn steady_load(
                 "etcd",
                 format!("{:.2} cores, RSS {} MiB", cores(after.etcd_cpu - before.etcd_cpu), figure(etcd.rss().ok())),
             );
+        }
+    }
+    if let Some((bytes, took)) = report.check("backup", backup) {
+        results.add("Backup", format!("{} MiB in {took:.1?}", count((bytes >> 20) as usize)));
+        if let Some(json) = report.check("JSON size", cluster.json_size().await) {
+            let percent = 100.0 * bytes as f64 / json as f64;
+            results.add("Backup against the objects' JSON", format!("{percent:.1} % of {} MiB", count(json >> 20)));
         }
     }
     print_memory(rss, options.target()?.title, report, results);
