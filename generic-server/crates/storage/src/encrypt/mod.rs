@@ -30,7 +30,7 @@ use crate::Store;
 /// The prefix of every encrypted value.
 pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// The placeholder prefix for an undecryptable value, followed by the reason.
-const BROKEN: &[u8] = b"k8s:enc:broken:";
+pub(crate) const BROKEN: &[u8] = b"k8s:enc:broken:";
 
 /// Returns the reason a value from the store could not be decrypted, or `None` for a normal value.
 ///

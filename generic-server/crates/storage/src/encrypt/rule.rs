@@ -159,6 +159,9 @@ impl Rule {
 
     /// Returns the decrypted value, or a placeholder on failure.
     pub(super) fn decrypt(&self, key: &str, stored: Bytes) -> Bytes {
+        if crate::embedded::is_damaged(&stored) {
+            return stored;
+        }
         match self.try_decrypt(key, &stored) {
             Ok(None) => stored,
             Ok(Some(value)) => value.into(),
