@@ -1,6 +1,7 @@
 //! The embedded store on faulty disks: torn and failed writes, power loss, corruption, and full disks.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod damage;
 mod faulty;
 mod scratch;
 

@@ -369,14 +369,17 @@ impl Writer {
             let (entries, floor) = (entries.clone(), self.floor);
             let checkpoint = Checkpoint { entries, dropped: Vec::new(), upto, oldest, floor };
             self.checkpoints.give(Task::Settle(checkpoint, Vec::new()));
-            let Err(error) = self.wait_for_checkpoint() else { return Ok(()) };
+            let Err(error) = self.wait_for_checkpoint() else {
+                self.journal.acknowledge(upto);
+                return Ok(());
+            };
             let applied = self.shared.begin_read().and_then(|read| Ok(read_state(&read)?.applied));
             if applied.is_ok_and(|applied| applied < upto) {
                 return Err(error);
             }
             std::thread::sleep(BACKOFF);
         }
-        let error = Error::Unavailable("the outcome of the restore is unknown; restart the server".into());
+        let error = Error::Unavailable("the outcome of a large write is unknown; restart the server".into());
         self.fatal = Some(error.clone());
         Err(error)
     }
@@ -385,7 +388,11 @@ impl Writer {
         let settled = matches!(done, Done::Settled(_));
         let taken = self.checkpoints.take(done);
         if !settled {
+            self.has_damaged_page = false;
             self.defragmented(&taken.clone().map(drop));
+        } else if matches!(taken, Err(Error::Corrupt(_))) && !std::mem::replace(&mut self.has_damaged_page, true) {
+            // The engine cannot change a damaged page, but a copy leaves it behind.
+            self.check_size_at = Some(Instant::now());
         }
         match &taken {
             Ok(freed) => {

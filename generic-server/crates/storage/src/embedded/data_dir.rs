@@ -21,6 +21,7 @@ use super::{
     },
     gaps,
     index::Index,
+    integrity,
     journal::{self, Files},
     snapshot::KEPT,
 };
@@ -30,11 +31,11 @@ use crate::{Error, Revision};
 pub(crate) const DATABASE: &str = "store.redb";
 /// The file name of an in-progress database copy, which is useless after a crash.
 pub(crate) const COPY: &str = "store.redb.new";
-const FORMAT: &str = "FORMAT";
+pub(crate) const FORMAT: &str = "FORMAT";
 const LOCK: &str = "LOCK";
 const FORMAT_HEAD: &str = "kube-apiserver store, format ";
 /// The revision of an empty store, as in etcd.
-const FIRST: Revision = 1;
+pub(crate) const FIRST: Revision = 1;
 
 /// A data directory held exclusively by this process.
 pub(crate) struct Folder {
@@ -123,7 +124,7 @@ impl Folder {
             if format.is_some() {
                 let what = if size.is_some() { "empty" } else { "missing" };
                 return Err(Error::Corrupt(format!(
-                    "{} is {what}, though the data directory has been in use",
+                    "{} is {what}, though the data directory has been in use; it held all but the newest writes",
                     path.display()
                 )));
             }
@@ -131,6 +132,8 @@ impl Folder {
             create_database(&*self.files, &new, cache)?.close().map_err(failed)?;
             self.put_in_place(&new)?;
             self.sync()?;
+        } else {
+            integrity::verify(&*self.files, &path)?;
         }
         let database = open_database(&*self.files, &path, cache, &self.unsynced_database())?;
         let loaded = load(&database)?;
@@ -211,7 +214,7 @@ impl Folder {
     }
 
     /// Returns the directory's format, or `None` if it was never used. Rejects formats newer than this version.
-    fn read_format(&self) -> Result<Option<u32>, Error> {
+    pub(crate) fn read_format(&self) -> Result<Option<u32>, Error> {
         let path = self.dir.join(FORMAT);
         let read = files::read(&*self.files, &path).map_err(|error| io_failed(&error, &path.display().to_string()))?;
         let Some(text) = read else { return Ok(None) };
@@ -246,7 +249,7 @@ pub(crate) fn create_database(files: &dyn FileSystem, path: &Path, cache: usize)
     Ok(database)
 }
 
-fn check_version(found: u64) -> Result<(), Error> {
+pub(crate) fn check_version(found: u64) -> Result<(), Error> {
     match u32::try_from(found) {
         Ok(found) if found <= VERSION => Ok(()),
         found => Err(Error::NewerFormat { found: found.unwrap_or(u32::MAX), supported: VERSION }),

@@ -11,10 +11,10 @@ use redb::{Database, ReadTransaction, ReadableTable};
 use super::{
     Shared,
     data_dir::{COPY, Folder, create_database, in_table},
-    disk::{failed, open_database, panic_text},
+    disk::{failed, open_database, panic_text, sound},
     disk_space,
     files::{FileSystem, parent},
-    format::{LOG, Record, STATE, VALUES, decode_value},
+    format::{LOG, Record, STATE, VALUES},
     request::Request,
     trouble::Part,
     writer::Writer,
@@ -46,7 +46,9 @@ fn copy_all(files: &dyn FileSystem, read: &ReadTransaction, path: &Path) -> Resu
 }
 
 fn copy_state(read: &ReadTransaction, copy: &Database) -> Result<(), Error> {
-    let write = copy.begin_write().map_err(failed)?;
+    let mut write = copy.begin_write().map_err(failed)?;
+    // Otherwise the engine verifies every page after a crash, and refuses the file for one damaged value.
+    write.set_quick_repair(true);
     {
         let from = read.open_table(STATE).map_err(failed)?;
         let mut into = write.open_table(STATE).map_err(failed)?;
@@ -58,8 +60,8 @@ fn copy_state(read: &ReadTransaction, copy: &Database) -> Result<(), Error> {
     write.commit().map_err(failed)
 }
 
-/// Verifies and copies the records after a revision while disk space lasts. Returns the last revision copied, or the
-/// given one if there were none.
+/// Verifies and copies the records after a revision while disk space lasts. A damaged value stays damaged in the copy.
+/// Returns the last revision copied, or the given one if there were none.
 fn copy_after(
     read: &ReadTransaction,
     copy: &Database,
@@ -84,11 +86,16 @@ fn copy_after(
                 };
                 let (revision, record) = entry.map_err(|error| in_table("log", error))?;
                 upto = revision.value();
-                Record::decode(upto, record.value())?;
+                let has_value = !Record::decode(upto, record.value())?.delete;
                 log_copy.insert(upto, record.value()).map_err(failed)?;
-                if let Some(value) = values.get(upto).map_err(|error| in_table("values", error))? {
-                    decode_value(upto, value.value())?;
-                    values_copy.insert(upto, value.value()).map_err(failed)?;
+                if has_value {
+                    let stored = sound("table values", || {
+                        let value = values.get(upto).map_err(|error| in_table("values", error))?;
+                        Ok(value.map(|value| value.value().to_vec()))
+                    });
+                    let stored = if let Err(Error::Corrupt(_)) = stored { None } else { stored? };
+                    // An empty entry has no checksum, and so reads as damaged.
+                    values_copy.insert(upto, stored.as_deref().unwrap_or_default()).map_err(failed)?;
                 }
             }
         }
@@ -158,10 +165,12 @@ fn copy_safely(shared: &Shared) -> Result<Copied, Error> {
 }
 
 impl Writer {
-    /// Starts copying the database if its file is much larger than its contents and there is space for both.
+    /// Starts copying the database if its file is much larger than its contents or has a damaged page, and there is
+    /// space for both.
     pub(crate) fn start_copy_if_wasteful(&mut self) {
         let stored = self.shared.index().stored;
-        if !self.checkpoints.is_idle() || disk_space::on_disk(&self.shared) < WASTE * stored + WASTE_BYTES {
+        let is_wasteful = || disk_space::on_disk(&self.shared) >= WASTE * stored + WASTE_BYTES;
+        if !self.checkpoints.is_idle() || !(self.has_damaged_page || is_wasteful()) {
             return;
         }
         let Folder { dir, files, .. } = &self.shared.folder;

@@ -44,6 +44,12 @@ pub(crate) struct Frame {
     pub(crate) size: usize,
 }
 
+/// Returns the length of the frame that would hold these entries, including padding.
+pub(crate) fn size<'a>(entries: impl Iterator<Item = &'a Entry>) -> u64 {
+    let content: u64 = entries.map(|entry| 4 + entry.record().stored()).sum();
+    (HEAD as u64 + content).next_multiple_of(BLOCK as u64)
+}
+
 /// Writes a frame into `out`, which it clears first.
 pub(crate) fn encode<'a>(head: &Head, entries: impl Iterator<Item = &'a Entry>, out: &mut Vec<u8>) {
     out.clear();
@@ -83,9 +89,10 @@ fn seal(frame: &mut [u8]) {
     frame[4..8].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// Decodes the header of the frame at the start of `bytes`. Returns `None` unless it is an intact frame of this store.
-pub(crate) fn decode_head(store: u64, bytes: &[u8]) -> Option<Head> {
-    Some(parse_head(store, bytes)?.0)
+/// Returns the store ID of the frame at the start of `bytes`, if it is intact.
+pub(crate) fn store_of(bytes: &[u8]) -> Option<u64> {
+    let store = u64::from_le_bytes(*bytes.get(16..)?.first_chunk()?);
+    parse_head(store, bytes).map(|_| store)
 }
 
 /// Decodes the frame at the start of `bytes`. Returns `None` unless it is an intact frame of this store.
@@ -175,5 +182,16 @@ pub(crate) mod tests {
         encode(&head, [entry("/a", Some(&"x".repeat(BLOCK)))].iter(), &mut bytes);
         assert_eq!(bytes.len(), 2 * BLOCK);
         assert_eq!(decode(1, &Bytes::from(bytes)).unwrap().size, 2 * BLOCK);
+    }
+
+    #[test]
+    fn size_is_known_before_encoding() {
+        let (head, mut bytes) = (Head { store: 1, segment: 1, first: 2, durable: 1, floor: 1 }, Vec::new());
+        for length in BLOCK - 200..BLOCK {
+            let lifetime = Some(Lifetime { written: 5, ttl: 9 });
+            let entries = [Entry { lifetime, ..entry("/a", Some(&"x".repeat(length))) }, entry("/b", None)];
+            encode(&head, entries.iter(), &mut bytes);
+            assert_eq!(size(entries.iter()), bytes.len() as u64);
+        }
     }
 }

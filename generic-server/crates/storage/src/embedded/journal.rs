@@ -3,6 +3,9 @@
 //! A write is acknowledged once its frame is durable here; it reaches the database later, in a batch. The files are
 //! alternating segments: when one is full and the other is fully checkpointed, writing continues at the start of the
 //! other. Their blocks are written once in advance, so a sync need not write file system metadata.
+//!
+//! A frame never extends a file. Earlier releases let one that was larger than a segment do so; such a file is read
+//! whole, and cut back once the database has its content.
 
 use std::{io, path::Path};
 
@@ -10,6 +13,7 @@ use bytes::Bytes;
 use redb::StorageBackend;
 
 use super::{
+    acknowledged::{ACKNOWLEDGED, Acknowledged},
     disk::io_failed,
     files::FileSystem,
     frame,
@@ -20,8 +24,10 @@ use crate::{Error, Revision};
 
 /// The segment file names.
 pub(crate) const SEGMENTS: [&str; 2] = ["store.journal.0", "store.journal.1"];
-/// The segment size in bytes. The largest frame fits easily; see the writer's batch limits.
+/// The segment size in bytes.
 pub(crate) const SEGMENT: usize = 4 << 20;
+/// The start of a segment that has no frame yet, which tells it from one that was overwritten with zeros.
+const UNUSED: &[u8] = b"kube-apiserver journal, unused\n";
 
 /// The journal, open for writing.
 pub(crate) struct Journal {
@@ -41,6 +47,8 @@ pub(crate) struct Journal {
     durable: Revision,
     /// Bytes written since the counter was last reset.
     since: usize,
+    /// The file that notes the newest durable revision, unless it could not be created.
+    acknowledged: Option<Box<dyn StorageBackend>>,
 }
 
 struct Segment {
@@ -58,6 +66,7 @@ pub(crate) fn make(dir: &Path, files: &dyn FileSystem) -> Result<(), Error> {
             for at in (0..SEGMENT).step_by(1 << 18) {
                 file.write(at as u64, &[0; 1 << 18])?;
             }
+            file.write(0, UNUSED)?;
             file.sync_data()
         };
         fill().map_err(|error| io_failed(&error, &path.display().to_string()))?;
@@ -75,27 +84,28 @@ pub(crate) struct Files {
 impl Files {
     /// Opens and reads the files. Fails with [`Error::Corrupt`] if one is missing or truncated.
     pub(crate) fn open(dir: &Path, files: &dyn FileSystem, store: u64) -> Result<Files, Error> {
-        Self::open_reading(dir, files, store, SEGMENT)
+        Self::open_reading(dir, files, store, u64::MAX)
     }
 
-    /// Opens files that [`make`] has just created, in which there is nothing to read.
+    /// Opens files that [`make`] has just created, in which there is no frame to read.
     pub(crate) fn open_new(dir: &Path, files: &dyn FileSystem, store: u64) -> Result<Files, Error> {
-        Self::open_reading(dir, files, store, 0)
+        Self::open_reading(dir, files, store, BLOCK as u64)
     }
 
-    fn open_reading(dir: &Path, files: &dyn FileSystem, store: u64, length: usize) -> Result<Files, Error> {
+    fn open_reading(dir: &Path, files: &dyn FileSystem, store: u64, most: u64) -> Result<Files, Error> {
         let read = |name: &str| {
             let path = dir.join(name);
             let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
-            let refuse = |what| Error::Corrupt(format!("{} {what}, though the store has a journal", path.display()));
+            let refuse = |what| Error::Corrupt(format!("{} {what}, so the newest writes may be lost", path.display()));
             let file = match files.open(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(refuse("is missing")),
                 opened => opened.map_err(tell)?,
             };
-            if file.len().map_err(tell)? != SEGMENT as u64 {
-                return Err(refuse("has the wrong size"));
+            let len = file.len().map_err(tell)?;
+            if len < SEGMENT as u64 {
+                return Err(refuse("is truncated"));
             }
-            let mut content = vec![0; length];
+            let mut content = vec![0; len.min(most) as usize];
             file.read(0, &mut content).map_err(tell)?;
             Ok((file, Bytes::from(content)))
         };
@@ -113,9 +123,35 @@ impl Files {
         &self.contents
     }
 
+    /// Opens the note of acknowledged revisions, or creates it unless a valid one `exists`. A store that has a note has
+    /// no blank segment.
+    pub(crate) fn open_note(
+        &self,
+        dir: &Path,
+        files: &dyn FileSystem,
+        exists: bool,
+    ) -> io::Result<Box<dyn StorageBackend>> {
+        let path = dir.join(ACKNOWLEDGED);
+        if exists {
+            return files.open(&path);
+        }
+        for (file, _) in self.files.iter().zip(&self.contents).filter(|(_, content)| is_blank(content)) {
+            file.write(0, UNUSED)?;
+            file.sync_data()?;
+        }
+        let file = files.create(&path)?;
+        Acknowledged { store: self.store, revision: 0 }.write(&*file)?;
+        Ok(file)
+    }
+
     /// Starts a journal with an empty segment numbered after `segment`. Everything in the files, up to `revision`, must
     /// already be in the database.
-    pub(crate) fn into_journal(self, segment: u64, revision: Revision) -> Journal {
+    pub(crate) fn into_journal(
+        self,
+        segment: u64,
+        revision: Revision,
+        acknowledged: Option<Box<dyn StorageBackend>>,
+    ) -> Journal {
         let [first, second] = self.files.map(|file| Segment { file, last: 0 });
         Journal {
             segments: [first, second],
@@ -127,11 +163,17 @@ impl Files {
             written: revision,
             durable: revision,
             since: 0,
+            acknowledged,
         }
     }
 }
 
 impl Journal {
+    /// Returns whether these entries fit into one frame.
+    pub(crate) fn takes<'a>(entries: impl Iterator<Item = &'a Entry>) -> bool {
+        frame::size(entries) <= SEGMENT as u64
+    }
+
     /// Encodes the next frame. The entries have consecutive revisions starting at `first`.
     pub(crate) fn encode<'a>(&mut self, first: Revision, floor: Revision, entries: impl Iterator<Item = &'a Entry>) {
         let head = Head { store: self.store, segment: self.number, first, durable: self.durable, floor };
@@ -159,6 +201,9 @@ impl Journal {
     /// Writes the frame, which becomes durable after a sync. After an error, nothing may be written before
     /// [`Self::renew`].
     pub(crate) fn write(&mut self, last: Revision) -> Result<(), Error> {
+        if self.offset + self.frame.len() > SEGMENT {
+            return Err(Error::TooLarge { size: self.frame.len(), limit: SEGMENT - self.offset });
+        }
         let segment = &mut self.segments[self.active];
         // Set this first, since even a failed write may reach the disk.
         segment.last = last;
@@ -172,8 +217,27 @@ impl Journal {
     /// Syncs written frames to disk. After an error, nothing may be written before [`Self::renew`].
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
         self.segments[self.active].file.sync_data().map_err(|error| self.failed(&error))?;
-        self.durable = self.written;
+        self.acknowledge(self.written);
         Ok(())
+    }
+
+    /// Records that everything up to `revision` is durable, here or in the database.
+    pub(crate) fn acknowledge(&mut self, revision: Revision) {
+        (self.written, self.durable) = (revision, revision);
+        if let Some(file) = &self.acknowledged {
+            // A note that is behind or damaged only proves less.
+            let _ = Acknowledged { store: self.store, revision }.write(&**file);
+        }
+    }
+
+    /// Cuts back the files that an earlier release has extended. Their content must be in the database.
+    pub(crate) fn trim(&self) {
+        for Segment { file, .. } in &self.segments {
+            if file.len().is_ok_and(|len| len > SEGMENT as u64) {
+                // A longer file does no harm.
+                let _ = file.set_len(SEGMENT as u64);
+            }
+        }
     }
 
     /// Returns whether there are unsynced writes.
@@ -213,22 +277,19 @@ impl Journal {
     }
 }
 
-/// Returns a segment's leading frames that are intact and share one segment number, and their end offset.
-pub(crate) fn walk(store: u64, content: &Bytes) -> (Vec<Frame>, usize) {
-    let (mut frames, mut at) = (Vec::<Frame>::new(), 0);
-    while at < content.len() {
-        let Some(frame) = frame::decode(store, &content.slice(at..)) else { break };
-        if frames.first().is_some_and(|first| first.head.segment != frame.head.segment) {
-            break;
-        }
-        at += frame.size;
-        frames.push(frame);
-    }
-    (frames, at)
+/// Returns whether a segment starts with zeros, and not with a frame or [`UNUSED`].
+pub(crate) fn is_blank(content: &[u8]) -> bool {
+    content.iter().take(UNUSED.len()).all(|byte| *byte == 0)
 }
 
-/// Returns the offsets and headers of all intact frames in a segment, regardless of segment number.
-pub(crate) fn heads(store: u64, content: &Bytes) -> impl Iterator<Item = (usize, Head)> {
-    let blocks = (0..content.len()).step_by(BLOCK);
-    blocks.filter_map(move |at| frame::decode_head(store, &content[at..]).map(|head| (at, head)))
+/// Returns all intact frames in a segment with their offsets, including those that earlier segment numbers have left.
+pub(crate) fn frames(store: u64, content: &Bytes) -> Vec<(usize, Frame)> {
+    let (mut frames, mut at) = (Vec::new(), 0);
+    while at < content.len() {
+        let frame = frame::decode(store, &content.slice(at..));
+        let size = frame.as_ref().map_or(BLOCK, |frame| frame.size);
+        frames.extend(frame.map(|frame| (at, frame)));
+        at += size;
+    }
+    frames
 }

@@ -4,9 +4,11 @@
 //! with one write and one sync, feeds the watch sinks, and replies. Another thread checkpoints the journal into the
 //! database, many writes per commit. Reads wait for neither.
 
+mod acknowledged;
 mod batch;
 mod checkpoint;
 mod clock;
+mod damage;
 mod data_dir;
 mod defragment;
 mod disk;
@@ -18,18 +20,22 @@ mod frozen;
 mod gaps;
 mod group;
 mod index;
+mod integrity;
 mod journal;
 mod legacy_snapshot;
 mod memtable;
 mod multi_key;
 mod overlay;
+mod pages;
 mod queue;
 mod read;
 mod read_only;
 mod recover;
+mod repair;
 mod replay;
 mod request;
 mod restore;
+mod salvage;
 mod scan;
 mod scrub;
 mod skew;
@@ -55,9 +61,11 @@ use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::{oneshot, watch};
 
 use self::{
+    acknowledged::Acknowledged,
     batch::{Change, Write},
     checkpoint::Checkpoints,
     clock::Clock,
+    damage::Damage,
     data_dir::{DATABASE, Folder, Opened, read_state},
     disk::{Unsynced, close, failed, open_database},
     index::Index,
@@ -69,8 +77,10 @@ use self::{
     writer::Writer,
 };
 pub use self::{
+    damage::{DamagedValue, is_damaged},
     files::{FileSystem, LocalFiles, UnsyncedFiles},
     multi_key::LogPart,
+    repair::{LostWrites, Outcome, Repaired, repair},
     restore::{Restored, restore_into},
     scan::scan_snapshot,
     snapshot::{Fork, Snapshot, holds_store, start_from, verify},
@@ -166,6 +176,7 @@ struct Shared {
     replaced: AtomicU64,
     /// Whether forks that share their blocks are scrubbed.
     scrubs_forks: AtomicBool,
+    damage: Arc<Damage>,
     clock: Clock,
     corrections: Corrections,
     /// The current failures.
@@ -177,21 +188,43 @@ struct Shared {
 impl Embedded {
     /// Opens the store in a directory, creating it if needed and holding it exclusively until closed.
     ///
-    /// Fails with [`Error::Locked`], [`Error::NewerFormat`], [`Error::NewerSnapshot`], [`Error::Corrupt`] (naming the table), [`Error::NoSpace`] or
-    /// [`Error::Unavailable`].
+    /// Fails with [`Error::Locked`], [`Error::NewerFormat`], [`Error::NewerSnapshot`], [`Error::NoSpace`],
+    /// [`Error::Unavailable`], or [`Error::Corrupt`], which says what is missing; see [`repair()`].
     pub fn open(dir: &Path, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
         Self::open_in(Folder::take(dir, options.files.clone())?, options)
     }
 
     fn open_in(folder: Folder, options: EmbeddedOptions) -> Result<Arc<Embedded>, Error> {
-        let begins = options.from_snapshot.as_deref().filter(|_| folder.is_used().is_ok_and(|used| !used));
+        let snapshot = options.from_snapshot.clone().filter(|_| folder.is_used().is_ok_and(|used| !used));
+        match snapshot {
+            Some(snapshot) => Self::start(folder, options, Some(&snapshot)),
+            None => Self::start(folder, options, None).map_err(damage::with_advice),
+        }
+    }
+
+    fn start(folder: Folder, options: EmbeddedOptions, begins: Option<&Path>) -> Result<Arc<Embedded>, Error> {
         let now = options.wall_clock.unwrap_or_else(SystemTime::now);
+        // These come first: a server may be writing beside a read-only store, and opening marks the database as in use.
+        let acknowledged = Acknowledged::read(&folder.dir, &*folder.files);
+        let was_killed = acknowledged.is_none() && integrity::was_left_open(&*folder.files, &folder.dir.join(DATABASE));
         let Opened { database, mut loaded, journal } = match begins {
             Some(snapshot) => folder.open_as(snapshot, options.cache, &options.key_prefix, Some(now))?,
             None => folder.open(options.cache)?,
         };
         let applied = loaded.state.applied;
-        let found = recover::recover(journal.store(), journal.contents(), applied)?;
+        let acknowledged = acknowledged.filter(|note| note.store == journal.store()).map(|note| note.revision);
+        let found = recover::recover(journal.store(), journal.contents(), applied, acknowledged)?;
+        if was_killed && loaded.index.stored > 0 && journal.contents().iter().all(|content| journal::is_blank(content))
+        {
+            // An earlier release also leaves this if it is killed between a restore and the next write.
+            tracing::warn!(
+                revision = applied,
+                "the journal holds only zeros, though the store was not closed; any later writes are lost"
+            );
+        }
+        let note = journal.open_note(&folder.dir, &*folder.files, acknowledged.is_some()).inspect_err(|error| {
+            tracing::warn!(%error, "cannot open {}; check the disk and its free space", acknowledged::ACKNOWLEDGED);
+        });
         let (mut memtable, known) = (Memtable::default(), loaded.index.revision);
         for (revision, entry) in found.entries {
             let key = loaded.index.key(&entry.key).unwrap_or_else(|| entry.key.clone());
@@ -204,6 +237,7 @@ impl Embedded {
         let corrections = skew::correct(&mut loaded, &database, &memtable, clock.now())?;
         let shared = Arc::new(Shared {
             scrubs_forks: AtomicBool::new(false),
+            damage: Arc::default(),
             clock,
             corrections,
             delivered: AtomicU64::new(revision),
@@ -220,7 +254,7 @@ impl Embedded {
             options,
             folder,
         });
-        let journal = journal.into_journal(found.segment, revision);
+        let journal = journal.into_journal(found.segment, revision, note.ok());
         let checkpoints = Checkpoints::start(&shared)?;
         let mut writer = Writer::new(shared.clone(), journal, checkpoints, loaded.state.floor.max(found.floor));
         writer.begin()?;
@@ -365,6 +399,7 @@ impl Shared {
                 Ok(())
             }
             Err(error) => {
+                let error = damage::with_advice(error);
                 tracing::error!(%error, "failed to reopen the database; check the disk, or restore a backup");
                 self.troubles.set(Part::Database, error.clone());
                 Err(error)

@@ -12,7 +12,6 @@ use super::{
     Embedded,
     batch::{Batch, Change, Write, Writes},
     blocking, disk_space, format,
-    memtable::Entries,
     read::{Values, changes},
     request::Request,
     writer::{MAX_BYTES, Writer},
@@ -89,8 +88,6 @@ impl Writer {
     /// Writes a group that is too large for the journal in one database commit.
     pub(crate) fn write_whole(&mut self, writes: Writes) -> Result<Revision, Error> {
         self.usable()?;
-        // Drain the journal first, so that a single database commit covers the whole operation.
-        self.settle_all()?;
         let mut batch = Batch::default();
         let first = {
             let index = self.shared.index();
@@ -98,8 +95,7 @@ impl Writer {
             index.revision + 1
         };
         disk_space::check(&self.shared, batch.planned.iter().map(|planned| planned.entry.record().stored()).sum())?;
-        let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
-        self.commit_whole(entries)?;
+        self.bypass_journal(&batch)?;
         self.publish(&batch);
         Ok(first)
     }

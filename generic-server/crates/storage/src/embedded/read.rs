@@ -7,6 +7,7 @@ use redb::ReadTransaction;
 
 use super::{
     Shared,
+    damage::Damage,
     data_dir::in_table,
     disk::{failed, sound},
     format::{LOG, Record, VALUES, decode_value},
@@ -48,28 +49,50 @@ impl Shared {
         Ok((answer, index.revision, view))
     }
 
+    /// Runs a read for a [`Store`](crate::Store) method. If it meets damage that is tolerated, it runs again with the
+    /// means to substitute it. The first run has ruled out a database that was replaced under it.
+    pub(crate) fn serving<T>(
+        &self,
+        mut read: impl FnMut(Option<&Arc<Damage>>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        match self.reading(|| read(None)) {
+            Err(Error::Corrupt(_)) if self.damage.is_tolerated() => self.reading(|| read(Some(&self.damage))),
+            done => done,
+        }
+    }
+
     /// Reads a key.
     pub(crate) fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
-        self.reading(|| {
+        self.serving(|damage| {
             let (found, revision, view) = self.consult(|index| Ok(index.latest(key)))?;
-            let value = found.map(|found| Values::open(&view)?.key_value(found)).transpose()?;
+            let value = found.map(|found| Values::open(&view)?.tolerating(damage).key_value(found)).transpose()?;
             Ok((value, revision))
         })
     }
 
     /// Reads a range.
     pub(crate) fn range(&self, range: &Range) -> Result<RangeResult, Error> {
-        self.reading(|| self.range_once(range))
+        self.serving(|damage| self.range_once(range, damage))
     }
 
-    fn range_once(&self, range: &Range) -> Result<RangeResult, Error> {
+    /// Reads the changes that a watch has missed; see [`changes`]. Fails with [`Error::Compacted`] if they are gone.
+    pub(crate) fn missed(&self, prefix: &str, after: Revision, limits: (usize, usize)) -> Result<Changes, Error> {
+        self.serving(|damage| {
+            // Order matters: nothing was dropped from the view if it is still readable afterward.
+            let view = self.view()?;
+            self.index().check_watchable(after)?;
+            changes_in(&view, &Values::open(&view)?.tolerating(damage), prefix, after, limits, |key| self.key(key))
+        })
+    }
+
+    fn range_once(&self, range: &Range, damage: Option<&Arc<Damage>>) -> Result<RangeResult, Error> {
         let start = range.start.as_deref().unwrap_or("");
         let ((found, remaining), revision, view) = self.consult(|index| {
             let at = range.at.unwrap_or(index.revision);
             index.check_readable(at)?;
             Ok(index.range(&range.prefix, start, range.limit, at))
         })?;
-        Ok(RangeResult { items: Values::open(&view)?.key_values(found)?, remaining, revision })
+        Ok(RangeResult { items: Values::open(&view)?.tolerating(damage).key_values(found)?, remaining, revision })
     }
 }
 
@@ -77,21 +100,41 @@ impl Shared {
 pub(crate) struct Values {
     memtable: Memtable,
     table: redb::ReadOnlyTable<u64, &'static [u8]>,
+    /// What supplies the placeholders for damaged values, if they are tolerated.
+    damage: Option<Arc<Damage>>,
 }
 
 impl Values {
     pub(crate) fn open(view: &View) -> Result<Self, Error> {
-        Ok(Values { memtable: view.memtable.clone(), table: view.read.open_table(VALUES).map_err(failed)? })
+        let table = view.read.open_table(VALUES).map_err(failed)?;
+        Ok(Values { memtable: view.memtable.clone(), table, damage: None })
     }
 
-    /// Reads the value of an indexed key. Fails with [`Error::Corrupt`] if it is missing or corrupt.
+    /// Makes damaged values read as placeholders, if `damage` is given.
+    pub(crate) fn tolerating(self, damage: Option<&Arc<Damage>>) -> Self {
+        Values { damage: damage.cloned(), ..self }
+    }
+
+    /// Reads the value of an indexed key. Fails with [`Error::Corrupt`] if it is missing or corrupt, unless that is
+    /// tolerated.
     pub(crate) fn key_value(&self, found: IndexedKey) -> Result<KeyValue, Error> {
         let IndexedKey { key, revision, create_revision } = found;
-        match self.value(revision) {
-            Ok(Some(value)) => Ok(KeyValue { key, value, create_revision, mod_revision: revision }),
-            Ok(None) => Err(Error::Corrupt(format!("table values: {key} at revision {revision} is missing"))),
-            Err(Error::Corrupt(message)) => Err(Error::Corrupt(format!("{message}, key {key}"))),
-            Err(error) => Err(error),
+        let value = match (self.value_of(&key, revision)?, &self.damage) {
+            (Some(value), _) => value,
+            (None, Some(damage)) => damage.substitute(&key, revision),
+            (None, None) => {
+                return Err(Error::Corrupt(format!("table values: {key} at revision {revision} is missing")));
+            }
+        };
+        Ok(KeyValue { key, value, create_revision, mod_revision: revision })
+    }
+
+    /// Reads the value that a key got at a revision, or `None` if there is none any more.
+    fn value_of(&self, key: &str, revision: Revision) -> Result<Option<Bytes>, Error> {
+        match (self.value(revision), &self.damage) {
+            (Err(Error::Corrupt(_)), Some(damage)) => Ok(Some(damage.substitute(key, revision))),
+            (Err(Error::Corrupt(message)), None) => Err(Error::Corrupt(format!("{message}, key {key}"))),
+            (read, _) => read,
         }
     }
 
@@ -125,7 +168,7 @@ impl Values {
         }
         let previous = match record.previous {
             0 => None,
-            previous => self.value(previous)?.map(|value| replaced(&key, value, record)),
+            previous => self.value_of(&key, previous)?.map(|value| replaced(&key, value, record)),
         };
         Ok(Event { revision, key, value, previous, create_revision })
     }
@@ -150,11 +193,12 @@ impl<'a> Past<'a> {
 
     /// Reads from the view taken on first use, if that database is still open.
     pub(crate) fn read<T>(&mut self, read: impl Fn(&Values) -> Result<T, Error>) -> Result<T, Error> {
-        self.shared.reading(|| {
+        self.shared.serving(|damage| {
             let values = match self.values.take() {
                 Some(values) => values,
                 None => Values::open(&self.shared.view()?)?,
             };
+            let values = values.tolerating(damage);
             let done = read(&values)?;
             self.values = Some(values);
             Ok(done)
@@ -169,7 +213,7 @@ impl<'a> Past<'a> {
         let known = self.shared.memtable().get(entry.previous).and_then(|entry| entry.value.clone());
         let value = match known {
             Some((value, _)) => Some(value),
-            None => self.read(|values| values.value(entry.previous))?,
+            None => self.read(|values| values.value_of(&entry.key, entry.previous))?,
         };
         Ok(value.map(|value| replaced(&entry.key, value, &entry.record())))
     }
@@ -188,10 +232,20 @@ pub(crate) fn changes(
     view: &View,
     prefix: &str,
     after: Revision,
+    limits: (usize, usize),
+    shared_key: impl Fn(&str) -> Arc<str>,
+) -> Result<Changes, Error> {
+    changes_in(view, &Values::open(view)?, prefix, after, limits, shared_key)
+}
+
+fn changes_in(
+    view: &View,
+    values: &Values,
+    prefix: &str,
+    after: Revision,
     (most, most_bytes): (usize, usize),
     shared_key: impl Fn(&str) -> Arc<str>,
 ) -> Result<Changes, Error> {
-    let values = Values::open(view)?;
     let log = view.read.open_table(LOG).map_err(failed)?;
     let (mut changes, mut seen) = (Changes { events: Vec::new(), last: None }, 0);
     let size = |event: &Event| {

@@ -40,7 +40,7 @@ impl Embedded {
 
 /// The local file system with all changes kept in memory. `None` marks a removed file.
 #[derive(Default)]
-struct OverlayFiles(Mutex<HashMap<PathBuf, Option<OverlayFile>>>);
+pub(super) struct OverlayFiles(Mutex<HashMap<PathBuf, Option<OverlayFile>>>);
 
 impl OverlayFiles {
     fn files(&self) -> MutexGuard<'_, HashMap<PathBuf, Option<OverlayFile>>> {

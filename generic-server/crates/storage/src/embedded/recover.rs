@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    frame::{Frame, Head},
-    journal::{SEGMENTS, heads, walk},
+    frame::Frame,
+    journal::{SEGMENTS, frames, is_blank},
     memtable::Entry,
 };
 use crate::{Error, Revision};
@@ -22,18 +22,36 @@ pub(crate) struct Recovered {
     pub(crate) floor: Revision,
 }
 
-/// Reads a journal whose database is complete up to `applied`.
+/// Reads a journal whose database is complete up to `applied`, given the revision in its note, if it has one.
 ///
-/// Stops at the first incomplete frame, normally the final one, which was still being written and never acknowledged.
-/// If any frame shows that more was durable, acknowledged data is corrupt and this fails with [`Error::Corrupt`].
-pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> Result<Recovered, Error> {
-    let mut found = Recovered::default();
-    let mut walks = [0, 1].map(|at| (at, walk(store, &contents[at])));
-    let ends = walks.each_ref().map(|(_, (_, end))| *end);
-    walks.sort_by_key(|(_, (frames, _))| frames.first().map(|frame| frame.head.segment));
-    let mut last = applied;
-    for Frame { head, entries, .. } in walks.into_iter().flat_map(|(_, (frames, _))| frames) {
+/// Stops at the first missing frame that the database needs, normally the final one, which was still being written and
+/// never acknowledged. If the note or any frame shows that more was durable, acknowledged data is corrupt and this
+/// fails with [`Error::Corrupt`].
+pub(crate) fn recover(
+    store: u64,
+    contents: &[Bytes; 2],
+    applied: Revision,
+    acknowledged: Option<Revision>,
+) -> Result<Recovered, Error> {
+    let mut segments = [0, 1].map(|file| (file, frames(store, &contents[file])));
+    let heads = || segments.iter().flat_map(|(_, frames)| frames).map(|(_, frame)| frame.head);
+    let durable = heads().map(|head| head.durable).chain(acknowledged).max().unwrap_or(0);
+    let mut found = Recovered { segment: heads().map(|head| head.segment).max().unwrap_or(0), ..Recovered::default() };
+    let zeroed = segments.iter().find(|(file, frames)| frames.is_empty() && is_blank(&contents[*file]));
+    let zeroed = zeroed.filter(|_| acknowledged.is_some()).map(|(file, _)| SEGMENTS[*file]);
+    for (_, frames) in &mut segments {
+        let newest = frames.iter().map(|(_, frame)| frame.head.segment).max();
+        frames.retain(|(_, frame)| Some(frame.head.segment) == newest);
+    }
+    segments.sort_by_key(|(_, frames)| frames.first().map(|(_, frame)| frame.head.segment));
+    let all = segments.into_iter().flat_map(|(file, frames)| frames.into_iter().map(move |frame| (file, frame)));
+    // The file and offset at which the next frame is expected.
+    let (mut last, mut next) = (applied, (0, 0));
+    for (file, (offset, Frame { head, entries, size })) in all {
         if head.first > last + 1 {
+            if file != next.0 && offset > 0 {
+                next = (file, 0);
+            }
             break;
         }
         // A failed write may have left these revisions, which were then reissued.
@@ -41,35 +59,25 @@ pub(crate) fn recover(store: u64, contents: &[Bytes; 2], applied: Revision) -> R
         found.floor = found.floor.max(head.floor);
         found.entries.extend((head.first..).zip(entries).filter(|(revision, _)| *revision > applied));
         last = found.entries.last_key_value().map_or(applied, |(revision, _)| *revision);
+        next = (file, offset + size);
     }
-    let heads =
-        [0, 1].into_iter().flat_map(|at| heads(store, &contents[at]).map(move |(offset, head)| (at, offset, head)));
-    let mut witness: Option<(usize, usize, Head)> = None;
-    for (at, offset, head) in heads {
-        found.segment = found.segment.max(head.segment);
-        if head.durable > last && witness.is_none_or(|(.., before)| head.first < before.first) {
-            witness = Some((at, offset, head));
+    let missing = format!("writes up to revision {durable} were acknowledged, and those after {last} are missing");
+    Err(Error::Corrupt(match (zeroed, durable > last) {
+        (None, false) => return Ok(found),
+        (None, true) => format!("{}: the frame at byte {} is damaged: {missing}", SEGMENTS[next.0], next.1),
+        (Some(name), true) => format!("{name} was overwritten with zeros: {missing}"),
+        // The note is behind after a power loss.
+        (Some(name), false) => {
+            format!("{name} was overwritten with zeros: any writes after revision {last} are missing")
         }
-    }
-    match witness {
-        None => Ok(found),
-        Some((at, offset, head)) => {
-            // The first missing frame precedes the witness, in its segment or at the end of the previous one.
-            let at = if offset >= ends[at] { at } else { 1 - at };
-            Err(Error::Corrupt(format!(
-                "{}: the frame at byte {} is damaged: writes up to revision {} were acknowledged, and those after \
-                 {last} are missing",
-                SEGMENTS[at], ends[at], head.durable
-            )))
-        }
-    }
+    }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::embedded::{
-        frame::{BLOCK, encode, tests::entry},
+        frame::{BLOCK, Head, encode, tests::entry},
         journal::SEGMENT,
     };
 
@@ -92,7 +100,7 @@ mod tests {
 
     fn revisions(one: &[u8], two: &[u8], applied: Revision) -> Result<(Vec<Revision>, u64), Error> {
         let contents = [Bytes::copy_from_slice(one), Bytes::copy_from_slice(two)];
-        recover(STORE, &contents, applied).map(|found| (found.entries.into_keys().collect(), found.segment))
+        recover(STORE, &contents, applied, None).map(|found| (found.entries.into_keys().collect(), found.segment))
     }
 
     fn damage(content: &mut [u8], block: usize) {
@@ -140,7 +148,7 @@ mod tests {
         let failed = segment(&[Written(4, 2, 2, 1), Written(4, 4, 3, 3)]);
         let next = segment(&[Written(5, 4, 1, 3)]);
         let contents = [Bytes::from(failed.clone()), Bytes::from(next)];
-        let found = recover(STORE, &contents, 3).unwrap();
+        let found = recover(STORE, &contents, 3, None).unwrap();
         assert_eq!(found.entries.values().map(|entry| &*entry.key).collect::<Vec<_>>(), ["/5/4/0"]);
         assert_eq!(revisions(&failed, &segment(&[]), 3).unwrap().0, [4, 5, 6]);
         assert_eq!(
@@ -148,6 +156,25 @@ mod tests {
             0,
             "a frame that only says so"
         );
+    }
+
+    #[test]
+    fn damage_to_checkpointed_frames_is_harmless() {
+        let mut content = segment(&[Written(4, 2, 1, 1), Written(4, 3, 1, 2), Written(4, 4, 1, 3)]);
+        damage(&mut content, 1);
+        assert_eq!(revisions(&content, &segment(&[]), 3).unwrap().0, [4]);
+    }
+
+    #[test]
+    fn the_note_proves_the_last_frame() {
+        let mut content = segment(&[Written(4, 2, 1, 1), Written(4, 3, 1, 2)]);
+        damage(&mut content, 1);
+        let used = [Bytes::from(content), Bytes::from(segment(&[Written(3, 1, 0, 1)]))];
+        assert_eq!(recover(STORE, &used, 1, Some(2)).unwrap().entries.len(), 1);
+        let error = recover(STORE, &used, 1, Some(3)).unwrap_err().to_string();
+        assert!(error.contains("store.journal.0: the frame at byte 4096"), "{error}");
+        let error = recover(STORE, &[used[0].clone(), segment(&[]).into()], 1, Some(2)).unwrap_err().to_string();
+        assert!(error.contains("store.journal.1 was overwritten with zeros"), "{error}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::{Shared, blocking, read::changes, request::Request};
+use super::{Shared, blocking, request::Request};
 use crate::{
     Error, Revision, Sink, Watch,
     watchers::{Alive, Watcher},
@@ -41,14 +41,9 @@ pub(crate) async fn watch(
 /// Replays the log until the remainder is small enough for the writer to send inline.
 fn catch_up(shared: &Shared, prefix: &str, mut watcher: Watcher) -> Result<Watcher, Error> {
     loop {
-        // Order matters: the view contains everything delivered, and none of it was dropped if it is still readable
-        // afterward.
+        // Order matters: what is read afterward contains everything delivered.
         let delivered = shared.delivered();
-        let found = shared.reading(|| {
-            let view = shared.view()?;
-            shared.index().check_watchable(watcher.after)?;
-            changes(&view, prefix, watcher.after, (CHUNK, CHUNK_BYTES), |key| shared.key(key))
-        })?;
+        let found = shared.missed(prefix, watcher.after, (CHUNK, CHUNK_BYTES))?;
         // The writer sends changes that are committed but not yet delivered.
         watcher.feed_until(&found.events, delivered);
         let seen = found.last.unwrap_or(delivered).min(delivered);

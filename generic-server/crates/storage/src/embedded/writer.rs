@@ -12,15 +12,15 @@ use std::{
 use tokio::sync::oneshot;
 
 use super::{
-    Shared, checkpoint::Checkpoints, group::Group, journal::Journal, read::changes, request::Request, snapshot::Freeze,
-    trouble::Part,
+    Shared, checkpoint::Checkpoints, group::Group, journal::Journal, request::Request, snapshot::Freeze, trouble::Part,
 };
 use crate::{
     Error, Revision,
     watchers::{Watcher, Watchers},
 };
 
-/// The limits per journal frame on writes and (except for the first write) on bytes of keys and values.
+/// The limits per batch on writes and (except for the first write) on bytes of keys and values. A batch that is still too
+/// large for the journal bypasses it.
 const MAX_WRITES: usize = 1024;
 pub(crate) const MAX_BYTES: usize = 2 << 20;
 /// How often the expiry clock is checked, since thread sleeps do not count system suspend.
@@ -42,7 +42,9 @@ pub(crate) struct Writer {
     pub(crate) floor: Revision,
     /// The deadline for syncing outstanding writes.
     sync_at: Option<Instant>,
-    check_size_at: Option<Instant>,
+    pub(crate) check_size_at: Option<Instant>,
+    /// Whether a checkpoint has met a damaged page since the database was last copied.
+    pub(crate) has_damaged_page: bool,
     /// Whether the journal failed. It accepts no writes until all acknowledged ones are in the database.
     renew: bool,
     /// The end of the backoff after a disk failure.
@@ -75,6 +77,7 @@ impl Writer {
             watchers: Watchers::default(),
             sync_at: None,
             check_size_at: Some(Instant::now() + check),
+            has_damaged_page: false,
             renew: false,
             retry_at: None,
             cramped: false,
@@ -100,7 +103,7 @@ impl Writer {
                 self.retry_at = Some(Instant::now());
                 Ok(())
             }
-            outcome => outcome,
+            outcome => outcome.inspect(|()| self.journal.trim()),
         }
     }
 
@@ -233,11 +236,7 @@ impl Writer {
     fn watch(&mut self, prefix: String, mut watcher: Watcher) -> Result<(), Error> {
         let delivered = self.shared.delivered();
         if watcher.after < delivered {
-            self.shared.index().check_watchable(watcher.after)?;
-            let missed = self.shared.reading(|| {
-                let view = self.shared.view()?;
-                changes(&view, &prefix, watcher.after, (usize::MAX, usize::MAX), |key| self.shared.key(key))
-            })?;
+            let missed = self.shared.missed(&prefix, watcher.after, (usize::MAX, usize::MAX))?;
             watcher.feed(&missed.events);
             watcher.after = delivered;
         }

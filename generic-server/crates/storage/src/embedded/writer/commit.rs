@@ -12,6 +12,7 @@ use crate::{
         batch::{Batch, Planned, Write},
         disk_space,
         index::IndexedKey,
+        journal::Journal,
         read::Past,
         request::put_size,
         trouble::Part,
@@ -39,7 +40,8 @@ impl Writer {
         let (mut batch, expired) = (Batch::default(), self.take_due(now));
         batch.decide(&self.shared.index(), now, &expired, writes);
         let begun = Instant::now();
-        if let Err(error) = self.log(&batch.planned) {
+        let is_journaled = Journal::takes(batch.planned.iter().map(|planned| &planned.entry));
+        if let Err(error) = if is_journaled { self.log(&batch.planned) } else { self.bypass_journal(&batch) } {
             self.shared.index_mut().put_back(expired, now + BACKOFF.as_millis() as u64);
             let planned = batch.planned.into_iter().filter_map(|planned| planned.answer);
             answer_all(planned.chain(batch.refused.into_iter().map(|refused| refused.answer)), &error);
@@ -48,7 +50,10 @@ impl Writer {
         if !batch.planned.is_empty() {
             let callers = batch.planned.iter().filter(|planned| planned.answer.is_some()).count();
             self.group = self.group.next(callers, self.shared.queue.len(), begun.elapsed());
-            self.logged(&batch);
+            if is_journaled {
+                self.logged(&batch);
+            }
+            self.publish(&batch);
         }
         self.answer(batch);
         Ok(())
@@ -86,6 +91,13 @@ impl Writer {
             (false, _) => None,
         };
         Ok(())
+    }
+
+    /// Writes a batch that is too large for a frame in one database commit.
+    pub(crate) fn bypass_journal(&mut self, batch: &Batch) -> Result<(), Error> {
+        // Drain the journal first, so that the database has no hole.
+        self.settle_all()?;
+        self.commit_whole(batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect())
     }
 
     /// Handles a journal write with an unknown outcome. It counts as failed, and renewing the journal invalidates
@@ -146,7 +158,6 @@ impl Writer {
         }
         drop(memtable);
         self.checkpoints.expect();
-        self.publish(batch);
     }
 
     /// Makes the writes visible to reads, then feeds the sinks.
