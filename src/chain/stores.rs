@@ -94,6 +94,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress, is_disposable: bool) 
         }
         _ => Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?,
     };
+    store.tolerate_damage();
     if storage.encryption.is_some() {
         store.scrub_forks();
     }

@@ -63,7 +63,9 @@ impl Storage {
                 let settings =
                     EmbeddedOptions { compaction_interval: options.compaction_interval, ..Default::default() };
                 let opened = tokio::task::spawn_blocking(move || Embedded::open(&directory, settings)).await?;
-                (opened.map_err(|source| ServerError::OpenStore { store, source })?, options.prefix.clone())
+                let store = opened.map_err(|source| ServerError::OpenStore { store, source })?;
+                store.tolerate_damage();
+                (store, options.prefix.clone())
             }
             #[cfg(feature = "etcd")]
             Storage::Etcd(etcd) => {

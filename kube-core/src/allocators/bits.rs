@@ -143,6 +143,11 @@ impl Map {
         let mut bits = self.free.clone();
         let (found, _) = self.store.get(&self.key).await.map_err(unavailable)?;
         let Some(found) = found else { return Ok((bits, None, true)) };
+        if storage::embedded::is_damaged(&found.value) {
+            // No client can delete this key, and the repair loop rebuilds a missing one from the services.
+            self.store.delete(&self.key, found.mod_revision).await.map_err(unavailable)?;
+            return Ok((bits, None, true));
+        }
         let (range, taken) = parse(&found.value).map_err(Status::internal_error)?;
         let first = (self.first)(&range);
         let first = first.ok_or_else(|| Status::internal_error(format!("the stored range is {range:?}")))?;
