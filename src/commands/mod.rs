@@ -9,6 +9,7 @@ mod kubeconfig;
 mod migrate;
 mod progress;
 mod reference;
+mod repair;
 mod restore;
 
 use std::{
@@ -45,6 +46,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     kubeconfig::COMMAND,
     backup::COMMAND,
     restore::COMMAND,
+    repair::COMMAND,
     #[cfg(feature = "etcd")]
     migrate::COMMAND,
     completion::COMMAND,

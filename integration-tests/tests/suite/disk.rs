@@ -1,5 +1,7 @@
 //! The embedded store's disk when full, in use by another process, written by a newer version, or corrupt.
 
+mod damage;
+
 use std::{fs, path::PathBuf, process::Command};
 
 use integration_tests::Server;

@@ -10,7 +10,7 @@ use apimachinery::{
 };
 use auth::User;
 use registry::{Backing, Lister, Listers, resource::WriteContext};
-use storage::{Error, KeyValue, Range};
+use storage::{Error, KeyValue, Range, embedded};
 
 use super::report::{Report, counted};
 use crate::{commands::progress::Progress, config::Config};
@@ -106,6 +106,10 @@ impl Scan<'_> {
 
     fn object(&mut self, lister: &Lister, stored: &KeyValue) {
         let (row, key) = (&lister.row, &*stored.key);
+        if embedded::is_damaged(&stored.value) {
+            // The store lists all of these itself.
+            return;
+        }
         let served = match lister.served_json(stored) {
             Ok(served) => served,
             Err(error) => return self.error(key, format_args!("unreadable: {}", error.0)),

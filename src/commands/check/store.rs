@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result};
 use registry::{Backing, Placement};
 use storage::{
     Store,
-    embedded::{self, Embedded},
+    embedded::{self, DamagedValue, Embedded},
 };
 
 use super::{objects, report::Report, setup::Opened};
@@ -92,25 +92,43 @@ async fn embedded(config: &Config, opened: &Opened) -> Result<Report> {
         report.coverage = format!("There is no store in {} yet; the server would create it.", dir.display());
         return Ok(report);
     }
+    let mut known = Vec::new();
     for _ in 0..MAX_ATTEMPTS {
         let before = modified(&dir);
         let read = read_embedded(config, opened, &dir).await;
-        // Without a lock, damage is certain only if the files were at rest.
-        if read.as_ref().is_ok_and(|found| !found.is_incomplete) || modified(&dir) == before {
-            return read;
+        // Without a lock, damage is certain only if the files were at rest, or if it is found twice.
+        let is_certain =
+            |(found, damaged): &(Report, Vec<_>)| !found.is_incomplete && (damaged.is_empty() || *damaged == known);
+        if read.as_ref().is_ok_and(is_certain) || modified(&dir) == before {
+            return read.map(|(found, _)| found);
         }
+        known = read.map(|(_, damaged)| damaged).unwrap_or_default();
     }
     report.warning("a running server changed the store while it was read; stop the server to check all objects");
     report.coverage = NOT_READ.to_owned();
     Ok(report)
 }
 
-async fn read_embedded(config: &Config, opened: &Opened, dir: &Path) -> Result<Report> {
+/// Returns the findings, and the damaged values among them.
+async fn read_embedded(config: &Config, opened: &Opened, dir: &Path) -> Result<(Report, Vec<DamagedValue>)> {
     let store = Embedded::open_read_only(dir).with_context(|| format!("cannot open the store in {}", dir.display()))?;
+    store.tolerate_damage();
     let backing = backing(config, opened, store.clone(), Placement::default());
-    let report = objects::check(config, &backing, "the embedded store").await;
+    let mut report = objects::check(config, &backing, "the embedded store").await;
+    let damaged = store.damaged_values().await;
     store.close().await;
-    Ok(report)
+    let damaged = damaged.with_context(|| format!("cannot read the store in {}", dir.display()))?;
+    for DamagedValue { key, revision, is_current, .. } in &damaged {
+        match is_current {
+            true => report.error(format!(
+                "{key}: unreadable: the stored value is damaged; delete the object, or run `kube-apiserver repair`"
+            )),
+            false => report.warning(format!(
+                "{key}: its earlier value of revision {revision} is damaged; compaction drops it, but check the disk"
+            )),
+        }
+    }
+    Ok((report, damaged))
 }
 
 /// Returns when each file of a directory was last written.

@@ -1,0 +1,125 @@
+//! The `repair` subcommand.
+
+mod files;
+mod report;
+
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use storage::embedded::{self, Repaired};
+
+use super::{
+    Command,
+    backup::{say, summary},
+    progress,
+};
+use crate::{
+    backup::{self, Existing},
+    chain::stores::EMBEDDED,
+    flags::{Flag, Parsed, ValueKind},
+    pki::DataDirLock,
+};
+
+pub(super) const COMMAND: Command = Command {
+    name: "repair",
+    summary: "Salvage a damaged data directory into a new one",
+    description: "Reads what is left of the store in --data-dir, and creates the data directory DIR from it, with the \
+        same certificates and keys. DIR must be empty or missing. The server must be stopped, and --data-dir is never \
+        changed.\n\n\
+        It lists every object that the damage has hit, and the writes that are lost. Objects keep their resource \
+        versions, history is dropped, and clients list again. When root runs it, the files go to the owner of the old \
+        store.\n\n  \
+        kube-apiserver repair /var/lib/kube-apiserver.repaired --data-dir /var/lib/kube-apiserver",
+    operands: &["DIR"],
+    flags: &[Flag::new(
+        "from-backup",
+        ValueKind::String,
+        "",
+        "A backup or snapshot of the same cluster. It supplies only what the damage has hit.",
+    )],
+    run,
+};
+
+/// The directory in DIR in which the repair is built.
+const STAGING: &str = "repair.partial";
+
+fn run(flags: &Parsed) -> Result<()> {
+    ensure!(
+        flags.list("etcd-servers").is_empty(),
+        "repair is for the embedded store. With --etcd-servers, replace the damaged member or restore etcd"
+    );
+    let old = PathBuf::from(flags.text("data-dir"));
+    ensure!(old.join(EMBEDDED).is_dir(), "there is no store in {}; check --data-dir", old.display());
+    let old = old.canonicalize().context("--data-dir")?;
+    let new = target(Path::new(&flags.operands[0]), &old)?;
+    let _old_lock = DataDirLock::acquire(&old)?;
+    let is_created = !new.exists();
+    let _new_lock = DataDirLock::acquire(&new)?;
+
+    let staging = new.join(STAGING);
+    let built = build(flags, &old, &staging).and_then(|built| {
+        files::install(&staging.join("new"), &new, &old.join(EMBEDDED))?;
+        Ok(built)
+    });
+    // The next repair removes what remains.
+    let _ = fs::remove_dir_all(&staging);
+    if built.is_err() && is_created {
+        let _ = fs::remove_dir(&new);
+    }
+    let (repaired, left_out) = built.with_context(|| format!("cannot repair {}", old.display()))?;
+
+    report::lines(&repaired).iter().for_each(|line| say(line));
+    left_out.iter().for_each(|path| say(&format!("Not copied: {}", path.display())));
+    let (old, new) = (old.display(), new.display());
+    say(&format!("Repaired into {new}: {} objects, resourceVersion {}.", repaired.keys, repaired.revision));
+    say(&format!("{old} is unchanged. Move it aside and put {new} in its place, or start with --data-dir={new}."));
+    Ok(())
+}
+
+/// Resolves the new directory, and fails unless it is unused and apart from the old one.
+fn target(dir: &Path, old: &Path) -> Result<PathBuf> {
+    let dir = std::path::absolute(dir).context("DIR")?;
+    let resolved = dir.canonicalize().ok().or_else(|| Some(dir.parent()?.canonicalize().ok()?.join(dir.file_name()?)));
+    let dir = resolved.with_context(|| format!("the parent directory of {} does not exist", dir.display()))?;
+    let store = old.join(EMBEDDED).canonicalize().context("--data-dir")?;
+    ensure!(
+        !dir.starts_with(old) && !dir.starts_with(store),
+        "{} is within --data-dir, which repair never changes; choose another directory",
+        dir.display()
+    );
+    if dir.exists() {
+        let mut entries = fs::read_dir(&dir).with_context(|| format!("cannot read {}", dir.display()))?.flatten();
+        let is_used = entries.any(|entry| entry.file_name() != "lost+found" && entry.file_name() != STAGING);
+        ensure!(!is_used, "{} is not empty; choose another directory", dir.display());
+    }
+    Ok(dir)
+}
+
+/// Builds the data directory `new` in `staging`. Also returns the entries of the old one that it lacks.
+fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<(Repaired, Vec<PathBuf>)> {
+    let (new, mut progress) = (staging.join("new"), progress::phases());
+    if staging.exists() {
+        fs::remove_dir_all(staging).with_context(|| format!("cannot remove {}", staging.display()))?;
+    }
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(&new);
+    created.with_context(|| format!("cannot create {}", new.display()))?;
+    let left_out = files::copy_installation(old, &new)?;
+
+    let file = PathBuf::from(flags.text("from-backup"));
+    let restored = (!file.as_os_str().is_empty()).then(|| staging.join("backup"));
+    if let Some(restored) = &restored {
+        let unusable = || format!("--from-backup: cannot use {}", file.display());
+        let prefix = format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'));
+        let verified = backup::verify(&file, &prefix, &mut progress).with_context(unusable)?;
+        backup::restore(&file, &verified, restored, Existing::Refuse, &mut progress).with_context(unusable)?;
+        say(&format!("Using {}: {}", file.display(), summary(&verified)));
+        files::copy_missing_keys(restored, &new)?;
+    }
+    progress("salvaging the store", 0)?;
+    let backup = restored.map(|restored| restored.join(EMBEDDED));
+    Ok((embedded::repair(&old.join(EMBEDDED), &new.join(EMBEDDED), backup.as_deref())?, left_out))
+}

@@ -1,0 +1,93 @@
+//! The files of a repaired data directory beside its store.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, lchown, symlink},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, Result};
+
+use crate::chain::stores::EMBEDDED;
+
+const PKI: &str = "pki";
+/// The directories that a server needs. Others hold forks, backups or replaced installations.
+const DIRECTORIES: [&str; 2] = [PKI, "flag-files"];
+/// The size of the largest file that is taken for a part of the configuration, in bytes.
+const MAX_FILE: u64 = 4 << 20;
+
+/// Copies the keys, the recorded flags and the other small files of a data directory. Returns what it leaves out.
+pub(super) fn copy_installation(old: &Path, new: &Path) -> Result<Vec<PathBuf>> {
+    let mut left_out = Vec::new();
+    for entry in fs::read_dir(old).with_context(|| format!("cannot read {}", old.display()))? {
+        let name = entry?.file_name();
+        let path = old.join(&name);
+        let found = path.symlink_metadata().with_context(|| format!("cannot read {}", path.display()))?;
+        if name == EMBEDDED || name == "lost+found" || found.file_type().is_socket() {
+            continue;
+        }
+        let is_needed =
+            if found.is_dir() { DIRECTORIES.iter().any(|dir| name == *dir) } else { found.len() <= MAX_FILE };
+        match is_needed {
+            true => copy(&path, &new.join(&name), old)?,
+            false => left_out.push(path),
+        }
+    }
+    Ok(left_out)
+}
+
+/// Copies the certificates and keys of a restored backup, if the damaged directory has lost them.
+pub(super) fn copy_missing_keys(restored: &Path, new: &Path) -> Result<()> {
+    let is_missing = new.join(PKI).symlink_metadata().is_err() && restored.join(PKI).exists();
+    if is_missing { copy(&restored.join(PKI), &new.join(PKI), restored) } else { Ok(()) }
+}
+
+/// Copies a tree that lies in `root`. Links are not followed, because root may be copying for another user.
+fn copy(from: &Path, to: &Path, root: &Path) -> Result<()> {
+    let failed = || format!("cannot copy {}", from.display());
+    let found = from.symlink_metadata().with_context(failed)?;
+    if found.is_dir() {
+        DirBuilder::new().mode(0o700).create(to).with_context(failed)?;
+        for entry in fs::read_dir(from).with_context(failed)? {
+            let name = entry.with_context(failed)?.file_name();
+            copy(&from.join(&name), &to.join(&name), root)?;
+        }
+    } else if found.is_symlink() {
+        // A relative link that leaves the directory would not survive the move.
+        let outside = from.canonicalize().ok().filter(|target| !target.starts_with(root));
+        let target = fs::read_link(from).with_context(failed)?;
+        symlink(outside.filter(|_| target.is_relative()).unwrap_or(target), to).with_context(failed)?;
+    } else if found.is_file() {
+        fs::copy(from, to).with_context(failed)?;
+    }
+    Ok(())
+}
+
+/// Durably moves the entries of `built` into `dir`, the store last. Root gives all of them to the owner of `like`.
+pub(super) fn install(built: &Path, dir: &Path, like: &Path) -> Result<()> {
+    let install = || {
+        let (owner, user) = (like.metadata()?, built.metadata()?.uid());
+        let heir = (user == 0 && owner.uid() != 0).then(|| (owner.uid(), owner.gid()));
+        let mut names = fs::read_dir(built)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        names.sort_by_key(|name| name == EMBEDDED);
+        names.iter().try_for_each(|name| settle(&built.join(name), heir))?;
+        for name in names {
+            fs::rename(built.join(&name), dir.join(&name))?;
+            File::open(dir)?.sync_all()?;
+        }
+        heir.map_or(Ok(()), |(user, group)| lchown(dir, Some(user), Some(group)))?;
+        File::open(dir)?.sync_all()
+    };
+    install().with_context(|| format!("cannot write to {}", dir.display()))
+}
+
+/// Syncs a tree, and gives it to a user and group.
+fn settle(path: &Path, heir: Option<(u32, u32)>) -> io::Result<()> {
+    let found = path.symlink_metadata()?;
+    if found.is_dir() {
+        fs::read_dir(path)?.try_for_each(|entry| settle(&entry?.path(), heir))?;
+    }
+    heir.map_or(Ok(()), |(user, group)| lchown(path, Some(user), Some(group)))?;
+    if found.is_symlink() { Ok(()) } else { File::open(path)?.sync_all() }
+}
