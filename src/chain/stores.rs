@@ -96,6 +96,7 @@ pub(crate) async fn open(config: &Config, egress: &Egress, is_disposable: bool) 
         }
         _ => Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?,
     };
+    store.tolerate_damage();
     if let Err(error) = check_prefix(&storage.prefix, &*store).await {
         store.close().await;
         return Err(error);
