@@ -191,7 +191,7 @@ impl Findings {
 
 /// Returns `--data-dir`. If it is unset and etcd stores the objects (as in test environments), the remaining files go
 /// in `--cert-dir`.
-fn data_dir(flags: &Parsed) -> PathBuf {
+pub(crate) fn data_dir(flags: &Parsed) -> PathBuf {
     let beside_certificates =
         !flags.is_given("data-dir") && flags.is_given("cert-dir") && flags.is_given("etcd-servers");
     PathBuf::from(flags.text(if beside_certificates { "cert-dir" } else { "data-dir" }))
