@@ -16,6 +16,7 @@ mod host;
 mod instance;
 mod pem_files;
 pub mod pki;
+mod record;
 mod run;
 mod version;
 

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// An invalid command line. The messages match pflag's, and may end with a suggestion.
-#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+#[derive(Clone, Debug, thiserror::Error, PartialEq, Eq)]
 pub enum FlagError {
     /// No flag has this name. Also holds the suggestion.
     #[error("unknown flag: --{0}{1}")]
@@ -83,7 +83,8 @@ impl Parser {
     /// Parses the arguments after the program's name. Mistaken ones are skipped, and listed in [`Parsed::errors`].
     pub fn parse(self, arguments: impl IntoIterator<Item = OsString>) -> Parsed {
         let mut arguments = lexopt::Parser::from_args(arguments);
-        let mut parsed = Parsed { given: BTreeMap::new(), parser: self, operands: Vec::new(), errors: Vec::new() };
+        let (given, operands, errors) = Default::default();
+        let mut parsed = Parsed { given, arguments: Vec::new(), parser: self, operands, errors };
         loop {
             match parsed.take(&mut arguments) {
                 Ok(true) => {}
@@ -108,6 +109,8 @@ impl Parser {
 #[derive(Debug)]
 pub struct Parsed {
     given: BTreeMap<&'static str, Value>,
+    /// The same flags in order, with their values as they were written.
+    arguments: Vec<(&'static str, String)>,
     parser: Parser,
     /// The positional arguments.
     pub operands: Vec<OsString>,
@@ -122,6 +125,18 @@ impl Parsed {
     /// The first mistake.
     pub fn valid(mut self) -> Result<Self, FlagError> {
         if self.errors.is_empty() { Ok(self) } else { Err(self.errors.swap_remove(0)) }
+    }
+
+    /// Returns the names of the valid flags in order, with their values as they were written, passwords included.
+    pub fn arguments(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.arguments.iter().map(|(flag, value)| (*flag, value.as_str()))
+    }
+
+    /// Returns the same operands and errors with other flags, given as names and values. Invalid ones are skipped.
+    #[must_use]
+    pub fn with_arguments<'a>(&self, arguments: impl IntoIterator<Item = (&'a str, &'a str)>) -> Parsed {
+        let words = arguments.into_iter().map(|(flag, value)| format!("--{flag}={value}").into());
+        Parsed { operands: self.operands.clone(), errors: self.errors.clone(), ..self.parser.clone().parse(words) }
     }
 
     /// Reads one flag with its value, or one operand. Returns `false` at the end.
@@ -167,7 +182,8 @@ impl Parsed {
             (None, Some(bare)) => bare.into(),
             (None, None) => next_argument(parser).ok_or(FlagError::NeedsArgument(flag.name))?,
         };
-        let value = read(flag, text)?;
+        let value = read(flag, &text)?;
+        self.arguments.push((flag.name, text.to_string_lossy().into_owned()));
         match self.given.get_mut(flag.name) {
             Some(before) => before.add(value),
             None => {
@@ -205,16 +221,15 @@ fn next_argument(parser: &mut lexopt::Parser) -> Option<OsString> {
     parser.raw_args().ok()?.next()
 }
 
-fn read(flag: &Flag, text: OsString) -> Result<Value, FlagError> {
+fn read(flag: &Flag, text: &OsString) -> Result<Value, FlagError> {
     let invalid = |value: String, reason: String| FlagError::Invalid {
         flag: flag.name,
         value: redact_urls(&value),
         reason: redact_urls(&reason),
     };
-    let text = text
-        .into_string()
-        .map_err(|text| invalid(text.to_string_lossy().into_owned(), "not valid UTF-8".to_owned()))?;
-    flag.kind.read(&text).map_err(|reason| invalid(text, reason))
+    let text =
+        text.to_str().ok_or_else(|| invalid(text.to_string_lossy().into_owned(), "not valid UTF-8".to_owned()))?;
+    flag.kind.read(text).map_err(|reason| invalid(text.to_owned(), reason))
 }
 
 /// Defines a typed flag accessor.
