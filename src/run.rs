@@ -10,13 +10,14 @@ use crate::{
     config::Config,
     flags::Parsed,
     instance::{self, Instance},
+    record::Record,
 };
 
 /// Runs the server until a signal ends it.
 pub(crate) fn server(flags: &Parsed) -> Result<()> {
     let config = instance::configure(flags, |config| logging::start(&config.logging))?;
     platform::raise_descriptor_limit();
-    let ended = runtime()?.block_on(run(config, chain::authorization::fallback_warning(flags)));
+    let ended = runtime()?.block_on(run(config, Record::of(flags), chain::authorization::fallback_warning(flags)));
     logging::finish();
     ended
 }
@@ -26,10 +27,11 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     instance::runtime_builder().build()
 }
 
-async fn run(config: Config, authorization_warning: Option<&str>) -> Result<()> {
+async fn run(config: Config, record: Record, authorization_warning: Option<&str>) -> Result<()> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
-    let instance = Instance::start(&config, &lifecycle, &Environment::default()).await?;
+    let environment = Environment { record: Some(record), ..Environment::default() };
+    let instance = Instance::start(&config, &lifecycle, &environment).await?;
     if let Some(path) = &instance.kubeconfig {
         say(&format!("export KUBECONFIG={}", path.display()));
     }

@@ -19,7 +19,7 @@ use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admissio
 use storage::cache::Cache;
 
 use super::{admission_chain, authorization, encryption, identity, remotes, stores, uncached};
-use crate::{backup, config::Config, pki::Pki};
+use crate::{backup, config::Config, pki::Pki, record::Record};
 
 /// What a server gets from the program that runs it.
 #[derive(Default)]
@@ -28,6 +28,8 @@ pub(crate) struct Environment {
     pub(crate) is_disposable: bool,
     /// The tables that the server fills.
     pub(crate) tables: ServerTables,
+    /// The command line, unless a program has built the configuration.
+    pub(crate) record: Option<Record>,
 }
 
 /// The three servers' resource tables, created before the servers and updated at runtime.
@@ -66,6 +68,7 @@ pub(super) struct Assembly<'a> {
     pub(super) egress: Egress,
     pub(super) authorities: identity::Authorities,
     pub(super) tables: &'a ServerTables,
+    pub(super) record: Option<&'a Record>,
     is_disposable: bool,
 }
 
@@ -119,7 +122,7 @@ impl<'a> Assembly<'a> {
         let server = kube_core::server_name(&host);
         let egress = remotes::egress(config, metrics.registry())?;
         let authorities = identity::authorities(config, pki, lifecycle.stopped_listening())?;
-        let Environment { tables, is_disposable } = environment;
+        let Environment { tables, is_disposable, record } = environment;
         let is_disposable = *is_disposable;
         Ok(Assembly {
             config,
@@ -133,6 +136,7 @@ impl<'a> Assembly<'a> {
             egress,
             authorities,
             tables,
+            record: record.as_ref(),
             is_disposable,
         })
     }

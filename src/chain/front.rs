@@ -64,11 +64,10 @@ impl Assembly<'_> {
     /// Starts what needs the finished server: calls to itself, and backups.
     pub(super) fn connect(&self, server: &PreparedServer, storage: &Storage) -> Result<()> {
         remotes::open_loopback(&self.egress, &server.pipeline);
-        let Some(store) = storage.stores.embedded.clone() else { return Ok(()) };
         backup::start(
-            self.config,
+            (self.config, self.record),
             self.pki,
-            store,
+            (storage.stores.embedded.clone(), storage.backing.encryption.clone()),
             self.metrics.registry(),
             (&server.ready, self.lifecycle.requested()),
         )

@@ -21,8 +21,9 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use registry::features::Versions;
 
 use crate::{
-    VERSION,
+    VERSION, config,
     flags::{self, Flag, FlagError, Parsed},
+    owner::Handover,
     version,
 };
 
@@ -91,6 +92,7 @@ fn subcommand(command: &Command, arguments: impl Iterator<Item = OsString>) -> R
     })?;
     let missing = &command.operands[flags.operands.len()..];
     ensure!(missing.is_empty(), "missing {}; see kube-apiserver {} --help", missing.join(" "), command.name);
+    let _handover = Handover::begin(&config::data_dir(&flags), None);
     (command.run)(&flags)
 }
 
@@ -102,7 +104,10 @@ fn server(arguments: impl Iterator<Item = OsString>) -> Result<()> {
     match flags.text("version").as_str() {
         "raw" => print(&format!("{}\n", version::build(VERSION, Versions::default()).raw())),
         // Either unset or the version to report.
-        text if text.is_empty() || text.starts_with('v') => crate::run::server(&flags),
+        text if text.is_empty() || text.starts_with('v') => {
+            let _handover = Handover::for_server(&flags);
+            crate::run::server(&flags)
+        }
         _ => print(&format!("Kubernetes {VERSION}\n")),
     }
 }

@@ -10,11 +10,13 @@ use crate::{
     config::Config,
     flags::{self, FLAGS, Parsed},
     instance,
+    record::Record,
 };
 
 /// The configuration of a control plane, and its data directory unless the flags name one.
 pub(super) struct Settings {
     pub(super) config: Config,
+    pub(super) record: Record,
     pub(super) directory: Option<TempDir>,
 }
 
@@ -33,12 +35,13 @@ impl Settings {
         let directory = (!flags.is_given("data-dir")).then(temporary_directory).transpose()?;
         arguments.extend(directory.iter().flat_map(|directory| ["--data-dir".into(), directory.path().into()]));
         arguments.extend(given);
-        let config = instance::configure(&parse(arguments)?, |_| ());
+        let flags = parse(arguments)?;
+        let config = instance::configure(&flags, |_| ());
         let config = config.map_err(|error| ControlPlaneError::Flags(format!("{error:#}")))?;
         if config.authentication.client_ca.is_some() {
             return Err(ControlPlaneError::NoAdministrator);
         }
-        Ok(Settings { config, directory })
+        Ok(Settings { config, record: Record::of(&flags), directory })
     }
 }
 

@@ -81,8 +81,9 @@ fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) ->
     let scope = Scope::default();
     scope.enter();
     let manifests = Manifests::read(&builder.crds)?;
-    let Settings { config, directory } = Settings::new(builder.flags)?;
-    let environment = Environment { is_disposable: directory.is_some(), ..Environment::default() };
+    let Settings { config, record, directory } = Settings::new(builder.flags)?;
+    let environment =
+        Environment { is_disposable: directory.is_some(), record: Some(record), ..Environment::default() };
     let of_workers = scope.clone();
     let mut runtime = instance::runtime_builder();
     let runtime = runtime.worker_threads(WORKERS).on_thread_start(move || of_workers.enter()).build()?;

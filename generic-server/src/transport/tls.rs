@@ -200,6 +200,7 @@ impl<T> Parsed<T> {
             return Ok(false);
         }
         self.value = (self.parse)(&files).map_err(invalid)?;
+        reload::accepted(files.iter().map(|(path, content)| (path.as_path(), content.as_slice())));
         self.files = files;
         Ok(true)
     }

@@ -136,11 +136,9 @@ fn given_client_ca_needs_its_key() {
     let trusted = format!("--client-ca-file={}", server.dir().join("clients.crt").display());
     server.set_arguments(&[&trusted]);
     server.run();
-    assert!(text(&issue(&server, &["--user=jane"]).stderr).contains("has no client CA"));
-    assert!(text(&issue(&server, &["--user=jane", &trusted]).stderr).contains("no key for a CA in --client-ca-file"));
-    let port = format!("--secure-port={}", server.port());
+    assert!(text(&issue(&server, &["--user=jane"]).stderr).contains("no key for a CA in --client-ca-file"));
     let signer = ["--cluster-signing-cert-file=clients.crt", "--cluster-signing-key-file=clients.key"];
-    let output = issue(&server, &["--user=jane", "--output=jane", &trusted, &port, signer[0], signer[1]]);
+    let output = issue(&server, &["--user=jane", "--output=jane", signer[0], signer[1]]);
     assert!(output.status.success(), "{}", text(&output.stderr));
     assert_eq!(whoami(&server, "jane")["username"], "jane");
 }
