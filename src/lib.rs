@@ -14,6 +14,7 @@ mod files;
 mod flags;
 mod host;
 mod instance;
+mod owner;
 mod pem_files;
 pub mod pki;
 mod record;

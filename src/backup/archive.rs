@@ -20,9 +20,11 @@ use storage::embedded::Snapshot;
 use tar::Header;
 
 use super::{
-    Observer, cannot, parent,
-    setup::{Files, FlagFile, MAX_FILES, is_safe_name},
+    Observer, cannot,
+    files::{Files, FlagFile, Listing, MAX_FILES, is_safe_name},
+    parent,
 };
+use crate::record::{ENCRYPTION, Record};
 
 const MANIFEST: &str = "manifest.json";
 pub(super) const SNAPSHOT: &str = "store.snapshot";
@@ -47,11 +49,26 @@ pub(crate) struct Manifest {
     /// The time in RFC 3339.
     pub(crate) created: String,
     pub(crate) host: String,
-    /// The server's flags that differed from their defaults.
-    pub(crate) flags: BTreeMap<String, String>,
-    pub(crate) files: Vec<FlagFile>,
-    /// What a restored server may need and the backup lacks.
-    pub(crate) left_out: Vec<String>,
+    /// The server's flags that differed from their defaults, as `/flagz` shows them.
+    flags: BTreeMap<String, String>,
+    /// Earlier releases wrote none.
+    #[serde(flatten)]
+    record: Option<Record>,
+    #[serde(flatten)]
+    pub(crate) listing: Listing,
+}
+
+impl Manifest {
+    /// Returns the server's command line.
+    pub(super) fn record(&self) -> Record {
+        self.record.clone().unwrap_or_else(|| {
+            let mut files = BTreeMap::<_, Vec<_>>::new();
+            for FlagFile { flag, path, .. } in &self.listing.files {
+                files.entry(flag.clone()).or_default().push(path.clone());
+            }
+            Record::of_shown(&self.flags, &files)
+        })
+    }
 }
 
 /// Streams a backup to `out`. Blocks.
@@ -63,9 +80,9 @@ pub(super) fn write(out: &mut dyn Write, files: Files, mut snapshot: Snapshot, o
         version: crate::VERSION.to_owned(),
         created: format!("{now:.0}"),
         host: crate::host::name().to_owned(),
-        flags: files.flags,
-        files: files.named,
-        left_out: files.left_out,
+        flags: files.record.shown(),
+        record: Some(files.record),
+        listing: files.listing,
     };
     let mut writer = Writer { out, sums: String::new(), time: now.as_second().try_into().unwrap_or(0) };
     writer.add(MANIFEST, &serde_json::to_vec_pretty(&manifest)?)?;
@@ -144,6 +161,8 @@ pub(super) struct Contents {
     pub(super) manifest: Manifest,
     /// Where in the file the snapshot is.
     pub(super) snapshot: Range<u64>,
+    /// The encryption configuration, unless it was unpacked.
+    pub(super) encryption: Option<Vec<u8>>,
 }
 
 /// Checks the structure and every sum of a backup. With `unpack`, also writes its files into that empty directory,
@@ -156,6 +175,7 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
     let (text, sum) = reader.text(size)?;
     let manifest = parse_manifest(&text)?;
     let (mut sums, mut names, mut snapshot) = (vec![sum_line(MANIFEST, sum)], BTreeSet::new(), None);
+    let (listing, mut encryption) = (&manifest.listing, None);
     let stated = loop {
         let (name, size) = reader.header()?;
         if name == SUMS {
@@ -169,6 +189,11 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
         }
         let sum = match unpack {
             Some(dir) => reader.unpack(size, &dir.join(&name))?,
+            None if listing.files.iter().any(|file| file.flag == ENCRYPTION && file.name == name) => {
+                let (text, sum) = reader.text(size)?;
+                encryption = Some(text);
+                sum
+            }
             None => reader.content(size, &mut |_| Ok(()))?,
         };
         sums.push(sum_line(&name, sum));
@@ -179,10 +204,14 @@ pub(super) fn read(file: impl Read, unpack: Option<&Path>, observe: Observer<'_>
     }
     ensure!(stated.next().is_none(), "it is corrupt: {SUMS} lists a file that is missing");
     reader.end()?;
-    if let Some(file) = manifest.files.iter().find(|file| !names.contains(&file.name)) {
+    if let Some(file) = listing.files.iter().chain(&listing.referred).find(|file| !names.contains(&file.name)) {
         bail!("it is corrupt: {:?} is missing", file.name);
     }
-    Ok(Contents { manifest, snapshot: snapshot.with_context(|| format!("it is corrupt: {SNAPSHOT} is missing"))? })
+    if let Some(file) = listing.all().find(|file| !is_safe_name(&file.name)) {
+        bail!("its {MANIFEST} has an unsafe or unknown path: {:?}", file.name);
+    }
+    let snapshot = snapshot.with_context(|| format!("it is corrupt: {SNAPSHOT} is missing"))?;
+    Ok(Contents { manifest, snapshot, encryption })
 }
 
 fn parse_manifest(text: &[u8]) -> Result<Manifest> {

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File, Permissions, TryLockError},
     io::{self, Read, Write},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -16,12 +16,18 @@ use storage::{
 use tempfile::TempDir;
 
 use super::{
-    Observer, PKI, STORE, Verified, archive, cannot, check_space, parent, refuse_interrupted_restore,
-    setup::{RECORD, Setup},
+    Keys, Observer, PKI, STORE, Verified, archive, cannot, check_space,
+    files::{Files, Sources},
+    parent, refuse_interrupted_restore,
     socket::Request,
     sync_dir, verify,
 };
-use crate::config::Config;
+use crate::{
+    config,
+    flags::Parsed,
+    owner::Owner,
+    record::{ENCRYPTION, RECORD, Record},
+};
 
 /// How long to wait for a process that holds the data directory, which may be a server that is starting or stopping.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,9 +37,9 @@ const DRAFT_LOCK: &str = "lock";
 /// The number of bytes written between syncs. The writes of a server on the same disk may wait behind each.
 const SYNC_EVERY: usize = 8 << 20;
 
-/// Backs up the data directory of `config` to `target`, whether its server runs or not. Blocks.
-pub(crate) fn backup(config: &Config, target: &Path, observe: Observer<'_>) -> Result<Verified> {
-    let data_dir = &config.data_dir;
+/// Backs up the data directory of a server with these flags to `target`, whether it runs or not. Blocks.
+pub(crate) fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Verified> {
+    let data_dir = &config::data_dir(flags);
     refuse_interrupted_restore(data_dir)?;
     let store = data_dir.join(STORE);
     if let Some(error) = fs::read_dir(&store).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
@@ -42,12 +48,20 @@ pub(crate) fn backup(config: &Config, target: &Path, observe: Observer<'_>) -> R
     ensure!(embedded::holds_store(&store), "{} holds no store; pass the server's --data-dir", data_dir.display());
     check_target(target, data_dir)?;
     let size = fs::read_dir(&store)?.flatten().filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum();
-    let mut draft = Draft::new(parent(target), size)?;
+    // A backup in one of the service's directories becomes the service's.
+    let dir = parent(target).canonicalize()?;
+    let is_scheduled = Path::new(&flags.text("backup-dir")).canonicalize().is_ok_and(|it| it == dir);
+    let owner =
+        Owner::of(data_dir).filter(|owner| is_scheduled || dir.metadata().is_ok_and(|it| it.uid() == owner.user));
+    let mut draft = Draft::new(parent(target), size, owner)?;
     let (mut request, since) = (Request::new(data_dir), Instant::now());
     loop {
         if let Some(locks) = lock_stopped(data_dir)? {
             check_space(parent(target), 2 * size)?;
-            write_stopped(config, locks, &mut draft, observe)?;
+            let files = stopped_files(flags, data_dir)?;
+            // The service must not learn what only root can read.
+            draft.owner = owner.filter(|owner| files.origins.iter().all(|path| owner.can_read(path)));
+            write_stopped(data_dir, files, locks, &mut draft, observe)?;
             break draft.publish(target, observe);
         }
         observe("waiting for the server", 0)?;
@@ -98,22 +112,34 @@ fn lock_stopped(data_dir: &Path) -> Result<Option<Vec<File>>> {
     Ok(Some(locks))
 }
 
-/// Writes the backup of a stopped server from a copy of its store. Opening the original would upgrade its format,
-/// and could leave files that the server's user cannot read.
-fn write_stopped(config: &Config, locks: Vec<File>, draft: &mut Draft, observe: Observer<'_>) -> Result<()> {
-    let (recorded, given) = (Setup::load(&config.data_dir), Setup::of(config));
-    let is_unknown = recorded.is_none();
-    let mut setup = recorded.unwrap_or_default();
-    setup.flags.extend(given.flags);
-    setup.files.extend(given.files);
-    let mut files = setup.read_files(&config.data_dir)?;
-    if is_unknown {
-        files.left_out.push(format!(
+/// Reads the files of a stopped server.
+fn stopped_files(flags: &Parsed, data_dir: &Path) -> Result<Files> {
+    let (mut record, recorded) =
+        (Record::of(flags).moved(data_dir, |_, _| None), Record::load(data_dir).ok().flatten());
+    if let Some(recorded) = recorded.clone().filter(|recorded| !recorded.working_dir.is_empty()) {
+        (record.working_dir, record.encryption_hash) = (recorded.working_dir, recorded.encryption_hash);
+    }
+    let mut files = Sources::new(record, data_dir).collect()?;
+    if recorded.is_none() {
+        files.listing.left_out.push(format!(
             "the files of any server flags that `backup` was not given, because the data directory has no {RECORD}"
         ));
     }
-    let (store, copied) = (config.data_dir.join(STORE), draft.dir.path().join(STORE));
-    fs::create_dir(&copied).map_err(cannot("create", &copied))?;
+    Ok(files)
+}
+
+/// Writes the backup of a stopped server from a copy of its store. Opening the original would upgrade its format,
+/// and could leave files that the server's user cannot read.
+fn write_stopped(
+    data_dir: &Path,
+    files: Files,
+    locks: Vec<File>,
+    draft: &mut Draft,
+    observe: Observer<'_>,
+) -> Result<()> {
+    let (store, copied) = (data_dir.join(STORE), draft.dir.path().join(STORE));
+    let created = fs::create_dir(&copied).and_then(|()| draft.owner.map_or(Ok(()), |owner| owner.give(&copied)));
+    created.map_err(cannot("create", &copied))?;
     for entry in fs::read_dir(&store).map_err(cannot("read", &store))? {
         let name = entry.map_err(cannot("read", &store))?.file_name();
         let (from, to) = (store.join(&name), copied.join(&name));
@@ -162,13 +188,15 @@ pub(super) struct Draft {
     unsynced: usize,
     path: PathBuf,
     dir: TempDir,
+    /// Who gets the file, if root writes it.
+    owner: Option<Owner>,
     /// Tells the directory from one that a killed process left.
     _lock: File,
 }
 
 impl Draft {
     /// Starts a backup of about `size` bytes in `dir`.
-    pub(super) fn new(dir: &Path, size: u64) -> Result<Self> {
+    pub(super) fn new(dir: &Path, size: u64, owner: Option<Owner>) -> Result<Self> {
         remove_abandoned(dir);
         check_space(dir, size)?;
         let create = || {
@@ -177,9 +205,11 @@ impl Draft {
             let lock = File::create(dir.path().join(DRAFT_LOCK))?;
             // On a file system without locks, nothing counts as abandoned.
             let _ = lock.lock();
+            // The server can then remove it, if this process is killed.
+            owner.map_or(Ok(()), |owner| owner.give(dir.path()))?;
             let path = dir.path().join("backup");
             let file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
-            Ok(Draft { file, unsynced: 0, path, dir, _lock: lock })
+            Ok(Draft { file, unsynced: 0, path, dir, owner, _lock: lock })
         };
         create().map_err(cannot("write to", dir))
     }
@@ -187,10 +217,28 @@ impl Draft {
     /// Syncs and verifies the file, then gives it its name.
     pub(super) fn publish(self, target: &Path, observe: Observer<'_>) -> Result<Verified> {
         self.file.sync_all().map_err(cannot("write", target))?;
-        let verified = verify(&self.path, "", observe).context("verification failed")?;
+        let verified = verify(&self.path, None, observe).context("verification failed")?;
+        check_keys(&verified, target)?;
+        self.owner.map_or(Ok(()), |owner| owner.give(&self.path)).map_err(cannot("change the owner of", target))?;
         fs::rename(&self.path, target).map_err(cannot("write", target))?;
         sync_dir(parent(target))?;
         Ok(verified)
+    }
+}
+
+/// Refuses a backup whose keys are not the server's. One without keys is allowed, but replaces no other.
+fn check_keys(verified: &Verified, target: &Path) -> Result<()> {
+    match &verified.keys {
+        Keys::Wrong(why) => bail!(
+            "{why}{}. Put back the file that the server ran with, or pass --{ENCRYPTION}= to back up without keys",
+            verified.findings.named.first().map(|object| format!(" ({object})")).unwrap_or_default()
+        ),
+        Keys::Missing if target.metadata().is_ok_and(|file| file.len() > 0) => bail!(
+            "the file of --{ENCRYPTION} is missing, and the backup that this would replace may hold the only key to \
+             {} objects; put the file back, or choose another name",
+            verified.findings.undecryptable
+        ),
+        _ => Ok(()),
     }
 }
 
@@ -228,7 +276,7 @@ mod tests {
     #[test]
     fn only_abandoned_drafts_are_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let live = Draft::new(dir.path(), 0).unwrap();
+        let live = Draft::new(dir.path(), 0, None).unwrap();
         let abandoned = dir.path().join(format!("{TEMPORARY}killed"));
         fs::create_dir(&abandoned).unwrap();
         for name in [DRAFT_LOCK, "backup"] {
@@ -241,9 +289,9 @@ mod tests {
     #[test]
     fn failures_leave_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let error = Draft::new(dir.path(), u64::MAX).err().unwrap().to_string();
+        let error = Draft::new(dir.path(), u64::MAX, None).err().unwrap().to_string();
         assert!(error.starts_with("not enough disk space"), "{error}");
-        let draft = Draft::new(dir.path(), 0).unwrap();
+        let draft = Draft::new(dir.path(), 0, None).unwrap();
         assert!(draft.publish(&dir.path().join("target"), &mut |_, _| Ok(())).is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }

@@ -1,61 +1,40 @@
-//! How a server was started: its flags, and the files that they name.
+//! The keys and configuration files of a backup.
 //!
-//! Each start records this in the data directory, so a backup is complete even if its command line repeats no flag.
+//! A file may have changed since the server read it, and the store fits what the server read. So a running server keeps
+//! [`Sources`] from its start, and they remember the contents in use. For a stopped server they are new, and read the
+//! disk.
 
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, Read as _, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    io::Read as _,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Result, ensure};
-use generic_server::transport::SniCertificate;
+use auth::reload::{Content as _, Directory};
 use serde::{Deserialize, Serialize};
+use x509::pem::Pem;
 
-use super::{MIGRATED, PKI, cannot};
-use crate::config::Config;
+use super::{
+    MIGRATED, PKI, cannot,
+    references::{self, Reference},
+};
+use crate::record::{ENCRYPTION, Record};
 
-/// The record's name in the data directory.
-pub(super) const RECORD: &str = "flags.json";
 /// The directory for the files that flags name, in a backup and in a restored data directory.
 pub(super) const FLAG_FILES: &str = "flag-files";
-pub(super) const ENCRYPTION: &str = "encryption-provider-config";
 /// The limits on everything but the snapshot, which is held in memory: its bytes, and its number of files.
 const MAX_BYTES: usize = 64 << 20;
 pub(super) const MAX_FILES: usize = 1000;
 
-/// The flags that name one file, beside those that end in `-file`.
-const OTHER_FILE_FLAGS: [&str; 7] = [
-    ENCRYPTION,
-    "allow-metric-labels-manifest",
-    "authentication-config",
-    "authorization-config",
-    "kubelet-certificate-authority",
-    "kubelet-client-certificate",
-    "kubelet-client-key",
-];
-/// The flags whose files can name further files.
-const REFERRING_FLAGS: [&str; 6] = [
-    "admission-control-config-file",
-    "audit-webhook-config-file",
-    "authentication-token-webhook-config-file",
-    "authorization-config",
-    "authorization-webhook-config-file",
-    "egress-selector-config-file",
-];
+/// The flags whose files are read once, even if another flag names the same file and reloads it.
+const READ_ONCE: [&str; 4] =
+    ["kubelet-certificate-authority", "peer-ca-file", "service-account-key-file", "service-account-signing-key-file"];
+/// How the flags begin whose files are read at each use.
+const SIGNER: &str = "cluster-signing-";
 
-/// A server's command line, as far as a restore needs it.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
-pub(super) struct Setup {
-    /// The flags that differ from their defaults, as `/flagz` shows them.
-    pub(super) flags: BTreeMap<String, String>,
-    /// The absolute paths of the files that each flag names.
-    pub(super) files: BTreeMap<String, Vec<PathBuf>>,
-}
-
-/// A file in a backup that a flag named.
+/// A file or directory in a backup that belongs to a flag.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct FlagFile {
     pub(crate) flag: String,
@@ -65,101 +44,202 @@ pub(crate) struct FlagFile {
     pub(crate) name: String,
 }
 
+/// What a manifest says of the files.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Listing {
+    /// The files that flags name.
+    pub(crate) files: Vec<FlagFile>,
+    /// The files and the directories that those refer to.
+    #[serde(default)]
+    pub(crate) referred: Vec<FlagFile>,
+    #[serde(default)]
+    pub(crate) directories: Vec<FlagFile>,
+    /// The files whose content in use was not the one on disk.
+    #[serde(default)]
+    pub(crate) changed: Vec<PathBuf>,
+    /// What a restored server may need and the backup lacks.
+    pub(crate) left_out: Vec<String>,
+}
+
+impl Listing {
+    /// Returns all files and directories.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &FlagFile> {
+        self.files.iter().chain(&self.referred).chain(&self.directories)
+    }
+
+    /// Returns the name in the archive of a flag's file or directory.
+    pub(super) fn name_of(&self, flag: &str, path: &Path) -> Option<&str> {
+        self.all().find(|file| file.flag == flag && file.path == path).map(|file| file.name.as_str())
+    }
+}
+
 /// Everything that a backup holds beside the snapshot.
 #[derive(Default)]
 pub(super) struct Files {
-    pub(super) flags: BTreeMap<String, String>,
+    pub(super) record: Record,
     /// Contents by name in the archive.
     pub(super) contents: BTreeMap<String, Vec<u8>>,
-    pub(super) named: Vec<FlagFile>,
-    /// What a restored server may need and the backup lacks.
-    pub(super) left_out: Vec<String>,
+    pub(super) listing: Listing,
+    /// Where the contents come from.
+    pub(super) origins: Vec<PathBuf>,
 }
 
-impl Setup {
-    pub(super) fn of(config: &Config) -> Self {
-        let defaults = crate::flags::parse(std::iter::empty()).map(|flags| flags.all()).unwrap_or_default();
-        let mut setup = Setup::default();
-        for (&flag, value) in config.flags.iter().filter(|(flag, value)| defaults.get(*flag) != Some(*value)) {
-            if ["data-dir", "from-snapshot"].contains(&flag) {
-                continue;
-            }
-            setup.flags.insert(flag.to_owned(), value.clone());
-            let paths = named_files(config, flag, value).into_iter();
-            let paths: Vec<_> = paths.map(|path| std::path::absolute(&path).unwrap_or(path)).collect();
-            if !paths.is_empty() {
-                setup.files.insert(flag.to_owned(), paths);
-            }
-        }
-        if let Some(shown) = setup.flags.get_mut("tls-sni-cert-key") {
-            // `/flagz` omits the server names.
-            let pairs = config.serving.sni.iter().map(|SniCertificate { files, names }| {
-                format!("{},{}:{}", files.certificate.display(), files.key.display(), names.join(","))
-            });
-            *shown = pairs.collect::<Vec<_>>().join(";");
-        }
-        setup
+/// Where one server's files come from.
+pub(super) struct Sources {
+    record: Record,
+    data_dir: PathBuf,
+    /// The last usable content of `pki/`, by name in the archive.
+    pki: BTreeMap<String, Vec<u8>>,
+    /// The contents that no reload replaces, by flag and path.
+    fixed: BTreeMap<(&'static str, PathBuf), Vec<u8>>,
+    reloaded: reload::InUse,
+}
+
+impl Sources {
+    pub(super) fn new(record: Record, data_dir: &Path) -> Self {
+        let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+        Sources { record, data_dir, pki: BTreeMap::new(), fixed: BTreeMap::new(), reloaded: reload::InUse::default() }
     }
 
-    /// Reads the record of a data directory. Earlier releases wrote none.
-    pub(super) fn load(data_dir: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(data_dir.join(RECORD)).ok()?).ok()
+    /// Sets the encryption configuration that a running server uses, which is empty if it has none.
+    pub(super) fn set_encryption(&mut self, content: Vec<u8>) {
+        self.record.encryption_hash = Some(reload::hash(&content));
+        self.fixed.extend(self.record.files().into_iter().find(|(flag, _)| *flag == ENCRYPTION).zip(Some(content)));
     }
 
-    /// Writes the record. It is not synced, because that would delay every start.
-    pub(super) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let (path, content) = (data_dir.join(RECORD), serde_json::to_vec_pretty(self)?);
-        if fs::read(&path).is_ok_and(|old| old == content) {
-            return Ok(());
+    /// Returns the files in use, and remembers those that it reads for the first time. Blocks.
+    pub(super) fn collect(&mut self) -> Result<Files> {
+        let mut files = Files { record: self.record.clone(), ..Files::default() };
+        self.add_pki(&mut files)?;
+        let (named, reloaded) = (self.record.files(), self.reloaded.current());
+        self.refresh_signers(&named);
+        for (flag, path) in &named {
+            let added = self.add(&mut files, &reloaded, flag, path);
+            files.listing.files.extend(added);
         }
-        let new = path.with_extension("new");
-        fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?.write_all(&content)?;
-        fs::rename(new, path)
-    }
-
-    /// Reads the generated keys and the files that flags name. Blocks.
-    pub(super) fn read_files(&self, data_dir: &Path) -> Result<Files> {
-        let mut files = Files { flags: self.flags.clone(), ..Files::default() };
-        let pki = data_dir.join(PKI);
-        if pki.exists() {
-            // Renewals hold this lock while they replace a key and its certificate.
-            let lock = fs::File::open(&pki).map_err(cannot("read", &pki))?;
-            lock.lock_shared().map_err(cannot("lock", &pki))?;
-            files.add_dir(&pki, PKI)?;
-        } else {
-            files.left_out.push(format!("generated certificates and keys: {} does not exist", pki.display()));
-        }
-        for (flag, paths) in &self.files {
-            paths.iter().for_each(|path| files.add_named(flag, path));
-            if REFERRING_FLAGS.contains(&flag.as_str()) {
-                files.left_out.push(format!("any other files that the file of --{flag} refers to"));
+        for (flag, path) in named {
+            // Its issuer is published to pods.
+            let beside = Some(path.with_file_name("ca.crt")).filter(|ca| flag == "tls-cert-file" && ca.is_file());
+            let mut pending: Vec<_> = beside.into_iter().map(Reference::File).collect();
+            pending.extend(files.references(flag, &path));
+            while let Some(reference) = pending.pop() {
+                match reference {
+                    Reference::Directory(path) => files.add_manifests(flag, &path),
+                    Reference::File(path) => {
+                        if let Some(added) = self.add(&mut files, &reloaded, flag, &path) {
+                            files.listing.referred.push(added);
+                            pending.extend(files.references(flag, &path));
+                        }
+                    }
+                }
             }
         }
-        if self.flags.contains_key("service-account-signing-endpoint") {
-            files.left_out.push("the keys of the signer at --service-account-signing-endpoint".to_owned());
+        let left_out = &mut files.listing.left_out;
+        if !self.record.parsed().text("service-account-signing-endpoint").is_empty() {
+            left_out.push("the keys of the signer at --service-account-signing-endpoint".to_owned());
         }
-        if data_dir.join(MIGRATED).exists() {
-            files.left_out.push("all changes since this store was migrated to etcd; back up etcd instead".to_owned());
+        if self.data_dir.join(MIGRATED).exists() {
+            left_out.push("all changes since this store was migrated to etcd; back up etcd instead".to_owned());
         }
+        files.listing.changed.sort();
+        files.listing.changed.dedup();
         Ok(files)
     }
-}
 
-fn named_files(config: &Config, flag: &str, value: &str) -> Vec<PathBuf> {
-    match flag {
-        "service-account-key-file" => config.authentication.service_accounts.keys.clone(),
-        "tls-sni-cert-key" => {
-            config.serving.sni.iter().flat_map(|sni| [sni.files.certificate.clone(), sni.files.key.clone()]).collect()
+    /// Adds the generated keys. Renewed certificates count; a damaged one, or another service account key, does not.
+    fn add_pki(&mut self, files: &mut Files) -> Result<()> {
+        let dir = self.data_dir.join(PKI);
+        let mut read_all = || {
+            // Renewals hold this lock while they replace a key and its certificate.
+            let lock = fs::File::open(&dir).map_err(cannot("read", &dir))?;
+            lock.lock_shared().map_err(cannot("lock", &dir))?;
+            files.add_dir(&dir, PKI)
+        };
+        match read_all() {
+            Ok(()) => {}
+            Err(_) if self.pki.is_empty() && !dir.exists() => {
+                let what = format!("generated certificates and keys: {} does not exist", dir.display());
+                files.listing.left_out.push(what);
+            }
+            Err(error) if self.pki.is_empty() => return Err(error),
+            Err(error) => files.listing.left_out.push(format!("any renewed certificates: {error}")),
         }
-        "cert-dir" if config.serving.certificate.is_none() => {
-            ["apiserver.crt", "apiserver.key"].map(|name| Path::new(value).join(name)).into()
+        let is_usable = |all: &BTreeMap<String, Vec<u8>>, stem: &str| match self.pki.get(&format!("{stem}.key")) {
+            Some(_) => is_pair(all.get(&format!("{stem}.crt")), all.get(&format!("{stem}.key"))),
+            None => all.get(&format!("{stem}.crt")).is_some_and(|pem| Pem::parse(pem).chain().is_ok()),
+        };
+        let stays = |name: &str| {
+            let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+            stem == "pki/sa" || is_usable(&self.pki, stem) && !is_usable(&files.contents, stem)
+        };
+        let lost = self.pki.iter().filter(|(name, old)| files.contents.get(*name) != Some(old) && stays(name));
+        for (name, old) in lost.collect::<Vec<_>>() {
+            files.listing.changed.push(self.data_dir.join(name));
+            files.contents.insert(name.clone(), old.clone());
         }
-        _ if flag.ends_with("-file") || OTHER_FILE_FLAGS.contains(&flag) => vec![value.into()],
-        _ => Vec::new(),
+        self.pki = files.contents.clone();
+        Ok(())
+    }
+
+    /// Takes each signing CA from the disk, if it is usable there.
+    fn refresh_signers(&mut self, named: &[(&'static str, PathBuf)]) {
+        for certificate in named.iter().filter(|(flag, _)| flag.starts_with(SIGNER) && flag.ends_with("-cert-file")) {
+            let key_flag = certificate.0.replace("-cert-file", "-key-file");
+            let Some(key) = named.iter().find(|(flag, _)| *flag == key_flag) else { continue };
+            let contents = [certificate, key].map(|(_, path)| read(path).ok());
+            if is_pair(contents[0].as_ref(), contents[1].as_ref()) {
+                self.fixed.extend([certificate.clone(), key.clone()].into_iter().zip(contents.into_iter().flatten()));
+            }
+        }
+    }
+
+    /// Adds the content in use of a flag's file, unless it is there already or cannot be included.
+    fn add(
+        &mut self,
+        files: &mut Files,
+        reloaded: &BTreeMap<PathBuf, Vec<u8>>,
+        flag: &'static str,
+        path: &Path,
+    ) -> Option<FlagFile> {
+        if files.listing.name_of(flag, path).is_some() {
+            return None;
+        }
+        let is_fixed = flag == ENCRYPTION || flag.starts_with(SIGNER) || READ_ONCE.contains(&flag);
+        let known = if is_fixed { self.fixed.get(&(flag, path.to_owned())) } else { reloaded.get(path) };
+        let content = match (known.cloned(), read(path)) {
+            (Some(known), on_disk) => {
+                if reload::is_rereadable(path) && on_disk.ok().as_ref() != Some(&known) {
+                    files.listing.changed.push(path.to_owned());
+                }
+                Ok(known)
+            }
+            (None, on_disk) => on_disk.inspect(|content| match is_fixed {
+                true => drop(self.fixed.insert((flag, path.to_owned()), content.clone())),
+                false => self.reloaded.track(path.to_owned(), content.clone()),
+            }),
+        };
+        let added = content.and_then(|content| {
+            // The restored server goes on renewing a generated file only where it was.
+            let generated = path.strip_prefix(&self.data_dir).ok().and_then(Path::to_str);
+            if let Some(name) = generated.filter(|name| self.pki.get(*name) == Some(&content)) {
+                return Ok(name.to_owned());
+            }
+            let name = files.free_name(&format!("{FLAG_FILES}/{flag}"), path);
+            files.insert(name.clone(), path, content).map(|()| name)
+        });
+        let name = added.map_err(|error| files.listing.left_out.push(format!("a file of --{flag}: {error}"))).ok()?;
+        Some(FlagFile { flag: flag.to_owned(), path: path.to_owned(), name })
     }
 }
 
 impl Files {
+    /// Returns what a file that has been added refers to.
+    fn references(&self, flag: &str, path: &Path) -> Vec<Reference> {
+        let content = self.listing.name_of(flag, path).and_then(|name| self.contents.get(name));
+        content.map(|content| references::find(&self.record, flag, path, content)).unwrap_or_default()
+    }
+
     /// Adds a directory, following links. Fails unless all of it can be read.
     fn add_dir(&mut self, dir: &Path, name: &str) -> Result<()> {
         for entry in fs::read_dir(dir).map_err(cannot("read", dir))? {
@@ -169,47 +249,77 @@ impl Files {
                 continue;
             }
             if !is_safe_name(&name) {
-                self.left_out.push(format!("{}: its name is too long or has unusual characters", path.display()));
+                let what = format!("{}: its name is too long or has unusual characters", path.display());
+                self.listing.left_out.push(what);
             } else if path.is_dir() {
                 self.add_dir(&path, &name)?;
             } else if path.is_file() {
-                self.add(name, &path)?;
+                self.insert(name, &path, read(&path)?)?;
             } else {
-                self.left_out.push(format!("{}: it is not a regular file", path.display()));
+                self.listing.left_out.push(format!("{}: it is not a regular file", path.display()));
             }
         }
         Ok(())
     }
 
-    fn add_named(&mut self, flag: &str, path: &Path) {
-        let base = path.file_name().unwrap_or_default().to_string_lossy();
-        let plain = |c: char| if c.is_ascii_alphanumeric() || ".-_".contains(c) { c } else { '_' };
-        let base: String = base.chars().map(plain).take(64).collect();
-        let mut name = format!("{FLAG_FILES}/{flag}/{base}");
-        if self.contents.contains_key(&name) {
-            name = format!("{FLAG_FILES}/{flag}/{}-{base}", self.named.len());
+    /// Adds a directory of admission manifests, as it is on disk.
+    fn add_manifests(&mut self, flag: &str, dir: &Path) {
+        if self.listing.name_of(flag, dir).is_some() {
+            return;
         }
-        match self.add(name.clone(), path) {
-            Ok(()) => self.named.push(FlagFile { flag: flag.to_owned(), path: path.to_owned(), name }),
-            Err(error) => self.left_out.push(format!("the file of --{flag}: {error}")),
+        let name = format!("{FLAG_FILES}/{flag}/manifests-{}.d", self.listing.directories.len());
+        let added = Directory::read(dir).map_err(cannot("read", dir)).and_then(|found| {
+            found
+                .files()
+                .try_for_each(|(path, content)| self.insert(self.free_name(&name, path), path, content.to_vec()))
+        });
+        match added {
+            Ok(()) => self.listing.directories.push(FlagFile { flag: flag.to_owned(), path: dir.to_owned(), name }),
+            Err(error) => self.listing.left_out.push(format!("a directory of --{flag}: {error}")),
         }
     }
 
-    fn add(&mut self, name: String, path: &Path) -> Result<()> {
-        // Opening a pipe would block.
-        let is_regular = fs::metadata(path).map_err(cannot("read", path))?.is_file();
-        ensure!(is_regular, "{} is not a regular file", path.display());
-        let (mut content, room) = (Vec::new(), MAX_BYTES - self.contents.values().map(Vec::len).sum::<usize>());
-        let read = fs::File::open(path).and_then(|file| file.take(room as u64 + 1).read_to_end(&mut content));
+    /// Returns an unused name for a file in a directory of the archive.
+    fn free_name(&self, dir: &str, path: &Path) -> String {
+        let base = path.file_name().unwrap_or_default().to_string_lossy();
+        let plain = |c: char| if c.is_ascii_alphanumeric() || ".-_".contains(c) { c } else { '_' };
+        let base: String = base.chars().map(plain).collect();
+        let base = &base[base.len().saturating_sub(64)..];
+        let (mut name, mut number) = (format!("{dir}/{base}"), 0);
+        while self.contents.contains_key(&name) {
+            number += 1;
+            name = format!("{dir}/{number}-{base}");
+        }
+        name
+    }
+
+    fn insert(&mut self, name: String, origin: &Path, content: Vec<u8>) -> Result<()> {
+        let bytes = content.len() + self.contents.values().map(Vec::len).sum::<usize>();
         ensure!(
-            read.map_err(cannot("read", path))? <= room && self.contents.len() < MAX_FILES,
+            bytes <= MAX_BYTES && self.contents.len() < MAX_FILES,
             "{} exceeds the limit of {MAX_FILES} files and {} MiB for keys and configuration",
-            path.display(),
+            origin.display(),
             MAX_BYTES >> 20
         );
         self.contents.insert(name, content);
+        self.origins.push(origin.to_owned());
         Ok(())
     }
+}
+
+/// Reads a regular file, or one byte more of it than a backup can hold.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
+    // Opening a pipe would block.
+    ensure!(fs::metadata(path).map_err(cannot("read", path))?.is_file(), "{} is not a regular file", path.display());
+    let mut content = Vec::new();
+    let read = fs::File::open(path).and_then(|file| file.take(MAX_BYTES as u64 + 1).read_to_end(&mut content));
+    read.map(|_| content).map_err(cannot("read", path))
+}
+
+/// Returns whether there is a certificate and its key.
+fn is_pair(certificate: Option<&Vec<u8>>, key: Option<&Vec<u8>>) -> bool {
+    let leaf = certificate.and_then(|pem| Pem::parse(pem).chain().ok());
+    leaf.zip(key).is_some_and(|((_, leaf), key)| Pem::parse(key).key_for(&leaf, &x509::provider()).is_ok())
 }
 
 /// Returns whether a name stays below the directory of keys or of flag files, and fits a tar header and a line of sums.
@@ -224,6 +334,11 @@ pub(super) fn is_safe_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::flags::{self, FLAGS};
+
+    fn sources(dir: &Path, arguments: impl IntoIterator<Item = String>) -> Sources {
+        Sources::new(Record::of(&flags::parse(arguments.into_iter().map(Into::into)).unwrap()), dir)
+    }
 
     #[test]
     fn names_cannot_escape() {
@@ -241,10 +356,35 @@ mod tests {
             fs::create_dir(path.parent().unwrap()).unwrap();
             fs::write(path, path.to_str().unwrap()).unwrap();
         }
-        let setup = Setup { files: [("key-file".to_owned(), paths.to_vec())].into(), ..Setup::default() };
-        let files = setup.read_files(dir.path()).unwrap();
-        assert_eq!(files.named.len(), 2);
-        assert!(files.named.iter().all(|file| files.contents[&file.name] == file.path.to_str().unwrap().as_bytes()));
-        assert!(files.left_out.iter().any(|line| line.contains("--key-file") && line.contains("gone")));
+        let flags = paths.map(|path| format!("--service-account-key-file={}", path.display()));
+        let Files { listing, contents, .. } = sources(dir.path(), flags).collect().unwrap();
+        assert_eq!(listing.files.len(), 2);
+        assert!(listing.files.iter().all(|file| contents[&file.name] == file.path.to_str().unwrap().as_bytes()));
+        assert!(
+            listing.left_out.iter().any(|line| line.contains("--service-account-key-file") && line.contains("gone"))
+        );
+    }
+
+    #[test]
+    fn only_accepted_changes_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let named = FLAGS.iter().filter(|flag| flag.name.ends_with("file"));
+        let mut sources = sources(dir.path(), named.clone().map(|flag| format!("--{}={}", flag.name, path.display())));
+        let mut check = |reloaded: &str, is_changed: bool| {
+            let Files { listing, contents, .. } = sources.collect().unwrap();
+            assert_eq!((listing.files.len(), listing.changed.len()), (named.clone().count(), is_changed.into()));
+            for FlagFile { flag, name, .. } in &listing.files {
+                let is_fixed = flag.starts_with(SIGNER) || READ_ONCE.contains(&flag.as_str());
+                assert_eq!(contents[name], if is_fixed { "first" } else { reloaded }.as_bytes(), "{flag}");
+            }
+        };
+        fs::write(&path, "first").unwrap();
+        check("first", false);
+        fs::write(&path, "second").unwrap();
+        check("first", true);
+        reload::accepted([(&*path, &b"second"[..])]);
+        fs::remove_file(&path).unwrap();
+        check("second", true);
     }
 }

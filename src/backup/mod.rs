@@ -5,9 +5,12 @@
 
 mod archive;
 mod create;
+mod files;
+mod readable;
+mod references;
 mod restore;
+mod retention;
 mod schedule;
-mod setup;
 mod socket;
 mod verify;
 
@@ -15,22 +18,25 @@ use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
 use anyhow::{Result, anyhow};
-pub(crate) use archive::Manifest;
 pub(crate) use create::backup;
 pub(crate) use restore::{Existing, Restored, refuse_interrupted_restore, restore};
-use storage::embedded::{Embedded, Snapshot};
+use storage::{
+    embedded::{Embedded, Snapshot},
+    encrypt::Encryption,
+};
 use tokio_util::sync::CancellationToken;
-pub(crate) use verify::{Verified, verify};
+pub(crate) use verify::{Keys, Verified, verify};
 
-use self::setup::Setup;
+use self::files::{Files, Sources};
 use crate::{
     config::{Backups, Config},
     pki::Pki,
+    record::{self, Record},
 };
 
 /// Entries of the data directory.
@@ -42,27 +48,38 @@ const MIGRATED: &str = "MIGRATED";
 /// Receives the current phase and the bytes processed since the last call. An error cancels the work.
 pub(crate) type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Result<()>;
 
-/// Records the server's flags for later backups, answers the `backup` subcommand, and once `ready` is canceled runs
-/// the schedule. All of it ends when `stop` is canceled.
+/// Records the server's command line for the subcommands. With the embedded store, it also answers the `backup`
+/// subcommand, and once `ready` is canceled runs the schedule. All of it ends when `stop` is canceled.
 pub(crate) fn start(
-    config: &Config,
+    (config, record): (&Config, Option<&Record>),
     pki: &Pki,
-    store: Arc<Embedded>,
+    (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
     registry: &prometheus::Registry,
     (ready, stop): (&CancellationToken, &CancellationToken),
 ) -> Result<()> {
-    let setup = Setup::of(config);
-    if let Err(error) = setup.save(&config.data_dir) {
-        tracing::warn!(%error, "cannot record the flags in the data directory; pass them to `kube-apiserver backup`");
+    let data_dir = &config.data_dir;
+    let record = record.cloned().unwrap_or_else(|| Record::of_config(config));
+    let record = record.with_encryption(&encryption.as_ref().map(|it| it.content()).unwrap_or_default());
+    // A server on etcd may have no directory, or ignore the store of another server in it.
+    if (store.is_some() || data_dir.join(PKI).is_dir() && !record::is_embedded(data_dir))
+        && let Err(error) = record.save(data_dir)
+    {
+        tracing::warn!(%error, "cannot record the flags in the data directory; pass them to each subcommand");
     }
+    let Some(store) = store else { return Ok(()) };
     let signs_tokens = config.authentication.service_accounts.signing_endpoint.is_empty();
     let server = Arc::new(Server {
         store,
-        data_dir: config.data_dir.clone(),
-        setup,
-        signing_key: pki.service_account_signing_key.clone().filter(|key| signs_tokens && !key.exists()),
+        encryption,
+        data_dir: data_dir.clone(),
+        sources: Mutex::new(Sources::new(record, data_dir)),
+        has_keys: CancellationToken::new(),
         stop: stop.clone(),
     });
+    let generating = pki.service_account_signing_key.clone().filter(|key| signs_tokens && !key.exists());
+    // This makes the sources remember what the server has just read. A backup reports any error.
+    let _ = server.files();
+    tokio::spawn(stop.clone().run_until_cancelled_owned(server.clone().wait_for_key(generating)));
     tokio::spawn(stop.clone().run_until_cancelled_owned(socket::answer(server.clone())));
     if let Some(backups) = Backups::of(&config.flags) {
         let schedule = schedule::Schedule::new(server, backups, registry)?;
@@ -74,24 +91,38 @@ pub(crate) fn start(
 /// What a running server backs up.
 struct Server {
     store: Arc<Embedded>,
+    encryption: Option<Arc<Encryption>>,
     data_dir: PathBuf,
-    setup: Setup,
-    /// The service account signing key, if this start generates it in the background.
-    signing_key: Option<PathBuf>,
+    sources: Mutex<Sources>,
+    /// Canceled once the sources have the service account signing key, which a first start generates in the background.
+    has_keys: CancellationToken,
     stop: CancellationToken,
 }
 
 impl Server {
-    /// Takes a snapshot, once the keys that belong with it exist.
-    async fn snapshot(&self) -> Result<Snapshot> {
-        let generated = async {
-            while self.signing_key.as_ref().is_some_and(|key| !key.exists()) {
+    async fn wait_for_key(self: Arc<Self>, generating: Option<PathBuf>) {
+        if let Some(key) = generating {
+            while !key.exists() {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-        };
-        let generated = tokio::time::timeout(Duration::from_secs(20), generated).await;
+            let this = self.clone();
+            let _ = tokio::task::spawn_blocking(move || this.files()).await;
+        }
+        self.has_keys.cancel();
+    }
+
+    /// Takes a snapshot, once the keys that belong with it exist.
+    async fn snapshot(&self) -> Result<Snapshot> {
+        let generated = tokio::time::timeout(Duration::from_secs(20), self.has_keys.cancelled()).await;
         generated.map_err(|_| anyhow!("the service account signing key is missing from {PKI}/"))?;
         Ok(self.store.read_snapshot().await?)
+    }
+
+    /// Returns the files in use. After a snapshot, they have every key that it was written with. Blocks.
+    fn files(&self) -> Result<Files> {
+        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        sources.set_encryption(self.encryption.as_ref().map(|it| it.content()).unwrap_or_default());
+        sources.collect()
     }
 
     /// Returns an observer that cancels the work at shutdown.

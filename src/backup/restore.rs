@@ -7,7 +7,7 @@
 
 use std::{
     fs::{self, DirBuilder, File},
-    os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown},
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -20,11 +20,17 @@ use storage::{
 };
 
 use super::{
-    MIGRATED, Observer, PKI, STAMP, STORE, Verified, archive, cannot, check_space,
-    setup::{FLAG_FILES, RECORD, Setup},
-    sync_dir,
+    MIGRATED, Observer, PKI, STAMP, STORE, Verified,
+    archive::{self, Manifest},
+    cannot, check_space,
+    files::FLAG_FILES,
+    references, sync_dir,
 };
-use crate::pki::DataDirLock;
+use crate::{
+    owner::Owner,
+    pki::DataDirLock,
+    record::{CERTIFICATE_FILES, RECORD, Record},
+};
 
 const STAGING: &str = "restore.partial";
 /// The entries of a data directory that a bare snapshot replaces, and the further ones that a backup replaces.
@@ -44,6 +50,8 @@ pub(crate) struct Restored {
     pub(crate) replaced: Option<PathBuf>,
     /// The user ID that owns the restored files.
     pub(crate) owner: u32,
+    /// The command line of the restored server, unless the file was a bare snapshot.
+    pub(crate) record: Option<Record>,
 }
 
 /// Fails if a restore has left the data directory without a store, where a server would begin an empty cluster.
@@ -73,14 +81,14 @@ pub(crate) fn restore(
     let missing: Vec<_> = data_dir.ancestors().take_while(|dir| dir.symlink_metadata().is_err()).collect();
     let nearest = data_dir.ancestors().nth(missing.len()).unwrap_or(data_dir);
     ensure!(nearest.is_dir(), "{} is not a directory", nearest.display());
-    let owner = data_dir.join(STORE).metadata().or_else(|_| nearest.metadata()).map_err(cannot("read", nearest))?;
+    let owner = Owner::of(data_dir);
     let _lock = DataDirLock::acquire(data_dir)?;
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
         refuse_used(data_dir)?;
     }
     let mut job = Job { file, verified, data_dir, moved: Vec::new(), aside: None };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
-    let restored = job.run(&owner, &missing, observe);
+    let restored = job.run(owner, &missing, observe);
     let is_consistent = restored.is_ok() || (job.undo() && !was_interrupted);
     // The next restore removes what remains.
     let _ = fs::remove_dir_all(if is_consistent { staging } else { staging.join("new") });
@@ -116,7 +124,7 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    fn run(&mut self, owner: &fs::Metadata, created: &[&Path], observe: Observer<'_>) -> Result<Restored> {
+    fn run(&mut self, owner: Option<Owner>, created: &[&Path], observe: Observer<'_>) -> Result<Restored> {
         let new = self.data_dir.join(STAGING).join("new");
         if new.exists() {
             fs::remove_dir_all(&new).map_err(cannot("remove", &new))?;
@@ -125,31 +133,36 @@ impl Job<'_> {
         let copies = if self.verified.manifest.is_some() { 2 } else { 1 };
         check_space(self.data_dir, copies * self.verified.size)?;
         DirBuilder::new().recursive(true).mode(0o700).create(&new).map_err(cannot("write to", self.data_dir))?;
+        // If this process is killed, the service's user can then repeat the restore, or start on what is in place.
+        let staging = self.data_dir.join(STAGING);
+        let hand_over = || {
+            let Some(owner) = owner else { return Ok(()) };
+            let given = created.iter().try_for_each(|dir| owner.give_entry(dir)).and_then(|()| owner.give(&staging));
+            given.map_err(cannot("change the owner of", &staging))
+        };
+        hand_over()?;
         sync_dir(self.data_dir)?;
-        self.build(&new, observe)?;
-        let user = new.metadata().map_err(cannot("read", &new))?.uid();
-        let heir = (user == 0 && owner.uid() != 0).then(|| (owner.uid(), owner.gid()));
-        settle(&new, heir)?;
-        created.iter().try_for_each(|dir| hand_over(dir, heir))?;
+        let record = self.build(&new, observe)?;
+        hand_over()?;
+        sync_tree(&new)?;
+        let owner = new.metadata().map_err(cannot("read", &new))?.uid();
         self.swap(&new)?;
-        Ok(Restored { replaced: self.aside.clone(), owner: heir.map_or(user, |(user, _)| user) })
+        Ok(Restored { replaced: self.aside.clone(), owner, record })
     }
 
-    /// Builds the installation in an empty directory.
-    fn build(&self, new: &Path, observe: Observer<'_>) -> Result<()> {
+    /// Builds the installation in an empty directory, and returns its command line.
+    fn build(&self, new: &Path, observe: Observer<'_>) -> Result<Option<Record>> {
         if self.verified.manifest.is_none() {
-            return create_store(self.file, &new.join(STORE), observe);
+            return create_store(self.file, &new.join(STORE), observe).map(|()| None);
         }
         let file = File::open(self.file).map_err(cannot("read", self.file))?;
         let manifest = archive::read(file, Some(new), observe)?.manifest;
         let snapshot = new.join(archive::SNAPSHOT);
         create_store(&snapshot, &new.join(STORE), observe)?;
         fs::remove_file(&snapshot).map_err(cannot("remove", &snapshot))?;
-        let mut setup = Setup { flags: manifest.flags, ..Setup::default() };
-        for file in manifest.files {
-            setup.files.entry(file.flag).or_default().push(self.data_dir.join(file.name));
-        }
-        setup.save(new).map_err(cannot("write to", new))
+        let record = relocate(&manifest, new, self.data_dir)?;
+        record.save(new).map_err(cannot("write to", new))?;
+        Ok(Some(record))
     }
 
     fn swap(&mut self, new: &Path) -> Result<()> {
@@ -188,6 +201,26 @@ impl Job<'_> {
     }
 }
 
+/// Makes the configuration files in `new` refer to the restored files, as they will be in `data_dir`. Returns the
+/// command line that does the same.
+fn relocate(manifest: &Manifest, new: &Path, data_dir: &Path) -> Result<Record> {
+    let (listing, record) = (&manifest.listing, manifest.record());
+    let restored = |flag: &str, path: &Path| listing.name_of(flag, path).map(|name| data_dir.join(name));
+    for path in listing.directories.iter().map(|dir| new.join(&dir.name)) {
+        DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(cannot("create", &path))?;
+    }
+    for file in listing.files.iter().chain(&listing.referred) {
+        let path = new.join(&file.name);
+        let content = fs::read(&path).map_err(cannot("read", &path))?;
+        let rewritten = references::rewrite(&record, &file.flag, &file.path, &content, |it| restored(&file.flag, it));
+        rewritten.map_or(Ok(()), |content| fs::write(&path, content)).map_err(cannot("write", &path))?;
+    }
+    Ok(record.moved(data_dir, |flag, path| match flag {
+        "cert-dir" => Some(restored(flag, &path.join(CERTIFICATE_FILES[0]))?.parent()?.to_owned()),
+        _ => restored(flag, path),
+    }))
+}
+
 /// Creates a store as `--from-snapshot` does: it skips all revisions that clients of the lost server may have seen.
 fn create_store(snapshot: &Path, dir: &Path, observe: Observer<'_>) -> Result<()> {
     observe("creating the store", 0)?;
@@ -201,18 +234,11 @@ fn create_store(snapshot: &Path, dir: &Path, observe: Observer<'_>) -> Result<()
     Ok(())
 }
 
-/// Syncs a tree, and gives it to a user and group.
-fn settle(path: &Path, heir: Option<(u32, u32)>) -> Result<()> {
+fn sync_tree(path: &Path) -> Result<()> {
     if path.is_dir() {
         for entry in fs::read_dir(path).map_err(cannot("read", path))? {
-            settle(&entry.map_err(cannot("read", path))?.path(), heir)?;
+            sync_tree(&entry.map_err(cannot("read", path))?.path())?;
         }
     }
-    hand_over(path, heir)?;
     File::open(path).and_then(|file| file.sync_all()).map_err(cannot("sync", path))
-}
-
-fn hand_over(path: &Path, heir: Option<(u32, u32)>) -> Result<()> {
-    heir.map_or(Ok(()), |(user, group)| lchown(path, Some(user), Some(group)))
-        .map_err(cannot("change the owner of", path))
 }

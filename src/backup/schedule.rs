@@ -5,15 +5,16 @@
 //! so a server that has lost its data never deletes the backups of that data.
 
 use std::{
+    collections::HashMap,
     fs::{self, DirBuilder},
     io::{self, Write as _},
     os::unix::fs::DirBuilderExt as _,
     path::Path,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
 use prometheus::{Gauge, IntCounter, Registry};
 use storage::embedded::Snapshot;
@@ -23,8 +24,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     STAMP, STORE, Server, archive, cannot,
     create::{Draft, remove_abandoned},
-    setup::ENCRYPTION,
-    sync_dir,
+    retention::{self, State},
+    sync_dir, verify,
 };
 use crate::config::Backups;
 
@@ -42,6 +43,9 @@ pub(super) struct Schedule {
     failures: IntCounter,
     size: Gauge,
     duration: Gauge,
+    unreadable: Gauge,
+    /// The number of unreadable objects in the backups that this process has verified, by their numbers.
+    verified: Mutex<HashMap<u64, u64>>,
 }
 
 impl Schedule {
@@ -61,16 +65,18 @@ impl Schedule {
             failures,
             size: gauge("size_bytes", "Size of the last scheduled backup.")?,
             duration: gauge("duration_seconds", "Time that the last scheduled backup took to write and verify.")?,
+            unreadable: gauge("unreadable_objects", "Number of unreadable objects in the last scheduled backup.")?,
+            verified: Mutex::default(),
         })
     }
 
     /// Runs until it is dropped. It begins once the server is ready, so one that cannot start replaces no backup.
     pub(super) async fn run(self, ready: CancellationToken) {
         let this = Arc::new(self);
+        ready.cancelled().await;
         let resuming = this.clone();
         let mut wait = spawn_blocking(move || resuming.resume()).await.unwrap_or_default();
         let (interval, mut backoff) = (this.settings.interval, INITIAL_BACKOFF);
-        ready.cancelled().await;
         loop {
             tokio::time::sleep(wait).await;
             let started = Instant::now();
@@ -96,7 +102,13 @@ impl Schedule {
         let Backups { dir, interval, .. } = &self.settings;
         remove_abandoned(dir);
         // The first attempt reports any error.
-        let names = store_id(&self.server.data_dir).and_then(|id| list(dir, &id)).unwrap_or_default();
+        let mut names = store_id(&self.server.data_dir).and_then(|id| list(dir, &id)).unwrap_or_default();
+        let is_intact = |name: &Name| {
+            let file = fs::File::open(dir.join(name.to_string()));
+            file.is_ok_and(|file| archive::read(file, None, &mut self.server.observer()).is_ok())
+        };
+        // A damaged backup does not delay the next.
+        while names.pop_if(|last| !is_intact(last)).is_some() {}
         let Some((last, wait)) = next_due(&names, Timestamp::now(), *interval) else { return Duration::ZERO };
         self.last_success.set(last.time.as_second() as f64);
         self.size.set(dir.join(last.to_string()).metadata().map_or(0, |file| file.len()) as f64);
@@ -109,33 +121,54 @@ impl Schedule {
     }
 
     fn write(&self, snapshot: Snapshot) -> Result<()> {
-        let (server, Backups { dir, retention, .. }) = (&self.server, &self.settings);
+        let (server, Backups { dir, .. }) = (&self.server, &self.settings);
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(cannot("create", dir))?;
         let id = store_id(&server.data_dir)?;
         let older = list(dir, &id)?;
         let name = Name { number: older.last().map_or(1, |last| last.number + 1), time: Timestamp::now(), id };
-        let files = server.setup.read_files(&server.data_dir)?;
-        // Such a backup must not replace one that can be decrypted.
-        ensure!(
-            !server.setup.files.contains_key(ENCRYPTION) || files.named.iter().any(|file| file.flag == ENCRYPTION),
-            "cannot read the file of --{ENCRYPTION}"
-        );
-        let (path, mut observer) = (dir.join(name.to_string()), server.observer());
-        let mut draft = Draft::new(dir, snapshot.size())?;
+        let (files, path, mut observer) = (server.files()?, dir.join(name.to_string()), server.observer());
+        let mut draft = Draft::new(dir, snapshot.size(), None)?;
         archive::write(&mut draft, files, snapshot, &mut observer)?;
         let verified = draft.publish(&path, &mut observer)?;
-        for what in &verified.left_out {
-            tracing::warn!(what, "not included in the backup; keep a copy elsewhere");
+        for warning in verified.warnings() {
+            tracing::warn!(file = %name, warning, "scheduled backup needs attention");
         }
-        for old in &older[..(older.len() + 1).saturating_sub(*retention)] {
+        let unreadable = verified.findings.unreadable;
+        self.prune(&older, name.number, unreadable);
+        self.size.set(verified.size as f64);
+        self.unreadable.set(unreadable as f64);
+        self.last_success.set(name.time.as_second() as f64);
+        tracing::info!(file = %path.display(), bytes = verified.size, "scheduled backup written");
+        Ok(())
+    }
+
+    /// Deletes the backups that the one with this number has made superfluous. Blocks.
+    fn prune(&self, older: &[Name], number: u64, unreadable: u64) {
+        let Backups { dir, retention, .. } = &self.settings;
+        let mut known = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|number, _| older.iter().any(|old| old.number == *number));
+        known.insert(number, unreadable);
+        let examine = |old: &Name, matters_below: u64| {
+            // A file gets no better, but the one that is relied on may have been damaged since.
+            if let Some(count) = known.get(&old.number).filter(|count| **count >= matters_below) {
+                return State::Intact(*count);
+            }
+            match verify(&dir.join(old.to_string()), None, &mut self.server.observer()) {
+                Ok(verified) => {
+                    known.insert(old.number, verified.findings.unreadable);
+                    State::Intact(verified.findings.unreadable)
+                }
+                Err(error) => {
+                    tracing::warn!(file = %old, error = format!("{error:#}"), "cannot verify an old backup");
+                    if error.is::<io::Error>() { State::Unknown } else { State::Damaged }
+                }
+            }
+        };
+        for old in retention::expired(older, *retention, unreadable, examine) {
             if let Err(error) = fs::remove_file(dir.join(old.to_string())) {
                 tracing::warn!(file = %old, %error, "cannot delete an old backup");
             }
         }
-        self.size.set(verified.size as f64);
-        self.last_success.set(name.time.as_second() as f64);
-        tracing::info!(file = %path.display(), bytes = verified.size, "scheduled backup written");
-        Ok(())
     }
 }
 

@@ -7,7 +7,7 @@
 use std::{
     fs, io,
     os::unix::{
-        fs::{MetadataExt as _, lchown, symlink},
+        fs::{MetadataExt as _, symlink},
         net::{SocketAddr, UnixListener, UnixStream},
     },
     path::{Path, PathBuf},
@@ -19,7 +19,8 @@ use anyhow::{Result, ensure};
 use tempfile::TempDir;
 use tokio::sync::Notify;
 
-use super::{STORE, Server, archive, cannot, parent};
+use super::{Server, archive, cannot, parent};
+use crate::owner::Owner;
 
 const SOCKET: &str = "backup.sock";
 /// How long either side may stall.
@@ -61,10 +62,7 @@ async fn send(server: Arc<Server>, connected: io::Result<tokio::net::UnixStream>
     stream.set_nonblocking(false)?;
     stream.set_write_timeout(Some(STALL_TIMEOUT))?;
     let snapshot = server.snapshot().await?;
-    let write = move || {
-        let files = server.setup.read_files(&server.data_dir)?;
-        archive::write(&mut stream, files, snapshot, &mut server.observer())
-    };
+    let write = move || archive::write(&mut stream, server.files()?, snapshot, &mut server.observer());
     tokio::task::spawn_blocking(write).await?
 }
 
@@ -97,13 +95,12 @@ impl Request {
 
     fn listen(&self) -> io::Result<(UnixListener, u64)> {
         let new = self.path.with_file_name(format!("{SOCKET}.{}", std::process::id()));
-        let store = self.path.with_file_name(STORE);
         let (short, _link) = shorten(&new)?;
         let _ = fs::remove_file(&new);
         let listener = UnixListener::bind(short)?;
         listener.set_nonblocking(true)?;
-        // The server can only connect to a socket that it owns. Anybody but root is that user already.
-        let _ = lchown(&new, Some(store.metadata()?.uid()), None);
+        // The server can only connect to a socket that it owns.
+        let _ = Owner::of(parent(&self.path)).map(|owner| owner.give(&new));
         let inode = new.metadata()?.ino();
         fs::rename(&new, &self.path)?;
         Ok((listener, inode))

@@ -1,15 +1,18 @@
-//! Verifies a backup or a bare snapshot without writing anything: its checksums, then every current value.
+//! Verifies a backup or a bare snapshot without writing anything: its checksums, then every current value, which it
+//! decrypts with the backup's own keys.
 
 use std::{fs::File, io::Read as _, ops::ControlFlow, path::Path};
 
 use anyhow::{Result, bail, ensure};
-use storage::{Revision, embedded};
+use storage::{Revision, embedded, encrypt::Keyring};
 
 use super::{
     Observer,
     archive::{self, Manifest},
-    setup::ENCRYPTION,
+    files,
+    readable::{Findings, Reader},
 };
+use crate::{flags::Parsed, record::ENCRYPTION};
 
 /// An intact file.
 pub(crate) struct Verified {
@@ -22,27 +25,73 @@ pub(crate) struct Verified {
     pub(crate) objects: u64,
     /// What a restored server may need and the file lacks.
     pub(crate) left_out: Vec<String>,
+    pub(crate) findings: Findings,
+    pub(crate) keys: Keys,
 }
 
-/// Verifies a file. A bare snapshot must have keys that begin with `prefix`. Errors speak of the file as "it". Blocks.
-pub(crate) fn verify(path: &Path, prefix: &str, observe: Observer<'_>) -> Result<Verified> {
+/// How the encryption configuration relates to the objects.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Keys {
+    /// It decrypts all that the server could.
+    Fit,
+    /// There is none, although the server may have had one, and objects are encrypted.
+    Missing,
+    /// It is unusable for this reason.
+    Wrong(String),
+}
+
+impl Verified {
+    /// Returns whether every object can be read, as far as that can be known without a KMS plugin.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.findings.unreadable == 0 && self.keys == Keys::Fit
+    }
+
+    /// Returns what an operator must know about the file.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let Findings { unreadable, named, by_kms, .. } = &self.findings;
+        let mut warnings: Vec<_> = self.left_out.iter().map(|what| format!("not included: {what}")).collect();
+        for path in self.manifest.iter().flat_map(|manifest| &manifest.listing.changed) {
+            let what = "was changed or removed after the server read it; the backup has the content that was in use";
+            warnings.push(format!("{} {what}", path.display()));
+        }
+        if *by_kms > 0 {
+            warnings.push(format!("{by_kms} objects were not decrypted, because only their KMS plugin can do that"));
+        }
+        if self.keys != Keys::Missing {
+            warnings.extend(named.iter().map(|object| format!("unreadable: {object}")));
+            let more = unreadable - named.len() as u64;
+            warnings.extend((more > 0).then(|| format!("{more} more objects are unreadable")));
+        }
+        warnings
+    }
+}
+
+/// Verifies a file. A bare snapshot is read as a server with these flags would, and must have keys under their prefix.
+/// Errors speak of the file as "it". Blocks.
+pub(crate) fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Result<Verified> {
     let metadata = path.metadata()?;
     ensure!(metadata.is_file(), "it is not a regular file");
     let file = File::open(path)?;
-    let (manifest, part) = if archive::is_backup(&file) {
+    let (manifest, part, encryption) = if archive::is_backup(&file) {
         let contents = archive::read(file, None, observe)?;
-        (Some(contents.manifest), contents.snapshot)
+        (Some(contents.manifest), contents.snapshot, contents.encryption)
     } else {
         observe("verifying checksums", 0)?;
         verify_snapshot(file, path)?;
-        (None, 0..metadata.len())
+        (None, 0..metadata.len(), flags.and_then(|flags| files::read(flags.text(ENCRYPTION).as_ref()).ok()))
     };
-    let (mut objects, mut has_prefix, mut encrypted, mut by_kms, mut observed) = (0, false, 0, 0, Ok(()));
+    let record = manifest.as_ref().map(Manifest::record);
+    let prefix = record.as_ref().map(|record| prefix(&record.parsed())).or(flags.map(prefix)).unwrap_or_default();
+    let (keyring, fault) = match encryption.as_deref().map(Keyring::parse).transpose() {
+        Ok(keyring) => (keyring, None),
+        Err(fault) => (None, Some(fault)),
+    };
+    let (mut reader, mut objects, mut has_prefix, mut observed) =
+        (Reader::new(keyring, prefix.clone()), 0, false, Ok(()));
     let revision = embedded::scan_snapshot(path, part, &mut |stored| {
         objects += 1;
-        has_prefix |= stored.key.starts_with(prefix);
-        encrypted += u64::from(stored.value.starts_with(b"k8s:enc:"));
-        by_kms += u64::from(stored.value.starts_with(b"k8s:enc:kms:"));
+        has_prefix |= stored.key.starts_with(&prefix);
+        reader.test(stored);
         observed = observe("verifying objects", stored.value.len() as u64);
         if observed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
@@ -51,21 +100,41 @@ pub(crate) fn verify(path: &Path, prefix: &str, observe: Observer<'_>) -> Result
         manifest.is_some() || has_prefix || objects == 0,
         "it has no keys under {prefix}: it is a snapshot of etcd, or needs another --etcd-prefix"
     );
-    let mut left_out = match &manifest {
-        Some(manifest) => manifest.left_out.clone(),
+    let findings = reader.findings;
+    let used = record.and_then(|record| record.encryption_hash);
+    let keys = match (fault, findings.undecryptable) {
+        (Some(fault), _) => Keys::Wrong(format!("the file of --{ENCRYPTION} is invalid: {fault}")),
+        (None, 0) => Keys::Fit,
+        _ if used == Some(reload::hash(encryption.as_deref().unwrap_or_default())) => Keys::Fit,
+        _ if encryption.is_none() => Keys::Missing,
+        (None, count) => Keys::Wrong(format!("the file of --{ENCRYPTION} does not decrypt {count} objects")),
+    };
+    let left_out = left_out(manifest.as_ref(), encryption.is_some(), &findings);
+    Ok(Verified { manifest, size: metadata.len(), revision, objects, left_out, findings, keys })
+}
+
+/// Returns `--etcd-prefix` with a slash at both ends.
+fn prefix(flags: &Parsed) -> String {
+    format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'))
+}
+
+fn left_out(manifest: Option<&Manifest>, has_keys: bool, findings: &Findings) -> Vec<String> {
+    let Findings { undecryptable, by_kms, .. } = *findings;
+    let mut left_out = match manifest {
+        Some(manifest) => manifest.listing.left_out.clone(),
         None => vec![
             "all certificates and keys, because this is a bare snapshot. Old kubeconfigs and service account tokens \
              work only with the old pki directory"
                 .to_owned(),
         ],
     };
-    if encrypted > 0 && !manifest.iter().flat_map(|manifest| &manifest.files).any(|file| file.flag == ENCRYPTION) {
-        left_out.push(format!("the file of --{ENCRYPTION}, without which {encrypted} encrypted objects are lost"));
+    if undecryptable > 0 && !has_keys {
+        left_out.push(format!("the file of --{ENCRYPTION}, without which {undecryptable} encrypted objects are lost"));
     }
     if by_kms > 0 {
         left_out.push(format!("the KMS plugin's keys, without which {by_kms} encrypted objects are lost"));
     }
-    Ok(Verified { manifest, size: metadata.len(), revision, objects, left_out })
+    left_out
 }
 
 fn verify_snapshot(file: File, path: &Path) -> Result<()> {

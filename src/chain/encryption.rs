@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     config::Config,
     files::{self, BuiltIn},
+    record::Record,
 };
 
 /// Loads the encryption configuration and, if requested, reloads it until `cancel`. KMS plugins that are not promptly
@@ -39,20 +40,31 @@ pub(crate) async fn open(
     warn_of_plaintext(&options.file, &content);
     let metrics = ReloadMetrics::new(registry, "encryption_config_controller", server, &content);
     if options.reload {
-        let (current, file) = (encryption.clone(), options.file.clone());
-        let reload = move |content: Vec<u8>| replace(current.clone(), file.clone(), content);
+        let (current, paths) = (encryption.clone(), (options.file.clone(), config.data_dir.clone()));
+        let reload = move |content: Vec<u8>| replace(current.clone(), paths.clone(), content);
         let followed = Followed::new("encryption configuration", options.file.clone(), content);
         tokio::spawn(followed.follow(Some(metrics), cancel.clone(), reload));
     }
     Ok(Some(encryption))
 }
 
-async fn replace(encryption: Arc<Encryption>, file: PathBuf, content: Vec<u8>) -> Result<(), ReloadError> {
+async fn replace(
+    encryption: Arc<Encryption>,
+    (file, data_dir): (PathBuf, PathBuf),
+    content: Vec<u8>,
+) -> Result<(), ReloadError> {
+    let before = Some(reload::hash(&encryption.content()));
     encryption.replace_content(content.clone()).await.map_err(|error| match error {
         EncryptionError::File { .. } => ReloadError::Invalid(error.to_string()),
         EncryptionError::Plugin(_) => ReloadError::NotYet(error.to_string()),
     })?;
     warn_of_plaintext(&file, &content);
+    let note = move || {
+        let record = Record::load(&data_dir).ok()?.filter(|record| record.encryption_hash == before)?;
+        record.with_encryption(&content).save(&data_dir).ok()
+    };
+    // Without it, a backup of the stopped server merely takes the keys for another server's.
+    let _ = tokio::task::spawn_blocking(note).await;
     Ok(())
 }
 

@@ -2,14 +2,15 @@
 
 use std::{io::Write as _, path::Path};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, ensure};
 use generic_server::logging::escaped;
 
 use super::{Command, progress};
 use crate::{
     backup::{self, Verified},
-    config::Config,
+    config,
     flags::Parsed,
+    record,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -25,19 +26,24 @@ pub(super) const COMMAND: Command = Command {
     run,
 };
 
-fn run(flags: &Parsed) -> Result<()> {
+fn run(given: &Parsed) -> Result<()> {
+    let (flags, data_dir) = (record::complete(given), config::data_dir(given));
+    ensure!(!data_dir.as_os_str().is_empty(), "--data-dir must not be empty");
+    // The store that a migration has left behind can still be saved.
+    let is_left_behind = !given.is_given("etcd-servers") && storage::embedded::holds_store(&data_dir.join("store"));
     ensure!(
-        flags.list("etcd-servers").is_empty(),
+        flags.list("etcd-servers").is_empty() || is_left_behind,
         "backup is for the embedded store. With --etcd-servers, run `etcdctl snapshot save`, and keep copies of the \
          pki directory in --data-dir and of the files that the server's flags name"
     );
-    let config = Config::from_flags(flags).map_err(|error| anyhow!("{error}"))?;
+    let flags = flags.with_arguments(flags.arguments().filter(|(flag, _)| !flag.starts_with("etcd-servers")));
     let file = Path::new(&flags.operands[0]);
-    let verified = backup::backup(&config, file, &mut progress::phases());
+    let verified = backup::backup(&flags, file, &mut progress::phases());
     let verified = verified.with_context(|| format!("cannot back up to {}", file.display()))?;
-    say(&format!("Wrote and verified {}: {}", file.display(), summary(&verified)));
+    let done = if verified.is_whole() { "Wrote and verified" } else { "Wrote" };
+    say(&format!("{done} {}: {}", file.display(), summary(&verified)));
     list_files(&verified);
-    warn_of_left_out(&verified);
+    warn(&verified);
     say("The backup contains private keys. Keep it secret, and copy it to another machine.");
     Ok(())
 }
@@ -47,22 +53,24 @@ pub(super) fn say(line: &str) {
     let _ = writeln!(std::io::stdout(), "{}", escaped(line));
 }
 
-pub(super) fn summary(Verified { manifest, size, revision, objects, .. }: &Verified) -> String {
+pub(super) fn summary(Verified { manifest, size, revision, objects, findings, .. }: &Verified) -> String {
     let origin = match manifest {
         Some(manifest) => format!("backup of {} ({}) at {}", manifest.host, manifest.version, manifest.created),
         None => "snapshot".to_owned(),
     };
-    format!("{origin}, {objects} objects, resourceVersion {revision}, {:.1} MiB", *size as f64 / f64::from(1 << 20))
+    let lost = if findings.unreadable > 0 { format!(" ({} unreadable)", findings.unreadable) } else { String::new() };
+    let size = *size as f64 / f64::from(1 << 20);
+    format!("{origin}, {objects} objects{lost}, resourceVersion {revision}, {size:.1} MiB")
 }
 
 pub(super) fn list_files(verified: &Verified) {
-    for file in verified.manifest.iter().flat_map(|manifest| &manifest.files) {
+    for file in verified.manifest.iter().flat_map(|manifest| manifest.listing.all()) {
         say(&format!("Included: --{} {}", file.flag, file.path.display()));
     }
 }
 
-pub(super) fn warn_of_left_out(verified: &Verified) {
-    for what in &verified.left_out {
-        let _ = writeln!(std::io::stderr(), "Warning: not included: {}", escaped(what));
+pub(super) fn warn(verified: &Verified) {
+    for warning in verified.warnings() {
+        let _ = writeln!(std::io::stderr(), "Warning: {}", escaped(&warning));
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     flags::{Flag, Parsed, ValueKind},
     pem_files::PemFiles,
     pki::{Cluster, Pki, User},
-    plain_io_error,
+    plain_io_error, record,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -23,7 +23,7 @@ pub(super) const COMMAND: Command = Command {
     summary: "Issue a kubeconfig for a user, groups and lifetime.",
     description: "Signs a new client certificate with the CA in --data-dir, and prints a self-contained kubeconfig. \
                   The server may be running or not, and nothing in its directory changes. For a server with \
-                  --client-ca-file, pass that flag, and a CA that it trusts in --cluster-signing-cert-file and \
+                  --client-ca-file, pass a CA that it trusts in --cluster-signing-cert-file and \
                   --cluster-signing-key-file.\n\n\
                   With RBAC, the user has no permissions until a role is bound to it or to one of its groups. A \
                   certificate cannot be revoked, so keep --ttl short.",
@@ -47,7 +47,24 @@ pub(super) const COMMAND: Command = Command {
 /// The limit on the length of all names together, which keeps the certificate within a TLS handshake message.
 const MAX_NAMES_BYTES: usize = 16 << 10;
 
+/// The server's flags that decide which certificates it accepts, and how clients reach it.
+const USED: [&str; 12] = [
+    "advertise-address",
+    "bind-address",
+    "cert-dir",
+    "client-ca-file",
+    "cluster-signing-*-file",
+    "data-dir",
+    "etcd-servers",
+    "external-hostname",
+    "root-ca-file",
+    "secure-port",
+    "service-cluster-ip-range",
+    "tls-*",
+];
+
 fn run(flags: &Parsed) -> Result<()> {
+    let flags = &record::only(&record::complete(flags), &USED);
     let (user, server) = (user(flags)?, server(flags)?);
     PemFiles::check(flags)?;
     let config = Config::from_flags(flags)?;
@@ -116,6 +133,10 @@ fn cluster(flags: &Parsed, config: &Config, pki: &Pki) -> Result<Cluster> {
             address.set_port(used.port());
         }
     }
+    ensure!(
+        address.port() != 0 || flags.is_given("server"),
+        "the server's port is unknown because of --secure-port=0; pass --server"
+    );
     let mut cluster = pki.cluster(address)?;
     if let Some(recorded) = recorded.filter(|_| serving.certificate.is_none()) {
         cluster = Cluster { server: cluster.server, ..recorded };

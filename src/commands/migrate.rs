@@ -18,6 +18,7 @@ use super::Command;
 use crate::{
     config::Config,
     flags::{Flag, Parsed, ValueKind},
+    record,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -32,7 +33,11 @@ pub(super) const COMMAND: Command = Command {
     run,
 };
 
+/// The server's flags that say where the stores are, and how to reach etcd.
+const USED: [&str; 4] = ["cert-dir", "data-dir", "egress-selector-config-file", "etcd-*"];
+
 fn run(flags: &Parsed) -> Result<()> {
+    let flags = &record::only(&record::complete(flags), &USED);
     let is_to_etcd = match flags.text("to").as_str() {
         "etcd" => true,
         "embedded" => false,
@@ -51,8 +56,8 @@ fn run(flags: &Parsed) -> Result<()> {
         let (count, next) = match is_to_etcd {
             true => (
                 to_etcd::run(&config.data_dir, &clusters).await?,
-                "to etcd. Start the server with --etcd-servers, and with --controllers='*' unless \
-                 kube-controller-manager runs.",
+                "to etcd. Start the server with --etcd-servers, without --history and the --backup flags, and with \
+                 --controllers='*' unless kube-controller-manager runs.",
             ),
             false => (
                 to_embedded::run(&config.data_dir, &clusters).await?,

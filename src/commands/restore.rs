@@ -1,17 +1,22 @@
 //! The `restore` subcommand.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io::Write as _,
+    path::{Path, PathBuf},
+};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use generic_server::logging::escaped;
 
 use super::{
     Command,
-    backup::{list_files, say, summary, warn_of_left_out},
+    backup::{list_files, say, summary, warn},
     progress,
 };
 use crate::{
-    backup::{self, Existing, Manifest, Restored},
+    backup::{self, Existing, Keys, Restored},
     flags::{Flag, Parsed, ValueKind},
+    record::{self, Record},
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -44,66 +49,71 @@ fn run(flags: &Parsed) -> Result<()> {
          use `etcdctl snapshot restore` for a snapshot of etcd"
     );
     let mut progress = progress::phases();
-    let prefix = format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'));
-    let verified = backup::verify(file, &prefix, &mut progress);
+    let verified = backup::verify(file, Some(&record::complete(flags)), &mut progress);
     let verified = verified.with_context(|| format!("cannot use {}", file.display()))?;
-    say(&format!("Verified {}: {}", file.display(), summary(&verified)));
+    let done = if verified.is_whole() { "Verified" } else { "Read" };
+    say(&format!("{done} {}: {}", file.display(), summary(&verified)));
     if flags.bool("verify-only") {
         list_files(&verified);
-    } else {
-        let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
-        let restored = backup::restore(file, &verified, &data_dir, existing, &mut progress);
-        let Restored { replaced, owner } = restored.with_context(|| format!("cannot restore {}", file.display()))?;
-        say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
-        if let Some(replaced) = replaced {
-            say(&format!("What it replaced is in {}; delete that when you no longer need it.", replaced.display()));
-        }
-        if let Some(manifest) = &verified.manifest {
-            explain_start(manifest, &std::path::absolute(&data_dir)?);
-        }
+        warn(&verified);
+        let Keys::Wrong(why) = &verified.keys else { return Ok(()) };
+        bail!("{} does not restore the whole cluster: {why}", file.display());
     }
-    warn_of_left_out(&verified);
+    let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
+    let restored = backup::restore(file, &verified, &data_dir, existing, &mut progress);
+    let Restored { replaced, owner, record } =
+        restored.with_context(|| format!("cannot restore {}", file.display()))?;
+    say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
+    if let Some(replaced) = replaced {
+        say(&format!("What it replaced is in {}; delete that when you no longer need it.", replaced.display()));
+    }
+    if let Some((manifest, record)) = verified.manifest.as_ref().zip(record) {
+        let data_dir = std::path::absolute(&data_dir)?;
+        for file in manifest.listing.all() {
+            say(&format!("{} is now {}", file.path.display(), data_dir.join(&file.name).display()));
+        }
+        say("Start the server with its old flags, after checking any addresses in them:");
+        say(&format!("  kube-apiserver {}", command_line(&record, &data_dir)));
+    }
+    warn(&verified);
+    if let Keys::Wrong(why) = &verified.keys {
+        let _ = writeln!(std::io::stderr(), "Warning: {}; start the server with the original file", escaped(why));
+    }
     Ok(())
 }
 
-/// Prints the old server's command line, with the restored files in place of the lost ones.
-fn explain_start(manifest: &Manifest, data_dir: &Path) {
-    let mut flags = vec![("data-dir", data_dir.display().to_string())];
-    for (flag, value) in &manifest.flags {
-        let files = manifest.files.iter().filter(|file| file.flag == *flag);
-        let paths: Vec<_> = files.map(|file| data_dir.join(&file.name).display().to_string()).collect();
-        flags.extend(values(flag, value, paths).into_iter().map(|value| (flag.as_str(), value)));
-    }
-    for file in &manifest.files {
-        say(&format!("{} is now {}", file.path.display(), data_dir.join(&file.name).display()));
-    }
-    say("Start the server with its old flags, after checking any addresses in them:");
-    let words: Vec<_> = flags.iter().map(|(flag, value)| quoted(&format!("--{flag}={value}"))).collect();
-    say(&format!("  kube-apiserver {}", words.join(" ")));
-}
-
-/// Returns the values to pass for a flag, given how `/flagz` showed it and where its files are now.
-fn values(flag: &str, shown: &str, paths: Vec<String>) -> Vec<String> {
-    let items = shown.strip_prefix('[').and_then(|list| list.strip_suffix(']'));
-    match (flag, paths.first(), items) {
-        ("cert-dir", Some(file), _) => file.rsplit_once('/').map(|(dir, _)| dir.to_owned()).into_iter().collect(),
-        ("tls-sni-cert-key", Some(_), _) => {
-            let names = shown.split(';').map(|pair| pair.rsplit(':').next().unwrap_or_default());
-            let pairs = paths.chunks(2).zip(names).map(|(files, names)| format!("{}:{names}", files.join(",")));
-            pairs.map(|pair| pair.trim_end_matches(':').to_owned()).collect()
-        }
-        ("oidc-required-claim", ..) => shown.split(',').map(str::to_owned).collect(),
-        (_, Some(_), _) => paths,
-        // These take one value for each occurrence.
-        ("service-account-issuer" | "service-account-key-file", _, Some(items)) => {
-            items.split(',').map(str::to_owned).collect()
-        }
-        _ => vec![items.unwrap_or(shown).to_owned()],
-    }
+/// Returns a server's arguments as one line for a shell.
+fn command_line(record: &Record, data_dir: &Path) -> String {
+    let data_dir = data_dir.to_string_lossy();
+    let arguments = [("data-dir", &*data_dir)].into_iter().chain(record.arguments());
+    arguments.map(|(flag, value)| quoted(&format!("--{flag}={value}"))).collect::<Vec<_>>().join(" ")
 }
 
 /// Quotes a word for a POSIX shell, if it needs that.
 fn quoted(word: &str) -> String {
-    let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=.,:/@+".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    if word.chars().all(|c| c.is_ascii_alphanumeric() || "-_=.,:/@+".contains(c)) {
+        word.to_owned()
+    } else if escaped(word) == word {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    } else {
+        // Control characters must not reach the terminal.
+        format!("$'{}'", word.as_bytes().escape_ascii())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printed_command_has_every_flag() {
+        let (old, new) = (Record::of_every_flag(Path::new("/old")), Path::new("/new 'data'"));
+        let line = command_line(&old.moved(new, |_, _| None), new);
+        assert_eq!(escaped(&line), line);
+        let output = std::process::Command::new("bash").arg("-c").arg(format!(r"printf '%s\0' {line}")).output();
+        let words = String::from_utf8(output.unwrap().stdout).unwrap();
+        let started = crate::flags::parse(words.split('\0').map(Into::into)).unwrap();
+        assert_eq!(Path::new(&started.text("data-dir")), new);
+        assert_eq!(started.arguments().skip(1).collect::<Vec<_>>(), old.arguments().collect::<Vec<_>>());
+    }
 }

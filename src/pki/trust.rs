@@ -40,7 +40,9 @@ impl Trust {
             Trust::Bundle(path) => {
                 let content = read(path)?;
                 Pem::parse(&content).authorities(Bundle::Servers).map_err(|error| PkiError::new(path, error))?;
-                String::from_utf8(content).map_err(|error| PkiError::new(path, error))
+                let text = String::from_utf8(content).map_err(|error| PkiError::new(path, error))?;
+                reload::accepted([(path.as_path(), text.as_bytes())]);
+                Ok(text)
             }
             Trust::Issuers { serving, declared, candidates } => {
                 let chain = chain(serving)?;

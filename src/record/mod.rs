@@ -184,6 +184,11 @@ impl Record {
         new.persist(path).map(drop).map_err(|error| error.error)
     }
 
+    /// Notes the content of the encryption configuration in use, which is empty if there is none.
+    pub(crate) fn with_encryption(self, content: &[u8]) -> Self {
+        Record { encryption_hash: Some(reload::hash(content)), ..self }
+    }
+
     /// Returns the names and values, in order.
     pub(crate) fn arguments(&self) -> impl Iterator<Item = (&str, &str)> {
         self.arguments.iter().filter_map(|argument| argument.strip_prefix("--")?.split_once('='))

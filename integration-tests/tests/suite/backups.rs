@@ -1,5 +1,8 @@
 //! The `backup` and `restore` subcommands, and scheduled backups.
 
+mod command_lines;
+mod keys;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -8,6 +11,7 @@ use std::{
     process::Command,
 };
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use integration_tests::{Server, binary};
 use serde_json::{Value, json};
 
@@ -138,7 +142,7 @@ fn stopped_server_is_backed_up_unchanged() {
     server.terminate();
 
     fs::remove_file(server.dir().join("encryption.json")).unwrap();
-    let said = run("backup", &file, &data, &[]).unwrap();
+    let said = run("backup", &server.dir().join("keyless.tar"), &data, &[]).unwrap();
     assert!(said.contains("without which 1 encrypted objects are lost"), "{said}");
 }
 
@@ -251,13 +255,14 @@ fn schedule_keeps_good_backups() {
     server.set_arguments(&[&flag, "--backup-retention=1", "--backup-interval=1s", &encryption_flag(server.dir())]);
     server.run();
     server.in_the_end("two more backups", || server.log().matches("scheduled backup written").count() >= 2);
-    let encryption = server.dir().join("encryption.json");
-    fs::remove_file(&encryption).unwrap();
+    let id = server.data().join("store/backup-id");
+    let own = fs::read(&id).unwrap();
+    symlink("backup-id", server.dir().join("loop")).and_then(|()| fs::rename(server.dir().join("loop"), &id)).unwrap();
     let failures = || server.metric("apiserver_backup_failures_total");
     server.in_the_end("a failure is counted", || failures() > 0.0);
     let kept = backups();
     assert!(kept.len() == 2 && kept.contains(&first[0]), "{kept:?}");
-    encryption_flag(server.dir());
+    fs::write(server.dir().join("id"), own).and_then(|()| fs::rename(server.dir().join("id"), &id)).unwrap();
     server.in_the_end("a retry succeeds", || backups() != kept);
 }
 

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     chain::stores::{EMBEDDED, MIGRATED, MIGRATING},
     commands::progress::Progress,
+    owner::Owner,
     pki::DataDirLock,
 };
 
@@ -43,6 +44,7 @@ pub(super) async fn run(data_dir: &Path, clusters: &Clusters) -> Result<usize> {
         "etcd has no keys under {}; check --etcd-servers and --etcd-prefix",
         clusters.prefix
     );
+    let owner = Owner::of(data_dir);
     let _lock = DataDirLock::acquire(data_dir)?;
     ensure!(
         fs::read_dir(&dir).into_iter().flatten().flatten().all(|entry| entry.file_name() == "LOCK"),
@@ -56,6 +58,8 @@ pub(super) async fn run(data_dir: &Path, clusters: &Clusters) -> Result<usize> {
     let compared = verify::compare(&store, clusters).await;
     store.close().await;
     let count = compared.context("verification failed; stop whatever writes to etcd, and run the command again")?;
+    // A kill must not leave a finished store that the server cannot open.
+    owner.map_or(Ok(()), |owner| owner.give(&staging)).context("cannot change the owner of the store")?;
     commit(data_dir).with_context(|| format!("cannot rename {} to {}", staging.display(), dir.display()))?;
     Ok(count)
 }

@@ -41,6 +41,9 @@ pub trait Content: Clone + PartialEq + Send + Sync + 'static {
 
     /// Returns the [`hash`] that identifies the content in metrics.
     fn hash(&self) -> String;
+
+    /// Announces that this content of `path` is in use. See [`reload::accepted`].
+    fn accept(&self, _path: &Path) {}
 }
 
 impl Content for Vec<u8> {
@@ -54,6 +57,10 @@ impl Content for Vec<u8> {
 
     fn hash(&self) -> String {
         hash(self)
+    }
+
+    fn accept(&self, path: &Path) {
+        reload::accepted([(path, self.as_slice())]);
     }
 }
 
@@ -106,6 +113,7 @@ impl<C: Content> Followed<C> {
         };
         match reload(content.clone()).await {
             Ok(()) => {
+                content.accept(&self.path);
                 tracing::info!(%path, "reloaded the {what}");
                 metrics.inspect(|metrics| metrics.succeeded(&content));
                 self.content = content;

@@ -1,7 +1,8 @@
 //! Reloads files when they change. One thread polls the metadata of all watched files by path, so renames, symlink
 //! swaps and files that are deleted and recreated need no special handling, on any file system.
 //!
-//! [`Watched`] is a value parsed from files. [`on_change`] is the notification that it is built on.
+//! [`Watched`] is a value parsed from files. [`on_change`] is the notification that it is built on. [`InUse`]
+//! tells backups which content was loaded last.
 //!
 //! ```
 //! let dir = tempfile::tempdir().unwrap();
@@ -13,9 +14,11 @@
 //! ```
 
 mod hash;
+mod in_use;
 mod poll;
 mod watched;
 
 pub use hash::hash;
+pub use in_use::{InUse, accepted};
 pub use poll::{Stamp, Subscription, on_change};
 pub use watched::{LoadError, Watched, is_rereadable};

@@ -70,11 +70,13 @@ impl<T: Send + Sync + 'static> Watched<T> {
     ) -> Self {
         let (paths, mut contents): (Vec<_>, Vec<_>) = files.into_iter().unzip();
         let value = Arc::new(ArcSwap::from_pointee(value));
+        accept(&paths, &contents);
         let (target, stamped) = (value.clone(), paths.clone());
         let reload = move || {
             let reloaded = reread(&paths, &contents).and_then(|new| {
                 if new != contents {
                     target.store(Arc::new(parse(&new).map_err(LoadError::Parse)?));
+                    accept(&paths, &new);
                     contents = new;
                     tracing::info!(?paths, "reloaded the {what}");
                 }
@@ -104,6 +106,10 @@ impl<T> fmt::Debug for Watched<T> {
 /// Blocks.
 pub fn is_rereadable(path: &Path) -> bool {
     !std::fs::metadata(path).is_ok_and(|meta| !meta.is_file() && !meta.is_dir())
+}
+
+fn accept(paths: &[PathBuf], contents: &[Vec<u8>]) {
+    crate::accepted(paths.iter().map(PathBuf::as_path).zip(contents.iter().map(Vec::as_slice)));
 }
 
 fn read<E>(path: &Path) -> Result<Vec<u8>, LoadError<E>> {

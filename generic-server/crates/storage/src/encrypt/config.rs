@@ -161,6 +161,11 @@ impl Kms {
         if self.is_first() { Protocol::V1 { keys: self.cache_size.unwrap_or(KEYS) } } else { Protocol::V2 }
     }
 
+    /// Returns how the values that the plugin has encrypted begin.
+    pub(super) fn prefix(&self) -> String {
+        format!("k8s:enc:kms:{}:{}:", self.api_version, self.name)
+    }
+
     fn is_first(&self) -> bool {
         self.api_version == "v1"
     }

@@ -5,6 +5,7 @@ mod advice;
 mod config;
 mod data_key;
 mod error;
+mod keyring;
 mod keys;
 mod kms;
 mod metrics;
@@ -23,6 +24,7 @@ use futures_util::future::join_all;
 
 pub use self::advice::unconfigured;
 pub use self::error::{CipherError, EncryptionError, EncryptionFault, KmsError, ObjectError, UnwellPlugin};
+pub use self::keyring::{Keyring, Readability};
 pub use self::metrics::EncryptionMetrics;
 use self::{keys::Cipher, kms::Kms, rule::Rule, store::Encrypted};
 use crate::Store;
@@ -135,9 +137,7 @@ impl Encryption {
     /// Wraps a store for one resource, encrypting writes and decrypting reads. Resources not in the file are stored as
     /// is.
     pub fn wrap(self: &Arc<Self>, store: Arc<dyn Store>, group: &str, resource: &str) -> Arc<dyn Store> {
-        let name = if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
-        let names = [name, format!("*.{group}"), "*.*".to_owned()];
-        Arc::new(Encrypted { store, rule: Arc::new(Rule::new(self.clone(), names)) })
+        Arc::new(Encrypted { store, rule: Arc::new(Rule::new(self.clone(), Rule::names(group, resource))) })
     }
 
     /// Waits up to `patience` for the KMS providers to become healthy. Earlier reads may initially fail to decrypt.
@@ -190,6 +190,28 @@ impl Loaded {
         let config = config::parse(&content, allowed)?;
         let replaced = before.iter().flat_map(|old| old.replaced.iter().chain(old.rules.keys())).cloned().collect();
         let mut loaded = Loaded { content, rules: HashMap::new(), kms: Vec::new(), replaced };
+        let mut plugins = HashMap::new();
+        let entries = config.resources.iter().enumerate();
+        for (place, provider) in entries.flat_map(|(at, entry)| {
+            entry.providers.iter().enumerate().map(move |(provider, config)| ((at, provider), config))
+        }) {
+            if let Some(kms) = &provider.kms {
+                let (reached, protocol) = (kms.reached(), kms.protocol());
+                let known = before.and_then(|before| before.kms.iter().find(|old| old.is(reached, protocol)));
+                let plugin = known.cloned().map_or_else(|| Kms::start(reached, protocol, metrics.clone()), Ok)?;
+                plugins.insert(place, plugin.clone());
+                loaded.kms.push(plugin);
+            }
+        }
+        loaded.rules = Self::rules(&config, &plugins)?;
+        Ok(loaded)
+    }
+
+    /// Returns the providers of each resource name. `plugins` has those of KMS providers by entry and position.
+    fn rules(
+        config: &config::Config,
+        plugins: &HashMap<(usize, usize), Arc<Kms>>,
+    ) -> Result<HashMap<String, Arc<Vec<Provider>>>, CipherError> {
         let mut rules: HashMap<String, Vec<(usize, usize)>> = HashMap::new();
         let mut dotted = HashSet::new();
         for (at, entry) in config.resources.iter().enumerate() {
@@ -204,19 +226,7 @@ impl Loaded {
                     .extend((0..entry.providers.len()).map(|provider| (at, provider)));
             }
         }
-        let mut plugins = HashMap::new();
-        let entries = config.resources.iter().enumerate();
-        for (place, provider) in entries.flat_map(|(at, entry)| {
-            entry.providers.iter().enumerate().map(move |(provider, config)| ((at, provider), config))
-        }) {
-            if let Some(kms) = &provider.kms {
-                let (reached, protocol) = (kms.reached(), kms.protocol());
-                let known = before.and_then(|before| before.kms.iter().find(|old| old.is(reached, protocol)));
-                let plugin = known.cloned().map_or_else(|| Kms::start(reached, protocol, metrics.clone()), Ok)?;
-                plugins.insert(place, plugin.clone());
-                loaded.kms.push(plugin);
-            }
-        }
+        let mut made = HashMap::new();
         for (resource, uses) in rules {
             let mut providers = Vec::new();
             for (entry, provider) in uses {
@@ -226,9 +236,9 @@ impl Loaded {
             if dotted.contains(resource.as_str()) {
                 providers.push(Provider::Identity); // earlier releases stored such a resource in plaintext
             }
-            loaded.rules.insert(resource, Arc::new(providers));
+            made.insert(resource, Arc::new(providers));
         }
-        Ok(loaded)
+        Ok(made)
     }
 }
 

@@ -62,6 +62,12 @@ impl Rule {
         Rule { encryption, names, failed: Failed::default() }
     }
 
+    /// Returns the names that may match a resource in the file, most specific first.
+    pub(super) fn names(group: &str, resource: &str) -> [String; 3] {
+        let name = if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
+        [name, format!("*.{group}"), "*.*".to_owned()]
+    }
+
     /// Waits until there is a value that could not be decrypted.
     pub(super) async fn has_failed(&self) {
         while self.failed.samples().is_empty() {
@@ -179,7 +185,7 @@ impl Rule {
     }
 
     /// Decrypts a value. Returns `None` if it is stored as plaintext.
-    fn try_decrypt(&self, key: &str, stored: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
+    pub(super) fn try_decrypt(&self, key: &str, stored: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
         let identity = || match stored.starts_with(ENCRYPTED) {
             true => Err(DecryptError::Identity),
             false => Ok(None),
