@@ -59,7 +59,7 @@ impl Reader {
         }
     }
 
-    fn unreadable(&mut self, key: &str, why: &str) {
+    pub(super) fn unreadable(&mut self, key: &str, why: &str) {
         self.findings.unreadable += 1;
         if self.findings.named.len() < MAX_NAMED {
             self.findings.named.push(format!("{key}: {why}"));

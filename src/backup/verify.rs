@@ -12,7 +12,10 @@ use super::{
     files,
     readable::{Findings, Reader},
 };
-use crate::{flags::Parsed, record::ENCRYPTION};
+use crate::{
+    flags::Parsed,
+    record::{self, ENCRYPTION},
+};
 
 /// An intact file.
 pub(crate) struct Verified {
@@ -66,13 +69,16 @@ impl Verified {
     }
 }
 
-/// Verifies a file. A bare snapshot is read as a server with these flags would, and must have keys under their prefix.
-/// Errors speak of the file as "it". Blocks.
+/// Verifies a file. A bare snapshot is read with a command's flags over the recorded ones, and must have keys under
+/// their prefix. Errors speak of the file as "it". Blocks.
 pub(crate) fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Result<Verified> {
     let metadata = path.metadata()?;
     ensure!(metadata.is_file(), "it is not a regular file");
     let file = File::open(path)?;
-    let (manifest, part, encryption) = if archive::is_backup(&file) {
+    let is_backup = archive::is_backup(&file);
+    let flags = flags.filter(|_| !is_backup).map(record::complete);
+    let flags = flags.as_ref();
+    let (manifest, part, encryption) = if is_backup {
         let contents = archive::read(file, None, observe)?;
         (Some(contents.manifest), contents.snapshot, contents.encryption)
     } else {

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     backup::{self, Existing, Keys, Restored},
     flags::{Flag, Parsed, ValueKind},
-    record::{self, Record},
+    record::Record,
 };
 
 pub(super) const COMMAND: Command = Command {
@@ -49,7 +49,7 @@ fn run(flags: &Parsed) -> Result<()> {
          use `etcdctl snapshot restore` for a snapshot of etcd"
     );
     let mut progress = progress::phases();
-    let verified = backup::verify(file, Some(&record::complete(flags)), &mut progress);
+    let verified = backup::verify(file, Some(flags), &mut progress);
     let verified = verified.with_context(|| format!("cannot use {}", file.display()))?;
     let done = if verified.is_whole() { "Verified" } else { "Read" };
     say(&format!("{done} {}: {}", file.display(), summary(&verified)));

@@ -32,7 +32,7 @@ const FOR_ETCD: &str = "etcd-servers*";
 const FOR_EMBEDDED: [&str; 2] = ["history", "backup-*"];
 /// A command line that changes the first flag discards the recorded values of the others, which depend on it or
 /// exclude it.
-const DISCARDS: [(&str, &[&str]); 13] = [
+const DISCARDS: [(&str, &[&str]); 12] = [
     ("admission-control", &["*-admission-plugins"]),
     ("*-admission-plugins", &["admission-control"]),
     ("authentication-config", &["oidc-*", "anonymous-auth"]),
@@ -43,7 +43,6 @@ const DISCARDS: [(&str, &[&str]); 13] = [
     ("cluster-signing-cert-file", &["cluster-signing-*-file"]),
     ("cluster-signing-*-cert-file", &["cluster-signing-cert-file", "cluster-signing-key-file"]),
     (ENCRYPTION, &["encryption-*"]),
-    ("etcd-servers", &[FOR_ETCD]),
     ("service-account-signing-endpoint", &["service-account-*key-file"]),
     ("service-account-*key-file", &["service-account-signing-endpoint"]),
 ];
@@ -87,9 +86,11 @@ pub(crate) fn complete(given: &Parsed) -> Parsed {
         let rules = DISCARDS.iter().filter(|(pattern, _)| matches(pattern, flag) && is_changed());
         discarded.extend(rules.flat_map(|(_, others)| others.iter().copied()));
     }
-    if !given.list("etcd-servers").is_empty() {
+    let has_etcd = !given.list("etcd-servers").is_empty();
+    if has_etcd {
         discarded.extend(FOR_EMBEDDED);
-    } else if is_embedded(&data_dir) {
+    }
+    if is_embedded(&data_dir) || given.is_given("etcd-servers") && !has_etcd {
         discarded.push(FOR_ETCD);
     }
     let kept = recorded.arguments().filter(|(flag, _)| !discarded.iter().any(|pattern| matches(pattern, flag)));

@@ -103,7 +103,7 @@ fn cluster_moves_to_etcd_and_back() {
     server.kill();
 
     let source = files(&store);
-    refused(migrate(&server, "etcd", &remote[1..]), "no keys under /registry/");
+    refused(migrate(&server, "etcd", &["--etcd-prefix=/registry", &servers]), "no keys under /registry/");
     migrate(&server, "etcd", &remote).expect("migrated");
     assert!(files(&store) == source, "the source is unchanged");
     refused(migrate(&server, "etcd", &remote), "is not empty");
