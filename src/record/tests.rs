@@ -116,7 +116,7 @@ fn paths_follow_the_directories() {
 #[test]
 fn flags_with_paths_are_known() {
     for flag in recorded_flags().filter(|flag| matches!(flag.kind, ValueKind::String | ValueKind::StringArray)) {
-        let start: Vec<_> = flag.help.split(' ').take(2).map(str::to_lowercase).collect();
+        let start: Vec<_> = flag.help.split(' ').take(3).map(str::to_lowercase).collect();
         let has_path = start.iter().any(|word| ["file", "directory", "socket"].contains(&word.as_str()));
         assert_eq!(paths::replace(flag.name, "a", |_| "b".into()) == "b", has_path, "--{}", flag.name);
     }

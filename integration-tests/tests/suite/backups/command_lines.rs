@@ -125,7 +125,7 @@ fn commands_take_server_flags_and_keep_owners() {
     };
 
     server.run();
-    check(&["backup", "backups/running.tar"], &flags);
+    run("backup", &backups.join("running.tar"), &data, &flags).unwrap();
     create_map(&server, "by-root");
     server.terminate();
     check(&["check"], &flags[..2]);
@@ -137,6 +137,14 @@ fn commands_take_server_flags_and_keep_owners() {
     check(&["restore", "backups/running.tar", "--data-dir=missing/data"], &[]);
     check(&["migrate", "--to=etcd", &servers], &flags[2..]);
     assert!(etcd.get("/k8s/configmaps/default/kept").is_some(), "the recorded prefix is used");
+    // This saves the wait for their leases.
+    let forget_servers = || {
+        for leases in ["/k8s/masterleases", "/k8s/leases"] {
+            let [key, end] = ["/", "0"].map(|end| STANDARD.encode(format!("{leases}{end}")));
+            etcd.call("/v3/kv/deleterange", &json!({"key": key, "range_end": end})).unwrap();
+        }
+    };
+    forget_servers();
     check(&["migrate", "--to=embedded", &servers, "--data-dir=absent/data"], &flags);
 
     // A server on etcd records its flags too.
@@ -144,10 +152,7 @@ fn commands_take_server_flags_and_keep_owners() {
     server.run();
     server.terminate();
     fs::remove_dir_all(data.join("store")).unwrap();
-    for leases in ["/k8s/masterleases", "/k8s/leases"] {
-        let [key, end] = ["/", "0"].map(|end| STANDARD.encode(format!("{leases}{end}")));
-        etcd.call("/v3/kv/deleterange", &json!({"key": key, "range_end": end})).unwrap();
-    }
+    forget_servers();
     check(&["migrate", "--to=embedded"], &[]);
     assert!(check(&["backup", "backups/stopped.tar"], &[]).contains("Wrote and verified"));
 }
