@@ -14,8 +14,10 @@ mod files;
 mod flags;
 mod host;
 mod instance;
+mod owner;
 mod pem_files;
 pub mod pki;
+mod record;
 mod run;
 mod version;
 

@@ -10,7 +10,7 @@ use rustix::fs::{Access, access};
 use storage::embedded::{FileSystem as _, LocalFiles};
 
 use super::assembly::ServerTables;
-use crate::plain_io_error;
+use crate::{plain_io_error, record::Record};
 
 /// The free space below which the store refuses a large object, in bytes.
 const FULL: u64 = 6 << 20;
@@ -24,6 +24,8 @@ pub(crate) struct Environment {
     pub(crate) is_disposable: bool,
     /// The tables that the server fills.
     pub(crate) tables: ServerTables,
+    /// The command line, unless a program has built the configuration.
+    pub(crate) record: Option<Record>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.
     pub(crate) dry_run: Option<Mutex<Vec<Error>>>,
 }

@@ -113,8 +113,7 @@ fn build(flags: &Parsed, old: &Path, staging: &Path) -> Result<(Repaired, Vec<Pa
     let restored = (!file.as_os_str().is_empty()).then(|| staging.join("backup"));
     if let Some(restored) = &restored {
         let unusable = || format!("--from-backup: cannot use {}", file.display());
-        let prefix = format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'));
-        let verified = backup::verify(&file, &prefix, &mut progress).with_context(unusable)?;
+        let verified = backup::verify(&file, Some(flags), &mut progress).with_context(unusable)?;
         backup::restore(&file, &verified, restored, Existing::Refuse, &mut progress).with_context(unusable)?;
         say(&format!("Using {}: {}", file.display(), summary(&verified)));
         files::copy_missing_keys(restored, &new)?;
