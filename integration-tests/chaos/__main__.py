@@ -1,8 +1,6 @@
 """Runs seeds, each in network and process namespaces of its own, and prints their outcomes and figures."""
 
 import argparse
-import json
-import shutil
 import statistics
 import subprocess
 import sys
@@ -14,18 +12,7 @@ from pathlib import Path
 
 from .client import Json
 from .deployment import Topology
-
-PACKAGE = Path(__file__).resolve().parent
-SEED_TIMEOUT = 900
-# Whatever a seed starts ends with its process namespace, and can reach nothing but its own loopback interface.
-ISOLATE = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child"]
-ISOLATE += ["sh", "-c", 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"', "-"]
-
-
-def seed_list(text: str) -> list[int]:
-    """Parses `1,4-6`."""
-    ranges = [part.partition("-") for part in text.split(",")]
-    return [seed for first, _, last in ranges for seed in range(int(first), int(last or first) + 1)]
+from .seeds import TESTS, clean_up, run_isolated, seed_list
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -42,19 +29,8 @@ def parse_arguments() -> argparse.Namespace:
 def run_seed(seed: int, arguments: argparse.Namespace, peers: str) -> Json:
     """Runs a seed, and keeps its logs if it fails."""
     directory, start = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-")), time.monotonic()
-    command = [sys.executable, "-B", "-m", "chaos.run", str(seed), str(directory)]
-    command += [str(arguments.server.resolve()), peers, arguments.faults]
-    try:
-        ended = subprocess.run(
-            ISOLATE + command, cwd=PACKAGE.parent, capture_output=True, text=True, timeout=SEED_TIMEOUT, check=False
-        )
-        error = f"exit status {ended.returncode}: {ended.stderr[-1000:]}" if ended.returncode else None
-    except subprocess.TimeoutExpired:
-        error = f"not finished after {SEED_TIMEOUT} s"
-    file = directory / "result.json"
-    result: Json = json.loads(file.read_text()) if file.exists() else {"violations": [], "counts": {}, "recoveries": []}
+    result = run_isolated("chaos.run", seed, directory, [str(arguments.server.resolve()), peers, arguments.faults])
     violations = result["violations"]
-    violations += [("error", error)] if error else []
     for how, seconds in result["recoveries"]:
         if arguments.max_recovery is not None and seconds > arguments.max_recovery:
             violations.append(("availability", f"recovery took {seconds:.1f} s: {how}"))
@@ -63,8 +39,7 @@ def run_seed(seed: int, arguments: argparse.Namespace, peers: str) -> Json:
     for check, count in Counter(check for check, _ in violations).items():
         lines.append(f"    {check} ({count}): {next(text for known, text in violations if known == check)}")
     print("\n".join(lines), flush=True)
-    for path in [path for path in directory.iterdir() if path.is_dir()] if violations else [directory]:
-        shutil.rmtree(path)
+    clean_up(directory, result)
     return result
 
 
@@ -85,7 +60,7 @@ def print_figures(results: list[Json]) -> None:
 def main() -> int:
     """Returns the exit status."""
     arguments = parse_arguments()
-    peers = subprocess.check_output([PACKAGE.parent.parent / "tools/go-peers"], text=True).strip()
+    peers = subprocess.check_output([TESTS.parent / "tools/go-peers"], text=True).strip()
     with ThreadPoolExecutor(arguments.jobs) as pool:
         results = list(pool.map(lambda seed: run_seed(seed, arguments, peers), arguments.seeds))
     print_figures(results)

@@ -40,6 +40,7 @@ class Response:
     body: Json = field(default_factory=dict)
     # The request was never sent, or the server invited a retry, which promises that it had no effect.
     refused: bool = False
+    content: bytes = b""
 
     @property
     def ok(self) -> bool:
@@ -58,12 +59,22 @@ class Response:
 class Client:
     """Keeps one connection for each server. Not thread-safe."""
 
-    def __init__(self, token: str = ADMIN_TOKEN, timeout: float = 4) -> None:
+    def __init__(
+        self, token: str = ADMIN_TOKEN, timeout: float = 4, parse: Callable[[bytes], Any] = json.loads
+    ) -> None:
+        self._parse = parse
         self._headers = {"Authorization": f"Bearer {token}"}
         self._timeout = timeout
         self._connections: dict[Endpoint, http.client.HTTPSConnection] = {}
 
-    def request(self, endpoint: Endpoint, method: str, path: str, body: Json | bytes | None = None) -> Response:
+    def request(
+        self,
+        endpoint: Endpoint,
+        method: str,
+        path: str,
+        body: Json | bytes | None = None,
+        headers: dict[str, str] | None = None,
+    ) -> Response:
         """Sends one request, without retries."""
         start = time.monotonic()
         try:
@@ -73,16 +84,22 @@ class Client:
         media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         data = json.dumps(body).encode() if isinstance(body, dict) else body
         try:
-            connection.request(method, path, data, self._headers | {"Content-Type": media_type})
+            connection.request(method, path, data, self._headers | {"Content-Type": media_type} | (headers or {}))
             answer = connection.getresponse()
             content = answer.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return Response(endpoint, start, time.monotonic(), body={"message": repr(error)})
-        parsed = json.loads(content) if content[:1] == b"{" else {"message": content.decode("latin-1")}
+        parsed = self._parse(content) if content[:1] == b"{" else {"message": content[:1000].decode("latin-1")}
         # The Go server also sends Retry-After with timeouts of writes that may still take effect.
         invited = answer.getheader("Retry-After") is not None and not endpoint.is_go
-        return Response(endpoint, start, time.monotonic(), answer.status, parsed, answer.status == 429 or invited)
+        refused = answer.status == 429 or invited
+        return Response(endpoint, start, time.monotonic(), answer.status, parsed, refused, content)
+
+    def close(self) -> None:
+        """Closes the connections. A later request opens a new one."""
+        for connection in self._connections.values():
+            connection.close()
 
     def _connect(self, endpoint: Endpoint) -> http.client.HTTPSConnection:
         if endpoint not in self._connections:
@@ -113,7 +130,7 @@ class Client:
                 return
             stream.settimeout(None)
             while (line := answer.readline()).endswith(b"\n"):
-                yield json.loads(line)
+                yield self._parse(line)
 
 
 def _connection(endpoint: Endpoint, timeout: float) -> http.client.HTTPSConnection:

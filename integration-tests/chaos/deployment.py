@@ -3,7 +3,6 @@
 import json
 import random
 import signal
-import subprocess
 import threading
 import time
 from dataclasses import dataclass
@@ -11,16 +10,9 @@ from pathlib import Path
 
 from .client import ADMIN_TOKEN, Client, Endpoint
 from .network import HOST, Network
-from .processes import ApiServer, EtcdMember, Process
+from .processes import ApiServer, EtcdMember, Process, write_server_files
 
 SNAPSHOT_PATH = "/debug/storage/snapshot"
-# Shows who deleted an object that disappeared.
-AUDIT_POLICY = {
-    "apiVersion": "audit.k8s.io/v1",
-    "kind": "Policy",
-    "omitStages": ["RequestReceived"],
-    "rules": [{"level": "Request", "verbs": ["delete", "deletecollection"]}],
-}
 
 
 @dataclass(frozen=True)
@@ -49,8 +41,7 @@ class Deployment:
         self.directory = directory
         self.kubectl = peers / "kubectl"
         self.network = Network()
-        self._write_credentials()
-        (directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))
+        write_server_files(directory)
         self.members = [] if topology.servers == "embedded" else self._members(topology.etcd_scheme)
         self.servers: list[ApiServer] = []
         for i in range(len(self.members) or 1):
@@ -65,13 +56,6 @@ class Deployment:
         self.balancer_port = self.network.balancer(self._backends)
         self.managers = [] if topology.controllers == "built-in" else [self._manager(peers)]
         self.processes: list[Process] = [*self.members, *self.servers, *self.managers]
-
-    def _write_credentials(self) -> None:
-        """Writes one self-signed certificate and key for every purpose, and the administrator's token."""
-        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
-        subject = f"-subj /CN=chaos -addext subjectAltName=IP:{HOST}"
-        subprocess.run(f"{command} {subject}".split(), cwd=self.directory, check=True, capture_output=True)
-        (self.directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
 
     def _members(self, scheme: str) -> list[EtcdMember]:
         members = [EtcdMember(f"etcd{i}", self.directory) for i in range(3)]
@@ -164,7 +148,7 @@ class Deployment:
         response = Client(timeout=60).request(self.servers[0].endpoint, "GET", SNAPSHOT_PATH)
         if not response.ok:
             raise RuntimeError(f"snapshot: {response}")
-        file.write_bytes(response.body["message"].encode("latin-1"))
+        file.write_bytes(response.content)
 
     def restore(self) -> None:
         """Restores the snapshot under our running servers. The Go programs cannot follow that, and are left stopped."""

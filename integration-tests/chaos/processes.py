@@ -10,13 +10,20 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from .client import Client, Endpoint, Json, until
+from .client import ADMIN_TOKEN, Client, Endpoint, Json, until
 from .network import HOST
 
 # Each run has its own network namespace. These ports are below the range that the kernel assigns.
 _ports = itertools.count(20000)
 # The time that a healthy process gets to start, on a busy machine.
 START_TIMEOUT = 90
+# Shows who deleted an object that disappeared.
+AUDIT_POLICY = {
+    "apiVersion": "audit.k8s.io/v1",
+    "kind": "Policy",
+    "omitStages": ["RequestReceived"],
+    "rules": [{"level": "Request", "verbs": ["delete", "deletecollection"]}],
+}
 
 
 class Process:
@@ -41,18 +48,20 @@ class Process:
         if self._child is not None:
             self._child.send_signal(number)
 
-    def end(self, number: signal.Signals = signal.SIGKILL) -> None:
-        """Sends a signal and waits for the exit."""
-        if self._child is not None:
-            self._child.send_signal(number)
-            self._child.wait(90)
-            self._child = None
+    def end(self, number: signal.Signals = signal.SIGKILL) -> int | None:
+        """Sends a signal and waits for the exit. Returns the exit status, if the program was started."""
+        if self._child is None:
+            return None
+        self._child.send_signal(number)
+        status = self._child.wait(90)
+        self._child = None
+        return status
 
-    def wait_until(self, is_up: Callable[[], object]) -> bool:
+    def wait_until(self, is_up: Callable[[], object], interval: float = 0.2) -> bool:
         """Waits for the started program to come up, and returns whether it did."""
         child = self._child
         assert child is not None
-        return until(lambda: child.poll() is not None or is_up(), START_TIMEOUT, 0.2) and child.poll() is None
+        return until(lambda: child.poll() is not None or is_up(), START_TIMEOUT, interval) and child.poll() is None
 
     def crashed(self) -> bool:
         """Returns whether the program exited by itself. It can then be started again."""
@@ -154,3 +163,12 @@ class ApiServer(Process):
     def is_ready(self, client: Client | None = None) -> bool:
         """Returns whether `/readyz` passes."""
         return (client or Client()).request(self.endpoint, "GET", "/readyz").ok
+
+
+def write_server_files(directory: Path) -> None:
+    """Writes what an `ApiServer`'s flags name: one certificate and key for every purpose, a token and a policy."""
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt"
+    subject = f"-days 365 -subj /CN=chaos -addext subjectAltName=IP:{HOST}"
+    subprocess.run(f"{command} {subject}".split(), cwd=directory, check=True, capture_output=True)
+    (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n")
+    (directory / "audit.json").write_text(json.dumps(AUDIT_POLICY))

@@ -23,9 +23,9 @@ class Check(Enum):
 class Report:
     """Collects what the threads of a run observe."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, log_name: str = "chaos.log") -> None:
         self._directory = directory
-        self._log = (directory / "chaos.log").open("w", buffering=1)
+        self._log = (directory / log_name).open("w", buffering=1)
         self._lock = threading.Lock()
         self.violations: list[tuple[str, str]] = []
         self.counts: Counter[str] = Counter()
@@ -44,7 +44,7 @@ class Report:
         with self._lock:
             self.counts[name] += amount
 
-    def violation(self, check: Check, text: str) -> None:
+    def violation(self, check: Enum, text: str) -> None:
         """Records that a guarantee does not hold."""
         self.log(f"VIOLATION {check.value}: {text}")
         self.violations.append((check.value, text))
