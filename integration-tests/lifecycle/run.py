@@ -1,0 +1,108 @@
+"""One seed: starts a server, and alternates writes, steps and checks.
+
+`python3 -m lifecycle.run SEED DIRECTORY SERVER STEPS WITHOUT` expects a network namespace of its own.
+"""
+
+import sys
+from pathlib import Path
+from random import Random
+
+from chaos.report import Report
+
+from . import limits, races, steps
+from .api import DEFINITIONS, NAMESPACES
+from .checks import Checker
+from .installation import Installation
+from .kinds import Kinds
+from .protobuf import MEDIA_TYPE
+from .violation import Violation
+from .workload import Workload
+
+LOG = "lifecycle.log"
+# Flags that a seed's server has with some probability, by the name that leaves them out.
+OPTIONS = {
+    "protobuf-storage": ("storage-media-type", MEDIA_TYPE, 0.3),
+    "key-reload": ("encryption-provider-config-automatic-reload", "true", 0.5),
+    "embedded-flags": ("history", "100ms", 0.2),
+    "all-controllers": ("controllers", "*", 0.5),
+}
+# The number of consecutive seeds that cover all kinds between them.
+SHARES = 2
+WRITES_PER_ROUND = 12
+
+
+def run(seed: int, installation: Installation, report: Report, names: list[str], without: set[str]) -> None:
+    """Takes the named steps."""
+    random = Random(f"{seed} options")
+    installation.set_flag("controllers", "*,-ttl-after-finished-controller")
+    for name, (flag, value, probability) in OPTIONS.items():
+        if random.random() < probability and name not in without:
+            report.log(f"- --{flag}={value}")
+            report.count(f"option {name}")
+            installation.set_flag(flag, value)
+    installation.start()
+    kinds = Kinds(installation.api, installation.directory / "tls.key")
+    workload = Workload(installation.api, kinds, report)
+    resources = sorted({NAMESPACES, DEFINITIONS, *kinds.resources[seed % SHARES :: SHARES]})
+
+    def write() -> None:
+        workload.churn(resources, WRITES_PER_ROUND)
+        if workload.random.random() < 0.5 and "schema-change" not in without:
+            races.change_schema(workload, concurrently=False)
+        limit = workload.random.choices(limits.LIMITS, [each.weight for each in limits.LIMITS])[0]
+        if limit.name not in without:
+            limits.approach(workload, limit)
+
+    workload.random = Random(f"{seed} first objects")
+    workload.prepare()
+    for resource in [NAMESPACES, *resources, *workload.custom_resources() * 3]:
+        workload.create(resource)
+    checker, operator = Checker(installation, workload), steps.Steps(installation, workload, write)
+    for number, name in enumerate(names):
+        # Timing can change how many numbers a round draws. That must not change the later rounds.
+        workload.random = Random(f"{seed} round {number}")
+        write()
+        report.log(f"* {name}")
+        operator.take(name)
+        if "embedded-flags" in without:
+            installation.set_flag("from-snapshot", None)
+        checker.check()
+        report.count(f"step {name}")
+    report.log("* patch and delete everything")
+    _empty(workload)
+    installation.kill()
+    installation.start()
+    checker.check()
+    installation.stop()
+
+
+def _empty(workload: Workload) -> None:
+    entries = workload.model.entries
+    for key in list(entries):
+        workload.apply(workload.touch(key))
+    # The newest go first, so that each object is deleted before what it depends on.
+    for key in reversed(list(entries)):
+        while key in entries:
+            workload.delete(key)
+
+
+def main() -> None:
+    """Writes the outcome to `result.json` in the directory."""
+    seed, directory, server, count, left_out = sys.argv[1:]
+    # Schemas nest up to their limit.
+    sys.setrecursionlimit(10_000)
+    random, without = Random(f"{seed} steps"), set(left_out.split(","))
+    names = steps.plan(random, int(count), without) if count.isdigit() else count.split(",")
+    report = Report(Path(directory), LOG)
+    installation = Installation(Path(directory), Path(server), random.choice(["aesgcm", "aescbc", "secretbox"]))
+    try:
+        run(int(seed), installation, report, names, without)
+    except Violation as violation:
+        report.violation(violation.check, str(violation))
+    finally:
+        report.save()
+        installation.close()
+
+
+if __name__ == "__main__":
+    main()
