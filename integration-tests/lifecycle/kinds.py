@@ -65,10 +65,10 @@ class Kinds:
 
     def generate(self, random: Random, resource: Resource, number: int, namespace: str) -> Json:
         """Returns an object. Its name depends only on its resource and the number, which is below 65,536."""
-        item: Json = copy.deepcopy(self._samples[resource])
+        sample = copy.deepcopy(self._samples[resource])
         # The versions of a kind share their objects.
-        item["metadata"] = {"name": f"{resource.kind.lower()}-{self.resources.index(resource)}-{number}"}
-        item = merged(item, _adaptation(resource, number, namespace))
+        sample["metadata"] = {"name": f"{resource.kind.lower()}-{self.resources.index(resource)}-{number}"}
+        item: Json = merged(sample, _adaptation(resource, number, namespace))
         for path, values in EXTREMES.get(resource.kind, {}).items():
             if random.random() < 0.7:
                 *parents, last = path.split(".")
