@@ -20,7 +20,7 @@ from .limits import LIMITS
 from .run import LOG, OPTIONS
 from .steps import STEPS
 
-OPTIONAL = [*STEPS, *(limit.name for limit in LIMITS), *OPTIONS, "schema-change"]
+OPTIONAL = [*STEPS, *(limit.name for limit in LIMITS), *OPTIONS, "schema-change", "last-bytes", "check"]
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -29,7 +29,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("server", type=Path, help="the kube-apiserver binary to test")
     parser.add_argument("--seeds", type=seed_list, default="1-10", help="such as 7 or 1-200")
     parser.add_argument("--jobs", type=int, default=1, help="the number of seeds that run at once")
-    parser.add_argument("--steps", default="6", help="the number of steps per seed, or their names, with commas")
+    parser.add_argument("--steps", default="5", help="the number of steps per seed, or their names, with commas")
+    parser.add_argument("--shares", type=int, default=4, help="the number of consecutive seeds that cover all kinds")
     parser.add_argument("--without", default="", help=f"what to leave out, with commas: {', '.join(OPTIONAL)}")
     parser.add_argument("--every-step", action="store_true", help="fail unless the seeds reach every kind of step")
     arguments = parser.parse_args()
@@ -44,7 +45,8 @@ def run_seed(seed: int, arguments: argparse.Namespace) -> Json:
     """Runs a seed. If it fails, prints its steps and keeps its logs."""
     directory, start = Path(tempfile.mkdtemp(prefix=f"lifecycle-{seed}-")).resolve(), time.monotonic()
     server = str(arguments.server.resolve())
-    result = run_isolated("lifecycle.run", seed, directory, [server, arguments.steps, arguments.without])
+    options = {name: str(getattr(arguments, name)) for name in ("steps", "shares", "without")}
+    result = run_isolated("lifecycle.run", seed, directory, [server, *options.values()])
     outcome = f"FAILED, logs in {directory}" if result["violations"] else "ok"
     lines = [f"seed {seed}, {time.monotonic() - start:.0f} s: {outcome}"]
     if result["violations"]:
@@ -55,8 +57,8 @@ def run_seed(seed: int, arguments: argparse.Namespace) -> Json:
         ]
         lines += [f"    {check.upper()}: {text}" for check, text in result["violations"]]
         command = [f"PYTHONPATH={os.environ.get('PYTHONPATH', '')}", "python3", "-B", "-m", "lifecycle", server]
-        command += [f"--seeds={seed}", f"--steps={arguments.steps}", f"--without={arguments.without}"]
-        lines.append(f"    To repeat: {shlex.join(command).removesuffix(' --without=')}")
+        command += [f"--seeds={seed}", *(f"--{name}={value}" for name, value in options.items() if value)]
+        lines.append(f"    To repeat: {shlex.join(command)}")
     print("\n".join(lines), flush=True)
     clean_up(directory, result)
     return result

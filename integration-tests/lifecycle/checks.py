@@ -37,7 +37,7 @@ class Checker:
         self._decoded: dict[bytes, tuple[Key, Json]] = {}
 
     def check(self) -> None:
-        """Reads every object in every form, runs `check`, and tries to patch and delete every object."""
+        """Reads every object in every form, and tries to patch and delete every object."""
         keys: defaultdict[Resource, set[Key]] = defaultdict(set, {key.resource: set() for key in self._model.gone})
         for key in self._model.entries:
             keys[key.resource].add(key)
@@ -46,7 +46,6 @@ class Checker:
                 self._check_undefined(resource)
             else:
                 self._check_resource(resource, keys[resource])
-        self._run_check()
         # A real write would replace the stored form, which later steps are meant to meet.
         for key in self._model.entries:
             for write in (self._workload.touch(key), Write("DELETE", key)):
@@ -159,7 +158,8 @@ class Checker:
         missed = next(key for key in sorted(known.keys() | wanted.keys()) if known.get(key) != wanted.get(key))
         raise Violation(Check.WATCH, f"{source} leaves {missed} at {known.get(missed)}, not at {wanted.get(missed)}")
 
-    def _run_check(self) -> None:
+    def run_check(self) -> None:
+        """Runs the `check` command, which has to read all objects and find nothing."""
         ended = self._installation.attempt("check", *self._installation.server.arguments[1:])
         output = ended.stdout + ended.stderr
         read = re.search(r"^Read (\d+) objects", output, re.MULTILINE)

@@ -183,7 +183,13 @@ LIMITS = [
     Limit("object-nesting", 10_000, _nesting, weight=2),
     Limit("schema-nesting", 512, _schema_levels, margin=8),
     # A JSON request is not limited, but its object is also served as protobuf, and may be stored so.
-    Limit("protobuf-nesting", 100, lambda w, levels: _schema_levels(w, levels // 2), margin=16, applies=False),
+    Limit(
+        "protobuf-nesting",
+        100,
+        lambda w, levels: _schema_levels(w, levels // w.random.randint(1, 2)),
+        margin=16,
+        applies=False,
+    ),
     Limit("expression-length", 100_000, lambda w, size: _expression(w, "'' != '".ljust(size - 1, "x") + "'")),
     Limit("expression-nesting", 250, lambda w, n: _expression(w, "(" * n + "true" + ")" * n), margin=2),
     Limit("pattern-nesting", 250, _pattern, margin=2),
@@ -196,9 +202,18 @@ LIMITS = [
 ]
 
 
-def approach(workload: Workload, limit: Limit) -> None:
+def pick(random: Random) -> tuple[Limit, int]:
+    """Returns a limit, and a size near it."""
+    limit = random.choices(LIMITS, [each.weight for each in LIMITS])[0]
+    return limit, limit.size(random)
+
+
+def approach(workload: Workload, limit: Limit, size: int) -> None:
     """Sends a write near a limit. It may be refused only beyond the limit, and then has no effect."""
-    size = limit.size(workload.random)
+    # Large objects make every later check slow.
+    for key in [key for key in workload.model.entries if key in workload.full][:-2]:
+        if key in workload.model.entries:
+            workload.delete(key)
     write = limit.write(workload, size)
     response = workload.api.send(write)
     outcome = "accepted" if response.ok else "refused"

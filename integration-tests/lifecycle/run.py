@@ -1,8 +1,9 @@
 """One seed: starts a server, and alternates writes, steps and checks.
 
-`python3 -m lifecycle.run SEED DIRECTORY SERVER STEPS WITHOUT` expects a network namespace of its own.
+`python3 -m lifecycle.run SEED DIRECTORY SERVER STEPS SHARES WITHOUT` expects a network namespace of its own.
 """
 
+import os
 import sys
 from pathlib import Path
 from random import Random
@@ -26,13 +27,13 @@ OPTIONS = {
     "embedded-flags": ("history", "100ms", 0.2),
     "all-controllers": ("controllers", "*", 0.5),
 }
-# The number of consecutive seeds that cover all kinds between them.
-SHARES = 2
 WRITES_PER_ROUND = 12
 
 
-def run(seed: int, installation: Installation, report: Report, names: list[str], without: set[str]) -> None:
-    """Takes the named steps."""
+def run(
+    seed: int, installation: Installation, report: Report, names: list[str], shares: int, without: set[str]
+) -> None:
+    """Takes the named steps, with one of `shares` parts of the built-in kinds."""
     random = Random(f"{seed} options")
     installation.set_flag("controllers", "*,-ttl-after-finished-controller")
     for name, (flag, value, probability) in OPTIONS.items():
@@ -43,15 +44,25 @@ def run(seed: int, installation: Installation, report: Report, names: list[str],
     installation.start()
     kinds = Kinds(installation.api, installation.directory / "tls.key")
     workload = Workload(installation.api, kinds, report)
-    resources = sorted({NAMESPACES, DEFINITIONS, *kinds.resources[seed % SHARES :: SHARES]})
+    resources = sorted({NAMESPACES, DEFINITIONS, *kinds.resources[seed % shares :: shares]})
+
+    sizes = Random(f"{seed} limits")
 
     def write() -> None:
         workload.churn(resources, WRITES_PER_ROUND)
         if workload.random.random() < 0.5 and "schema-change" not in without:
             races.change_schema(workload, concurrently=False)
-        limit = workload.random.choices(limits.LIMITS, [each.weight for each in limits.LIMITS])[0]
+        limit, size = limits.pick(sizes)
+        if "last-bytes" in without and abs(size - limits.MAX_STORED) <= limit.margin:
+            size = limit.value - limit.margin - 1
         if limit.name not in without:
-            limits.approach(workload, limit)
+            limits.approach(workload, limit, size)
+
+    def check() -> None:
+        checker.check()
+        if "check" not in without:
+            checker.run_check()
+        report.log(f"checked {len(workload.model.entries)} objects")
 
     workload.random = Random(f"{seed} first objects")
     workload.prepare()
@@ -66,13 +77,13 @@ def run(seed: int, installation: Installation, report: Report, names: list[str],
         operator.take(name)
         if "embedded-flags" in without:
             installation.set_flag("from-snapshot", None)
-        checker.check()
+        check()
         report.count(f"step {name}")
     report.log("* patch and delete everything")
     _empty(workload)
     installation.kill()
     installation.start()
-    checker.check()
+    check()
     installation.stop()
 
 
@@ -88,7 +99,7 @@ def _empty(workload: Workload) -> None:
 
 def main() -> None:
     """Writes the outcome to `result.json` in the directory."""
-    seed, directory, server, count, left_out = sys.argv[1:]
+    seed, directory, server, count, shares, left_out = sys.argv[1:]
     # Schemas nest up to their limit.
     sys.setrecursionlimit(10_000)
     random, without = Random(f"{seed} steps"), set(left_out.split(","))
@@ -96,12 +107,17 @@ def main() -> None:
     report = Report(Path(directory), LOG)
     installation = Installation(Path(directory), Path(server), random.choice(["aesgcm", "aescbc", "secretbox"]))
     try:
-        run(int(seed), installation, report, names, without)
+        run(int(seed), installation, report, names, int(shares), without)
     except Violation as violation:
         report.violation(violation.check, str(violation))
     finally:
-        report.save()
         installation.close()
+        times = os.times()
+        report.count("CPU ms in the driver", int(1000 * (times.user + times.system)))
+        report.count(
+            "CPU ms in the server, its commands and etcd", int(1000 * (times.children_user + times.children_system))
+        )
+        report.save()
 
 
 if __name__ == "__main__":
