@@ -97,9 +97,13 @@ pub(crate) async fn open(config: &Config, egress: &Egress, is_disposable: bool) 
         _ => Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?,
     };
     store.tolerate_damage();
-    if let Err(error) = check_prefix(&storage.prefix, &*store).await {
-        store.close().await;
-        return Err(error);
+    match check_prefix(&storage.prefix, &*store).await {
+        Ok(None) => {}
+        Ok(Some(warning)) => tracing::warn!("{warning}"),
+        Err(error) => {
+            store.close().await;
+            return Err(error);
+        }
     }
     if storage.encryption.is_some() {
         store.scrub_forks();

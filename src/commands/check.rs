@@ -5,6 +5,8 @@ mod report;
 mod start;
 mod store;
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 
 use self::report::Report;
@@ -13,12 +15,14 @@ use crate::{
     config::{Config, collect_warnings},
     flags::Parsed,
     pem_files::PemFiles,
+    record,
 };
 
 pub(super) const COMMAND: Command = Command {
     name: "check",
     summary: "Validate flags, files, certificates and stored objects",
-    description: "Give it the flags that you would start the server with, and run it as the server's user. It reports \
+    description: "Give it the flags that you would start the server with, and run it as the server's user. With \
+        no flag but --data-dir, it uses those of the last start. It reports \
         all errors and warnings at once, and exits with status 1 if there is an error. It writes nothing and opens no \
         port, so it can run next to a live server.\n\n\
         It reads, decrypts and decodes every stored object, and compiles the CEL expressions of \
@@ -30,7 +34,14 @@ pub(super) const COMMAND: Command = Command {
     run,
 };
 
-fn run(flags: &Parsed) -> Result<()> {
+fn run(given: &Parsed) -> Result<()> {
+    // With further flags, one that is left out may be the change to be checked.
+    let recorded = given.arguments().all(|(flag, _)| flag == "data-dir").then(|| record::complete(given));
+    let flags = recorded.as_ref().unwrap_or(given);
+    let added: BTreeSet<_> = flags.arguments().map(|(flag, _)| flag).filter(|flag| !given.is_given(flag)).collect();
+    if !added.is_empty() {
+        print(&format!("Using the flags of the last start: --{}.\n", Vec::from_iter(added).join(", --")))?;
+    }
     let mut report = Report::default();
     flags.errors.iter().for_each(|error| report.error(error));
     let (config, errors) = Config::with_errors(flags);

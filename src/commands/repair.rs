@@ -21,6 +21,7 @@ use crate::{
     backup::{self, Existing},
     chain::stores::EMBEDDED,
     flags::{Flag, Parsed, ValueKind},
+    owner::Owner,
     pki::DataDirLock,
 };
 
@@ -62,7 +63,7 @@ fn run(flags: &Parsed) -> Result<()> {
 
     let staging = new.join(STAGING);
     let built = build(flags, &old, &staging).and_then(|built| {
-        files::install(&staging.join("new"), &new, &old.join(EMBEDDED))?;
+        files::install(&staging.join("new"), &new, Owner::of(&old))?;
         Ok(built)
     });
     // The next repair removes what remains.

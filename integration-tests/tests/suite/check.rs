@@ -143,7 +143,7 @@ fn embedded_store_is_read_unchanged() {
     let before = tree(&server.data());
     let unset = "the value is encrypted with aesgcm key \"one\", but --encryption-provider-config is not set";
     let key = "/registry/secrets/default/s: unreadable: identity transformer tried to read encrypted data";
-    assert_errors(&check(&dir, &[&data]), &[&format!("{key}: {unset}")]);
+    assert_errors(&check(&dir, &[&data, "--authorization-mode=RBAC"]), &[&format!("{key}: {unset}")]);
     assert_errors(&check(&dir, &[&data, &encryption(&dir, "two", 'a')]), &["does not list for this resource"]);
     assert_errors(&check(&dir, &[&data, &encryption(&dir, "one", 'b')]), &["restore the original key"]);
     assert!(tree(&server.data()) == before);
@@ -160,6 +160,37 @@ fn embedded_store_is_read_unchanged() {
     fs::write(server.data().join("store/store.journal.0"), "").expect("written");
     fs::write(server.data().join("pki/ca.key"), "").expect("written");
     assert_errors(&check(&dir, &[&data, &right]), &["store.journal.0", "pki/ca."]);
+}
+
+#[test]
+fn healthy_installation_draws_no_warning() {
+    let mut server = Server::prepare();
+    let (dir, data) = (server.dir().to_owned(), format!("--data-dir={}", server.data().display()));
+    let backups = format!("--backup-dir={}", dir.join("backups").display());
+    server.set_arguments(&[&encryption(&dir, "one", 'a'), "--etcd-prefix=/production", "--controllers=*", &backups]);
+    server.run();
+    server.made(SECRETS, json!({"metadata": {"name": "s"}}));
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let version =
+        json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}});
+    let spec =
+        json!({"group": "a.test", "scope": "Cluster", "names": {"plural": "ws", "kind": "W"}, "versions": [version]});
+    server.made(definitions, json!({"metadata": {"name": "ws.a.test"}, "spec": spec}));
+    let definition = format!("{definitions}/ws.a.test");
+    server.request("DELETE", &definition, None);
+    server.in_the_end("the definition stays", || server.request("GET", &definition, None).status == 404);
+    for _ in ["running", "stopped"] {
+        let output = check(&dir, &[&data]);
+        assert!(output.contains("--etcd-prefix") && output.ends_with("0 errors, 0 warnings.\n"), "{output}");
+        server.terminate();
+    }
+
+    // Another prefix would hide all of it.
+    let advice = "set --etcd-prefix=/production";
+    assert_errors(&check(&dir, &[&data, "--authorization-mode=RBAC"]), &[advice]);
+    server.set_arguments(&[]);
+    assert!(server.run_in_vain().contains(advice), "{}", server.log());
+    assert_errors(&check(&dir, &[&data]), &[]);
 }
 
 #[test]

@@ -3,19 +3,19 @@
 use anyhow::{Result, bail};
 use storage::{Range, Store};
 
-/// Refuses a prefix under which a store would start an empty cluster beside its real one, and warns if it has both.
-pub(crate) async fn check_prefix(prefix: &str, store: &dyn Store) -> Result<()> {
-    let Some(other) = other_cluster(prefix, store).await else { return Ok(()) };
+/// Refuses a prefix under which a store would start an empty cluster beside its real one, and returns a warning if
+/// it has both.
+pub(crate) async fn check_prefix(prefix: &str, store: &dyn Store) -> Result<Option<String>> {
+    let Some(other) = other_cluster(prefix, store).await else { return Ok(None) };
     if !has_cluster(prefix, store).await {
         bail!(
             "--etcd-prefix: the store holds a cluster under {other:?} and none under {prefix:?}; set \
              --etcd-prefix={other}, or use another --data-dir for a new cluster"
         );
     }
-    tracing::warn!(
+    Ok(Some(format!(
         "the store also holds a cluster under {other:?}, which is not served because --etcd-prefix is {prefix:?}"
-    );
-    Ok(())
+    )))
 }
 
 /// Returns another prefix that has a cluster. The first key and the first key after `prefix` show any second one.

@@ -22,7 +22,7 @@ const PAGE_BYTES: usize = 8 << 20;
 /// The number of errors that are listed for one resource, and of unknown key prefixes.
 const MAX_LISTED: usize = 100;
 /// The prefixes of the keys that servers keep for themselves.
-const INTERNAL: [&str; 3] = ["masterleases", "peerserverleases", "ranges"];
+const INTERNAL: [&str; 4] = ["deletedkinds", "masterleases", "peerserverleases", "ranges"];
 
 /// A pass over all keys.
 struct Scan<'a> {

@@ -115,6 +115,10 @@ async fn read_embedded(config: &Config, opened: &Opened, dir: &Path) -> Result<(
     store.tolerate_damage();
     let backing = backing(config, opened, store.clone(), Placement::default());
     let mut report = objects::check(config, &backing, "the embedded store").await;
+    match stores::check_prefix(&config.storage.prefix, &*store).await {
+        Ok(warning) => warning.into_iter().for_each(|warning| report.warning(warning)),
+        Err(error) => report.error(error),
+    }
     let damaged = store.damaged_values().await;
     store.close().await;
     let damaged = damaged.with_context(|| format!("cannot read the store in {}", dir.display()))?;

@@ -3,13 +3,13 @@
 use std::{
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, lchown, symlink},
+    os::unix::fs::{DirBuilderExt as _, FileTypeExt as _, symlink},
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result};
 
-use crate::chain::stores::EMBEDDED;
+use crate::{chain::stores::EMBEDDED, owner::Owner};
 
 const PKI: &str = "pki";
 /// The directories that a server needs. Others hold forks, backups or replaced installations.
@@ -64,30 +64,29 @@ fn copy(from: &Path, to: &Path, root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Durably moves the entries of `built` into `dir`, the store last. Root gives all of them to the owner of `like`.
-pub(super) fn install(built: &Path, dir: &Path, like: &Path) -> Result<()> {
+/// Durably moves the entries of `built` into `dir`, the store last, and gives all of them to `owner`.
+pub(super) fn install(built: &Path, dir: &Path, owner: Option<Owner>) -> Result<()> {
     let install = || {
-        let (owner, user) = (like.metadata()?, built.metadata()?.uid());
-        let heir = (user == 0 && owner.uid() != 0).then(|| (owner.uid(), owner.gid()));
         let mut names = fs::read_dir(built)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
         names.sort_by_key(|name| name == EMBEDDED);
-        names.iter().try_for_each(|name| settle(&built.join(name), heir))?;
+        for name in &names {
+            owner.map_or(Ok(()), |owner| owner.give(&built.join(name)))?;
+            sync_tree(&built.join(name))?;
+        }
         for name in names {
             fs::rename(built.join(&name), dir.join(&name))?;
             File::open(dir)?.sync_all()?;
         }
-        heir.map_or(Ok(()), |(user, group)| lchown(dir, Some(user), Some(group)))?;
+        owner.map_or(Ok(()), |owner| owner.give_entry(dir))?;
         File::open(dir)?.sync_all()
     };
     install().with_context(|| format!("cannot write to {}", dir.display()))
 }
 
-/// Syncs a tree, and gives it to a user and group.
-fn settle(path: &Path, heir: Option<(u32, u32)>) -> io::Result<()> {
+fn sync_tree(path: &Path) -> io::Result<()> {
     let found = path.symlink_metadata()?;
     if found.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| settle(&entry?.path(), heir))?;
+        fs::read_dir(path)?.try_for_each(|entry| sync_tree(&entry?.path()))?;
     }
-    heir.map_or(Ok(()), |(user, group)| lchown(path, Some(user), Some(group)))?;
     if found.is_symlink() { Ok(()) } else { File::open(path)?.sync_all() }
 }

@@ -200,6 +200,7 @@ impl Registry {
             StoreError::TooLarge { .. } => {
                 Status::request_entity_too_large(format!("etcdserver: request is too large ({error})"))
             }
+            StoreError::InvalidKey(_) => Status::bad_request(error.to_string()),
             // No Retry-After, on which clients would send the request again.
             StoreError::Timeout(why) => Status::timeout(
                 format_args!("{UNKNOWN_OUTCOME} {verb} of {} {name:?}: {why}", self.group_resource()),
@@ -211,7 +212,6 @@ impl Registry {
             StoreError::Compacted { .. }
             | StoreError::FutureRevision { .. }
             | StoreError::Corrupt(_)
-            | StoreError::InvalidKey(_)
             | StoreError::NewerFormat { .. }
             | StoreError::NewerSnapshot { .. }
             | StoreError::NoTimes => Status::internal_error(error),
