@@ -65,6 +65,8 @@ fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room
     assert_eq!(list["items"].as_array().map(Vec::len), Some(written));
     let readyz = server.request("GET", "/readyz", None);
     assert!(readyz.status == 500 && readyz.text().contains("[-]etcd failed"), "{}", readyz.text());
+    let findings = crate::check::check(server.dir(), &[&format!("--data-dir={}", server.data().display())]);
+    assert!(findings.contains("full: "), "{findings}");
     fs::remove_file(disk.path("filler")).expect("removed");
     assert_eq!(server.request("POST", CONFIGMAPS, Some(&configmap("again"))).status, 201);
     assert_eq!(server.request("GET", "/readyz", None).text(), "ok");
