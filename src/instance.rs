@@ -60,7 +60,7 @@ pub(crate) fn runtime_builder() -> tokio::runtime::Builder {
 struct Files {
     lock: Option<DataDirLock>,
     pki: Pki,
-    tls: Option<Tls>,
+    tls: Option<Arc<Tls>>,
     socket: Option<DebugSocket>,
 }
 

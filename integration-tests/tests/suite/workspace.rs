@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 13] = [
-    &["platform", "server-local", "tonic-prost-build"],
+    &["platform", "server-local", "thread-safe", "tonic-prost-build"],
     &["apimachinery", "histograms", "profiles", "reload"],
     &["flags", "flowcontrol", "traces", "x509"],
     &["audit", "cel", "storage", "streaming"],

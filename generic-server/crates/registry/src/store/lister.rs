@@ -50,7 +50,7 @@ pub struct Lister {
     is_outdated: AtomicBool,
 }
 
-thread_safe::prove!(Lister { row, store, cache, form, settings, prefix, versions, conversion_locks });
+thread_safe::prove!(Lister { row, store, cache, form, settings, prefix, versions, conversion_locks, is_outdated });
 
 impl Lister {
     /// Creates a lister for a single-version resource and starts its cache.
