@@ -33,6 +33,8 @@ use crate::config::Backups;
 const ID: &str = "backup-id";
 const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
+/// The longest wait for a server to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How far in the future a backup's time may be and still count as recent.
 const MAX_SKEW: Duration = Duration::from_secs(300);
 
@@ -70,10 +72,11 @@ impl Schedule {
         })
     }
 
-    /// Runs until it is dropped. It begins once the server is ready, so one that cannot start replaces no backup.
+    /// Runs until it is dropped. It waits for the server to be ready, so one that keeps crashing replaces no backup.
     pub(super) async fn run(self, ready: CancellationToken) {
         let this = Arc::new(self);
-        ready.cancelled().await;
+        // An unreadable object keeps a server unready for good.
+        let _ = tokio::time::timeout(READY_TIMEOUT.min(this.settings.interval), ready.cancelled()).await;
         let resuming = this.clone();
         let mut wait = spawn_blocking(move || resuming.resume()).await.unwrap_or_default();
         let (interval, mut backoff) = (this.settings.interval, INITIAL_BACKOFF);

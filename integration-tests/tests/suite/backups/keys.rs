@@ -53,7 +53,7 @@ fn running_server_saves_what_it_uses() {
     server.run();
     create_secret(&server, "a");
     assert!(!run("backup", &file, &data, &[]).unwrap().contains("Warning"));
-    let generated = ["pki/sa.key", "pki/ca.key", "pki/front-proxy-ca.crt"].map(|name| (name, entry(&file, name)));
+    let generated = ["pki/sa.key", "pki/ca.key", "pki/front-proxy-ca.key"].map(|name| (name, entry(&file, name)));
 
     // The server ignores the first three changes, and reloads the others.
     put_keys(&server, &[("a", 2)]);
@@ -73,7 +73,7 @@ fn running_server_saves_what_it_uses() {
     }
     fs::remove_file(server.dir().join("tokens.csv")).unwrap();
     fs::remove_file(data.join("pki/ca.key")).unwrap();
-    fs::write(data.join("pki/front-proxy-ca.crt"), "").unwrap();
+    fs::write(data.join("pki/front-proxy-ca.key"), "damaged").unwrap();
 
     let said = run("backup", &file, &data, &[]).unwrap();
     assert!(said.contains("Wrote and verified") && said.contains("tokens.csv was changed or removed"), "{said}");
@@ -136,23 +136,28 @@ fn last_whole_backup_outlives_lost_keys() {
     wait_for(2);
     put_keys(&server, &[("b", 2)]);
     server.in_the_end("the loss is noticed", || server.metric("apiserver_backup_unreadable_objects") == 1.0);
-    wait_for(2);
+    wait_for(1);
     let said = run("backup", &file, &data, &[]).unwrap();
     assert!(said.contains("unreadable: /registry/secrets/default/a") && !said.contains("verified"), "{said}");
     server.terminate();
     assert!(run("backup", &file, &data, &[]).unwrap().contains("(1 unreadable)"));
 
+    // The server does not become ready now.
+    server.run_until(|line| line.contains("scheduled backup written"));
+    server.terminate();
     let kept = scheduled();
-    let verdicts = kept.iter().map(|name| run("restore", &dir.join(name), &data, &["--verify-only"]).unwrap());
-    assert_eq!(verdicts.map(|said| said.starts_with("Verified")).collect::<Vec<_>>(), [true, false, false]);
+    let is_whole = |name: &&String| {
+        run("restore", &dir.join(name), &data, &["--verify-only"]).expect("it restores").starts_with("Verified")
+    };
+    assert_eq!(kept.iter().filter(is_whole).collect::<Vec<_>>(), [&kept[0]]);
+    assert!(kept.len() <= 4, "{kept:?}");
 
     // A damaged backup does not count as the one that was due.
-    fs::File::options().write(true).open(dir.join(&kept[2])).unwrap().set_len(1000).unwrap();
-    fs::remove_file(dir.join(&kept[1])).unwrap();
-    let long_ago = format!("kube-apiserver-20200101T000000Z{}", &kept[0]["kube-apiserver-20200101T000000Z".len()..]);
-    fs::rename(dir.join(&kept[0]), dir.join(&long_ago)).unwrap();
-    server.set_arguments(&[&keys, &backups, "--backup-retention=1"]);
+    for name in &kept {
+        fs::File::options().write(true).open(dir.join(name)).unwrap().set_len(1000).unwrap();
+    }
+    server.set_arguments(&[&put_keys(&server, &[("a", 1)]), &backups, "--backup-retention=1"]);
     server.run_until(|line| line.contains("scheduled backup written"));
     let left = scheduled();
-    assert!(left.len() == 2 && left[0] == long_ago && left[1] != kept[2], "{left:?}");
+    assert!(left.len() == 1 && is_whole(&&left[0]), "{left:?}");
 }
