@@ -137,7 +137,10 @@ fn decisions_follow_the_restored_history() {
     let mut etcd = Etcd::start();
     let mut server = Server::prepare();
     // Nothing but the test writes.
-    let quiet = ["--endpoint-reconciler-type=none", "--feature-gates=APIServerIdentity=false"];
+    let quiet = [
+        "--endpoint-reconciler-type=none",
+        "--feature-gates=APIServerIdentity=false,UnknownVersionInteroperabilityProxy=false",
+    ];
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url()), "--authorization-mode=Node", quiet[0], quiet[1]]);
     server.run();
     let restart = |etcd: &mut Etcd, script: &str| {
