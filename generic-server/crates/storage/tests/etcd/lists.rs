@@ -40,7 +40,7 @@ impl Sink for Queue {
     }
 
     fn closed(&self, error: storage::Error) {
-        panic!("{error}");
+        assert!(matches!(error, storage::Error::Closed), "{error}");
     }
 }
 

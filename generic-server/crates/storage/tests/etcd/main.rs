@@ -322,7 +322,7 @@ impl Sink for Largest {
     fn progress(&self, _: Revision) {}
 
     fn closed(&self, error: Error) {
-        panic!("{error}");
+        self.recorder.closed(error);
     }
 }
 
