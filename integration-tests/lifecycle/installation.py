@@ -66,6 +66,9 @@ class Installation:
 
     def start(self) -> None:
         """Starts the server, and waits until it is ready."""
+        if self.flag("etcd-servers"):
+            # As if it had expired. Otherwise the controllers wait 15 seconds for the previous process.
+            self.delete_from_etcd("/registry/leases/kube-system/kube-apiserver-controllers")
         self.server.start()
         probe = Api(self.server.endpoint, retry_for=0)
         if not self.server.wait_until(lambda: probe.request("GET", "/readyz").ok, interval=0.02):

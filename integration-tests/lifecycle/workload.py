@@ -153,5 +153,5 @@ class Workload:
         return {"ownerReferences": [reference | {"uid": self.model.entries[owner].item["metadata"]["uid"]}]}
 
     def _await(self, path: str, status: int, complaint: str) -> None:
-        if not until(lambda: self.api.request("GET", path).status == status, TIMEOUT / 2, 0.01):
+        if not until(lambda: self.api.request("GET", path).status == status, TIMEOUT, 0.02):
             raise Violation(Check.WRITE, f"{complaint}: {self.api.request('GET', path).content[-400:]!r}")
