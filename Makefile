@@ -1,6 +1,6 @@
 # The commands used in the README and CONTRIBUTING.md.
 .PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
-.PHONY: chaos chaos-short cluster compare interop dist dist-check
+.PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: bench-cluster bench-scale bench-in-process allocations outside-crate
 
 COMMA = ,
@@ -98,6 +98,21 @@ chaos-short: deps
 	$(CHAOS) -m unittest discover integration-tests/chaos/tests
 	$(BUILD_DEBUG)
 	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
+
+# Takes a server through restarts, backups, restores, migrations and key rotations, and compares its objects with a
+# model. SERVER names a binary to use instead of a release build. ARGS=--help lists the options.
+LIFECYCLE = PYTHONPATH="integration-tests:$$HOME/.cache/kube-apiserver-tests/python" python3 -B
+lifecycle: SEEDS = 1-200
+lifecycle: JOBS = 4
+lifecycle: deps
+	$(if $(SERVER),,cargo build --release)
+	$(LIFECYCLE) -m lifecycle "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
+
+# Tests the model of `make lifecycle`, and takes the debug build through every kind of step, with every kind of object.
+lifecycle-short: deps
+	$(LIFECYCLE) -m unittest discover integration-tests/lifecycle/tests
+	$(BUILD_DEBUG)
+	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=1-2 --jobs=2 --steps=12 --shares=2 --every-step
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.
