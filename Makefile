@@ -1,5 +1,5 @@
 # The commands used in the README and CONTRIBUTING.md.
-.PHONY: run test python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
+.PHONY: run test test-extended python operator ci bench deps lint docs soak fuzz linear scenarios envtest-assets
 .PHONY: chaos chaos-short lifecycle lifecycle-short cluster compare interop dist dist-check
 .PHONY: bench-cluster bench-scale bench-in-process allocations outside-crate
 
@@ -11,6 +11,8 @@ PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
 PACKAGES = $(TARGET)/dist
+# Incremental builds cost a clean clone more time and disk than they save.
+export CARGO_INCREMENTAL ?= 0
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
 # Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags. A new directory gets Node,RBAC,
@@ -47,17 +49,22 @@ envtest-assets:
 deps:
 	tools/install-test-deps
 
-# The full-disk tests mount a file system, so they run in namespaces of their own. conda-forge has no promtool.
+# Runs the tests that need only Rust and Python, except the slowest, and names the others.
+test:
+	tools/run-tests basic
+
+# Runs all that `make test` leaves out. The full-disk tests mount a file system, so they run in namespaces of their own.
+# conda-forge has no promtool.
 NO_PROMTOOL = $(shell command -v promtool >/dev/null || echo yes)
-test: deps
-	cargo test --workspace $(if $(NO_PROMTOOL),-- --skip promtool)
+test-extended: deps
+	tools/run-tests extended $(if $(NO_PROMTOOL),--skip promtool)
 	unshare --map-root-user --mount cargo test --workspace --test suite --test disk_faults -- --ignored a_full_disk
 ifdef KUBE_REFERENCE_DIR
 	cargo test --workspace --lib --test suite -- --ignored tests::recorded_ etcd::what_upstreams metrics::the_table_has
-else
-	@echo "SKIPPED: four tests need recordings of the Go server, in the directory that KUBE_REFERENCE_DIR names"
 endif
 	$(PYTHON_SUITE)
+	$(if $(KUBE_REFERENCE_DIR),,@echo "SKIPPED: four tests need recordings of the Go server, in KUBE_REFERENCE_DIR")
+	@echo "LEFT OUT: the long comparisons with the Go server, which make compare and make interop run"
 	$(if $(NO_PROMTOOL),@echo "SKIPPED: the alert rules' test needs promtool from your distribution's Prometheus")
 
 # Runs an operator test suite with the official Python client against the debug build.

@@ -6,7 +6,12 @@ use generic_server::pipeline::Anonymous;
 use super::*;
 use crate::flags;
 
+/// Reads flags with a data directory that does not exist. The default one may be in use by `make run`.
 fn configure(arguments: &[&str]) -> Result<Config, String> {
+    configure_exactly(&[&["--data-dir=/dev/null/data"], arguments].concat())
+}
+
+fn configure_exactly(arguments: &[&str]) -> Result<Config, String> {
     let parsed = flags::parse(arguments.iter().map(OsString::from)).expect("parses");
     Config::from_flags(&parsed).map_err(|error| error.to_string())
 }
@@ -73,13 +78,13 @@ fn with_etcd_what_is_kept_goes_to_the_certificates() {
         (vec![etcd], "data"),
         (vec!["--cert-dir=/tmp/c"], "data"),
     ] {
-        assert_eq!(configure(&flags).expect("is valid").data_dir, PathBuf::from(expect), "{flags:?}");
+        assert_eq!(configure_exactly(&flags).expect("is valid").data_dir, PathBuf::from(expect), "{flags:?}");
     }
 }
 
 #[test]
 fn no_flags_make_a_configuration() {
-    let config = configure(&[]).expect("is valid");
+    let config = configure_exactly(&[]).expect("is valid");
     assert_eq!(config.data_dir, PathBuf::from("data"));
     assert_eq!(config.serving.bind.port, 6443);
     assert!(config.serving.bind.address.is_unspecified());

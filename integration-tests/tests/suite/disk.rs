@@ -41,7 +41,7 @@ fn configmap(name: &str) -> Value {
 }
 
 #[test]
-#[ignore = "mounts a file system; `make test` runs it in a user namespace"]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
 fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room() {
     let disk = Small::mount("32m");
     let mut server = Server::prepare();

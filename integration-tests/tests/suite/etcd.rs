@@ -128,7 +128,7 @@ fn everything(server: &Server) -> BTreeMap<String, Vec<Value>> {
 }
 
 #[test]
-#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
+#[ignore = "needs recordings; `make test-extended` runs it if KUBE_REFERENCE_DIR is set"]
 fn what_upstreams_server_has_stored_is_served() {
     let folder = std::env::var_os("KUBE_REFERENCE_DIR").expect("KUBE_REFERENCE_DIR is set");
     let text = std::fs::read(std::path::Path::new(&folder).join("etcd.json")).expect("recorded values");

@@ -346,7 +346,7 @@ fn each_family_of_upstream_is_here_or_its_absence_has_a_reason() {
 
 /// Checks that the table has a row for every upstream family.
 #[test]
-#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
+#[ignore = "needs recordings; `make test-extended` runs it if KUBE_REFERENCE_DIR is set"]
 fn the_table_has_all_families_of_the_real_server() {
     let folder = std::env::var("KUBE_REFERENCE_DIR").expect("KUBE_REFERENCE_DIR is set");
     let facts = std::fs::read_to_string(format!("{folder}/metrics.tsv")).expect("the facts");

@@ -503,7 +503,7 @@ impl Drop for Mount {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "mounts a file system; `make test` runs it in a user namespace"]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
 async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
     let mount = Mount::new("24m");
     let filler = mount.0.path().join("filler");

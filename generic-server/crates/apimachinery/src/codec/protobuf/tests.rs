@@ -63,7 +63,7 @@ fn check_round_trip(name: &str, bytes: &[u8], inexact: &mut usize) -> Value {
 }
 
 #[test]
-#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
+#[ignore = "needs recordings; `make test-extended` runs it if KUBE_REFERENCE_DIR is set"]
 fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
     let pairs = recorded("protobuf.json");
     let (mut compared, mut inexact) = (0, 0);
@@ -89,7 +89,7 @@ fn recorded_objects_are_decoded_and_encoded_as_the_real_server_does() {
 }
 
 #[test]
-#[ignore = "needs recordings; `make test` runs it if KUBE_REFERENCE_DIR is set"]
+#[ignore = "needs recordings; `make test-extended` runs it if KUBE_REFERENCE_DIR is set"]
 fn recorded_values_of_etcd_are_decoded() {
     let recorded = recorded("etcd.json");
     let (mut compared, mut inexact) = (0, 0);

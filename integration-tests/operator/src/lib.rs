@@ -1,1 +1,0 @@
-//! This crate contains only tests. Each starts its control plane in process.
