@@ -98,7 +98,7 @@ pub fn repair(damaged: &Path, new: &Path, backup: Option<&Path>) -> Result<Repai
     backup.iter().for_each(|backup| lost.remove(0..backup.revision + 1));
     let time = |found: Option<(&Revision, &Version)>| {
         let written = found.map(|(_, version)| version.written).filter(|written| *written != 0);
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(written?))
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(super::clock::written_micros(written?)))
     };
     let lost = lost.ranges().map(|range| LostWrites {
         after: time(own.records.range(..range.start).next_back()),
