@@ -165,6 +165,24 @@ impl Rule {
 
     /// Returns the decrypted value, or a placeholder on failure.
     pub(super) fn decrypt(&self, key: &str, stored: Bytes) -> Bytes {
+        self.decrypt_or(key, stored, |error| {
+            if let Some(suppressed) = self.failed.may_log(Instant::now()) {
+                tracing::error!(
+                    key,
+                    %error,
+                    suppressed,
+                    "failed to decrypt a stored object; check that --encryption-provider-config has its key"
+                );
+            }
+        })
+    }
+
+    /// Like [`Rule::decrypt`], for a value from history, which a finished key rotation leaves unreadable.
+    pub(super) fn decrypt_past(&self, key: &str, stored: Bytes) -> Bytes {
+        self.decrypt_or(key, stored, |error| tracing::debug!(key, %error, "failed to decrypt a past version"))
+    }
+
+    fn decrypt_or(&self, key: &str, stored: Bytes, log: impl FnOnce(&str)) -> Bytes {
         if crate::embedded::is_damaged(&stored) {
             return stored;
         }
@@ -173,14 +191,7 @@ impl Rule {
             Ok(Some(value)) => value.into(),
             Err(error) => {
                 let error = advice::explain(&error, &stored);
-                if let Some(suppressed) = self.failed.may_log(Instant::now()) {
-                    tracing::error!(
-                        key,
-                        %error,
-                        suppressed,
-                        "failed to decrypt a stored object; check that --encryption-provider-config has its key"
-                    );
-                }
+                log(&error);
                 self.note_failure(key, &stored);
                 [BROKEN, error.as_bytes()].concat().into()
             }

@@ -28,9 +28,11 @@ struct Decrypting {
 
 impl Sink for Decrypting {
     fn apply(&self, events: &[Event]) {
+        // Only the readers of history want previous values. A cache's own watch reports what is unreadable now.
+        let decrypt = if self.sink.wants_previous() { Rule::decrypt_past } else { Rule::decrypt };
         let decrypted = events.iter().map(|event| Event {
-            value: event.value.clone().map(|value| self.rule.decrypt(&event.key, value)),
-            previous: event.previous.clone().map(|previous| self.rule.key_value(previous)),
+            value: event.value.clone().map(|value| decrypt(&self.rule, &event.key, value)),
+            previous: event.previous.clone().map(|kv| KeyValue { value: decrypt(&self.rule, &kv.key, kv.value), ..kv }),
             ..event.clone()
         });
         self.sink.apply(&decrypted.collect::<Vec<_>>());
