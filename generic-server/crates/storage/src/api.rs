@@ -231,8 +231,8 @@ pub trait Store: Send + Sync + 'static {
         false
     }
 
-    /// Summarizes the keys that start with `prefix` in one quorum read, without their values. Returns `None` if the store
-    /// cannot.
+    /// Summarizes the keys that start with `prefix` in one quorum read, without their values. Returns `None` if the
+    /// store cannot.
     async fn summarize(&self, _prefix: &str, _after: Revision) -> Result<Option<RangeSummary>, Error> {
         Ok(None)
     }

@@ -138,8 +138,8 @@ impl Cache {
         self.read_for(at, None).await
     }
 
-    /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit). Other
-    /// keys in the snapshot may be older than its revision. That saves an old etcd dozens of messages.
+    /// Like [`Cache::read`], for a list of the keys that start with `prefix`, in pages of `limit` (0 for no limit).
+    /// Other keys in the snapshot may be older than its revision. That saves an old etcd dozens of messages.
     pub async fn read_prefix(&self, at: ReadAt, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
         self.read_for(at, Some(Listed { prefix, limit })).await
     }

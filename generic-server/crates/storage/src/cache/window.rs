@@ -137,8 +137,8 @@ impl Log {
         Log { scope, changes: RwLock::new(changes), waiters: WaitList::default(), users: AtomicUsize::new(0) }
     }
 
-    /// Reads a batch of up to `limit` changes from `position`, and the rest of the last one's revision, and advances the
-    /// position.
+    /// Reads a batch of up to `limit` changes from `position`, and the rest of the last one's revision, and advances
+    /// the position.
     fn read(&self, position: &mut u64, limit: usize, into: &mut VecDeque<Arc<Change>>) -> Found {
         let changes = self.changes.read();
         if *position < changes.first {

@@ -127,7 +127,7 @@ impl Clock {
 mod tests {
     use std::cell::Cell;
 
-    use proptest::prelude::*;
+    use proptest::{collection::vec, prelude::*};
 
     use super::*;
 
@@ -162,9 +162,9 @@ mod tests {
     }
 
     proptest! {
-        /// Before each write, the wall clock may be stepped by more than the pause between writes, and a client reads it.
+        /// Before each write, the wall clock may be stepped by more than the pause, and a client reads it.
         #[test]
-        fn times_separate_writes(steps in prop::collection::vec(prop_oneof![Just(0), -5000..-30i64, 0..5000i64], 1..30)) {
+        fn times_separate_writes(steps in vec(prop_oneof![Just(0), -5000..-30i64, 0..5000i64], 1..30)) {
             let (clock, mut written, mut moments) = (clock_at(1_000_000), Vec::new(), Vec::new());
             for step in steps {
                 pass(10);
@@ -177,7 +177,7 @@ mod tests {
                 moments.push((WALL.get(), written.len()));
                 pass(10);
                 written.push(written_micros(clock.stamp(written.len() as Revision)));
-                let times: Vec<u64> = (1..).zip(&written).map(|(revision, time)| clock.limit(revision, *time)).collect();
+                let times: Vec<u64> = (1..).zip(&written).map(|(at, time)| clock.limit(at, *time)).collect();
                 prop_assert!(times.is_sorted(), "{times:?}");
                 for (moment, before) in &moments {
                     prop_assert_eq!(times.partition_point(|time| time <= moment), *before);

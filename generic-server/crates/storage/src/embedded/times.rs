@@ -111,8 +111,8 @@ impl Shared {
         self.clock.limit(revision, self.corrections.time(revision, written_micros(written)))
     }
 
-    /// Returns the revision that was current at a time. Fails with [`Error::Compacted`] unless that state is known to be
-    /// retained.
+    /// Returns the revision that was current at a time. Fails with [`Error::Compacted`] unless that state is known to
+    /// be retained.
     pub(crate) fn revision_at(&self, time: SystemTime) -> Result<Revision, Error> {
         // The clock may have been set back since the last write.
         self.clock.wall();

@@ -146,11 +146,12 @@ impl Feed {
                     Ok(Some(response)) if response.watch_id == ASKED && !response.canceled => {
                         let revision = self.history.saw_revision(response.revision());
                         self.skip_own_writes();
-                        let (known, again) = asking.answered(link.progress, revision, self.watcher.after, Instant::now());
+                        let after = self.watcher.after;
+                        let (known, again) = asking.answered(link.progress, revision, after, Instant::now());
                         match known {
                             // A loose answer must not pass an event that is known to be on its way.
                             Some(revision) => {
-                                self.progress(revision.min(self.history.own.before_next(&self.prefix, self.watcher.after)));
+                                self.progress(revision.min(self.history.own.before_next(&self.prefix, after)));
                             }
                             None if lagged.elapsed() < SETTLED => sleep(SETTLED / LOOSE_ANSWERS).await,
                             None => {}

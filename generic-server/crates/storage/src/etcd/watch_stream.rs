@@ -219,8 +219,10 @@ mod tests {
             }
             let (count, mut held, mut received) = (fragments.len(), Held::default(), Vec::<Change>::new());
             for (n, events) in fragments.into_iter().enumerate() {
-                if let Some(whole) = held.complete(Response { events, fragment: n + 1 < count, ..Response::default() }) {
-                    prop_assert!(received.last().is_none_or(|last| last.kv.mod_revision < whole.events[0].kv.mod_revision));
+                let response = Response { events, fragment: n + 1 < count, ..Response::default() };
+                if let Some(whole) = held.complete(response) {
+                    let first = whole.events[0].kv.mod_revision;
+                    prop_assert!(received.last().is_none_or(|last| last.kv.mod_revision < first));
                     received.extend(whole.events);
                 }
                 prop_assert!(held.changes.windows(2).all(|pair| pair[0].kv.mod_revision == pair[1].kv.mod_revision));
