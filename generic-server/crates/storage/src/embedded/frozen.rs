@@ -2,7 +2,7 @@
 //!
 //! Only blocks that are overwritten are copied. They go to an unlinked file, so a slow reader costs disk space rather
 //! than memory, and at most the file's size. A reader can never fail a write: if a block cannot be preserved, the
-//! reader gets the error. Unlike a read transaction, the view outlasts a defragmentation or a reopening of the database.
+//! reader gets the error. Unlike a read transaction, the view stays valid if the database is replaced or reopened.
 
 use std::{
     collections::BTreeMap,
