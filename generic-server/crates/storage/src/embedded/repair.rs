@@ -11,6 +11,7 @@ use std::{
 use super::{
     EmbeddedOptions,
     checkpoint::Checkpoint,
+    clock::written_micros,
     data_dir::{COPY, Folder, create_database},
     disk::failed,
     format::{STATE, value_sum},
@@ -98,7 +99,7 @@ pub fn repair(damaged: &Path, new: &Path, backup: Option<&Path>) -> Result<Repai
     backup.iter().for_each(|backup| lost.remove(0..backup.revision + 1));
     let time = |found: Option<(&Revision, &Version)>| {
         let written = found.map(|(_, version)| version.written).filter(|written| *written != 0);
-        SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(written?))
+        SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(written_micros(written?)))
     };
     let lost = lost.ranges().map(|range| LostWrites {
         after: time(own.records.range(..range.start).next_back()),
@@ -132,8 +133,10 @@ impl<'a> Backup<'a> {
                 None => current.remove(&version.key),
             };
         }
-        // Starting from the snapshot has added a gap.
-        let gap = remains.gaps.iter().find(|gap| gap.end == remains.last);
+        // Starting from the snapshot has added a gap, and after it the deletes of keys that had expired.
+        let last_put = remains.records.iter().rev().find(|(_, version)| version.value_len.is_some());
+        let last_put = last_put.map_or(0, |(revision, _)| *revision);
+        let gap = remains.gaps.iter().filter(|gap| gap.start > last_put).max_by_key(|gap| gap.end);
         let revision = gap.map_or(remains.last, |gap| gap.start - 1);
         let is_skipped = own.gaps.iter().any(|gap| gap.contains(&revision));
         if is_skipped || revision > own.last && own.is_end_known {
