@@ -15,10 +15,10 @@ use proptest::prelude::*;
 use redb::StorageBackend;
 use storage::{
     Error, Expect, Range, Store,
-    conformance::create,
+    conformance::{Recorder, create},
     embedded::{
-        Embedded, EmbeddedOptions, FileSystem, Restored, UnsyncedFiles, restore_into, salvage_snapshot, scan_snapshot,
-        verify,
+        Embedded, EmbeddedOptions, FileSystem, Restored, UnsyncedFiles, is_damaged, repair, restore_into,
+        salvage_snapshot, scan_snapshot, verify,
     },
 };
 
@@ -202,7 +202,10 @@ async fn damaged_value_is_carried_along() {
         assert_eq!(salvage_snapshot(file, part.clone(), &mut visit).unwrap().damaged, ["/hit".into()]);
         assert!(matches!(scan_snapshot(file, part, &mut visit), Err(Error::Corrupt(_))));
         let live = open(&file.with_extension("live"), Some(&healthy), None);
+        let recorder = Recorder::new();
+        let _watch = live.watch("/", live.revision().await.unwrap(), recorder.clone()).await.unwrap();
         assert_eq!(restore_into(&live, file.clone()).await.unwrap(), Restored { written: 1, deleted: 0 });
+        assert!(recorder.seen().events[0].value.as_deref().is_some_and(is_damaged));
         for restored in [live, open(&file.with_extension("started"), Some(file), None)] {
             assert_eq!(keys(&restored), expect, "{file:?}");
             assert_eq!(restored.read_snapshot().await.unwrap().damaged(), ["/hit".into()]);
@@ -292,4 +295,17 @@ async fn truncated_backup_is_called_a_backup() {
         let refused = verify(&file).unwrap_err().to_string();
         assert!(refused.contains("is a backup, but it is truncated"), "{len}: {refused}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_takes_a_backup_with_expired_keys() {
+    let folder = scratch::folder();
+    let [data, file, backup, new] = ["data", "file", "backup", "new"].map(|name| folder.path().join(name));
+    let store = open(&data, None, None);
+    write(&store, &[(1, Some((1, None))), (2, Some((1, Some(1))))]).await;
+    store.snapshot(file.clone()).await.unwrap();
+    store.close().await;
+    open(&backup, Some(&file), Some(SystemTime::now() + 2 * HOUR)).close().await;
+    let report = repair(&data, &new, Some(&backup)).unwrap();
+    assert!(report.lost.is_empty() && report.damaged.is_empty(), "{report:?}");
 }
