@@ -152,7 +152,8 @@ class Steps:
             self._workload.report.count("migration refused for an object too large for etcd")
             site.start()
             self._workload.delete(named[0])
-        site.set_flag("from-snapshot", None)
+        for flag in ("from-snapshot", "history"):
+            site.set_flag(flag, None)
         site.set_flag("etcd-servers", address)
         site.start()
         self._model.forget_versions()
