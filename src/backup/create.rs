@@ -53,11 +53,12 @@ pub(crate) fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Re
     let is_scheduled = Path::new(&flags.text("backup-dir")).canonicalize().is_ok_and(|it| it == dir);
     let owner =
         Owner::of(data_dir).filter(|owner| is_scheduled || dir.metadata().is_ok_and(|it| it.uid() == owner.user));
-    let mut draft = Draft::new(parent(target), size, owner)?;
+    // How far the store compresses is not known yet.
+    let mut draft = Draft::new(parent(target), 0, owner)?;
     let (mut request, since) = (Request::new(data_dir), Instant::now());
     loop {
         if let Some(locks) = lock_stopped(data_dir)? {
-            check_space(parent(target), 2 * size)?;
+            check_space(parent(target), size)?;
             let files = stopped_files(flags, data_dir)?;
             // The service must not learn what only root can read.
             draft.owner = owner.filter(|owner| files.origins.iter().all(|path| owner.can_read(path)));
@@ -195,7 +196,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// Starts a backup of about `size` bytes in `dir`.
+    /// Starts a backup of at least `size` bytes in `dir`. Writes fail before they fill the disk.
     pub(super) fn new(dir: &Path, size: u64, owner: Option<Owner>) -> Result<Self> {
         remove_abandoned(dir);
         check_space(dir, size)?;
@@ -247,6 +248,7 @@ impl Write for Draft {
         if self.unsynced >= SYNC_EVERY {
             self.file.sync_data()?;
             self.unsynced = 0;
+            check_space(parent(self.dir.path()), SYNC_EVERY as u64).map_err(io::Error::other)?;
         }
         self.file.write(bytes).inspect(|written| self.unsynced += written)
     }

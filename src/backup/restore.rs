@@ -129,9 +129,9 @@ impl Job<'_> {
         if new.exists() {
             fs::remove_dir_all(&new).map_err(cannot("remove", &new))?;
         }
-        // A backup's snapshot is unpacked, and then copied into the store.
-        let copies = if self.verified.manifest.is_some() { 2 } else { 1 };
-        check_space(self.data_dir, copies * self.verified.size)?;
+        // A backup's snapshot is unpacked, and then expanded into the store.
+        let Verified { manifest, size, bytes, .. } = self.verified;
+        check_space(self.data_dir, size.max(bytes) + manifest.as_ref().map_or(0, |_| *size))?;
         DirBuilder::new().recursive(true).mode(0o700).create(&new).map_err(cannot("write to", self.data_dir))?;
         // If this process is killed, the service's user can then repeat the restore, or start on what is in place.
         let staging = self.data_dir.join(STAGING);

@@ -23,8 +23,9 @@ use super::{Server, archive, cannot, parent};
 use crate::owner::Owner;
 
 const SOCKET: &str = "backup.sock";
-/// How long either side may stall.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long the subcommand may stall, and how long the server may, which reads the whole store before it sends a byte.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Answers requests until it is dropped.
 pub(super) async fn answer(server: Arc<Server>) {
@@ -60,7 +61,7 @@ async fn send(server: Arc<Server>, connected: io::Result<tokio::net::UnixStream>
     ensure!(peer == 0 || peer == own, "user {peer} is neither root nor the server's user");
     let mut stream = stream.into_std()?;
     stream.set_nonblocking(false)?;
-    stream.set_write_timeout(Some(STALL_TIMEOUT))?;
+    stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
     let snapshot = server.snapshot().await?;
     let write = move || archive::write(&mut stream, server.files()?, snapshot, &mut server.observer());
     tokio::task::spawn_blocking(write).await?
@@ -84,7 +85,7 @@ impl Request {
         let is_free = !self.path.exists();
         if let Some(Ok((stream, _))) = self.listening.as_ref().map(|(listener, _)| listener.accept()) {
             stream.set_nonblocking(false)?;
-            stream.set_read_timeout(Some(STALL_TIMEOUT))?;
+            stream.set_read_timeout(Some(READ_TIMEOUT))?;
             return Ok(Some(stream));
         }
         if is_free {

@@ -26,6 +26,8 @@ pub(crate) struct Verified {
     pub(crate) revision: Revision,
     /// The number of keys in the store.
     pub(crate) objects: u64,
+    /// The uncompressed size of their values in bytes.
+    pub(crate) bytes: u64,
     /// What a restored server may need and the file lacks.
     pub(crate) left_out: Vec<String>,
     pub(crate) findings: Findings,
@@ -94,8 +96,10 @@ pub(crate) fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>)
     };
     let (mut reader, mut objects, mut has_prefix, mut observed) =
         (Reader::new(keyring, prefix.clone()), 0, false, Ok(()));
+    let mut bytes = 0;
     let embedded::Salvaged { revision, damaged, .. } = embedded::salvage_snapshot(path, part, &mut |stored| {
         objects += 1;
+        bytes += stored.value.len() as u64;
         has_prefix |= stored.key.starts_with(&prefix);
         reader.test(stored);
         observed = observe("verifying objects", stored.value.len() as u64);
@@ -117,7 +121,7 @@ pub(crate) fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>)
         (None, count) => Keys::Wrong(format!("the file of --{ENCRYPTION} does not decrypt {count} objects")),
     };
     let left_out = left_out(manifest.as_ref(), encryption.is_some(), &findings);
-    Ok(Verified { manifest, size: metadata.len(), revision, objects, left_out, findings, keys })
+    Ok(Verified { manifest, size: metadata.len(), revision, objects, bytes, left_out, findings, keys })
 }
 
 /// Returns `--etcd-prefix` with a slash at both ends.

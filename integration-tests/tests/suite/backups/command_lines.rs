@@ -35,16 +35,16 @@ fn printed_command_needs_nothing_of_the_old_machine() {
     let (old, new, port) = (tempfile::tempdir().unwrap(), Server::prepare(), free_port());
     let (ca, at) = (Authority::new("ca"), old.path().display());
     let issued = ca.issue("a", &[], &["a.example"]);
-    let kubeconfig = "{current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}], \
+    let kubeconfig = "---\n{current-context: c, contexts: [{name: c, context: {cluster: c, user: u}}], \
         clusters: [{name: c, cluster: {server: 'https://127.0.0.1:1', certificate-authority: ../ca.pem}}], \
         users: [{name: u, user: {client-certificate: ../a.crt, client-key: ../a.key}}]}";
     let admission = format!(
-        "{{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [\
+        "---\n{{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration, plugins: [\
         {{name: PodSecurity, path: security.yaml}}, {{name: ValidatingAdmissionWebhook, configuration: \
         {{apiVersion: apiserver.config.k8s.io/v1, kind: WebhookAdmissionConfiguration, \
         kubeConfigFile: '{at}/etc/hook', staticManifestsDir: '{at}/empty'}}}}]}}"
     );
-    let security = "{apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration, \
+    let security = "---\n{apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration, \
         defaults: {enforce: restricted}}";
     ["etc", "empty"].iter().for_each(|dir| fs::create_dir(old.path().join(dir)).unwrap());
     for (name, content) in [
@@ -134,6 +134,7 @@ fn commands_take_server_flags_and_keep_owners() {
         assert!(check(&["kubeconfig", "--user=a"], flags).contains(&format!("https://127.0.0.1:{}", server.port())));
         check(&["restore", "backups/stopped.tar", "--force"], flags);
     }
+    check(&["repair", "repaired", "--from-backup=backups/running.tar"], &flags);
     check(&["restore", "backups/running.tar", "--data-dir=missing/data"], &[]);
     check(&["migrate", "--to=etcd", &servers], &flags[2..]);
     assert!(etcd.get("/k8s/configmaps/default/kept").is_some(), "the recorded prefix is used");
