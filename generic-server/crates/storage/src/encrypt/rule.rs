@@ -165,7 +165,8 @@ impl Rule {
 
     /// Returns the decrypted value, or a placeholder on failure.
     pub(super) fn decrypt(&self, key: &str, stored: Bytes) -> Bytes {
-        if crate::embedded::is_damaged(&stored) {
+        // The store has already put a placeholder in place of a damaged value.
+        if stored.starts_with(BROKEN) {
             return stored;
         }
         match self.try_decrypt(key, &stored) {
