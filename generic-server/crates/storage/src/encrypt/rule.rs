@@ -183,7 +183,8 @@ impl Rule {
     }
 
     fn decrypt_or(&self, key: &str, stored: Bytes, log: impl FnOnce(&str)) -> Bytes {
-        if crate::embedded::is_damaged(&stored) {
+        // The store has already put a placeholder in place of a damaged value.
+        if stored.starts_with(BROKEN) {
             return stored;
         }
         match self.try_decrypt(key, &stored) {
