@@ -28,7 +28,10 @@ use generic_server::{
     tasks::{Task, TaskContext, TaskResult},
 };
 use registry::{Registry, read_error};
-use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
+use storage::{
+    Epoch,
+    cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent},
+};
 use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
@@ -89,14 +92,17 @@ impl Controller {
     /// Serves the stored CRDs and marks the table as loaded, unless that has been done.
     async fn load(self: &Arc<Self>) -> Result<(), Status> {
         let load = async || {
-            let cache = self.definitions.cache();
+            let (cache, epoch) = (self.definitions.cache(), self.dependencies.backing.store.epoch());
             let snapshot = cache.ready().await.and_then(|()| cache.synced()).map_err(|error| read_error(&error))?;
             let objects = snapshot.range(self.definitions.prefix(), None).filter_map(CacheEntry::object);
             let objects: Vec<Arc<Object>> = objects.cloned().collect();
-            self.for_each(objects, |controller, object| async move {
-                let mut slot = controller.slots.lock(object.name()).await;
-                // The follower's first sync repeats and reports a failure, and makes the pending writes.
-                let _ = controller.apply(&mut slot, &object);
+            self.for_each(objects, |controller, object| {
+                let epoch = epoch.clone();
+                async move {
+                    let mut slot = controller.slots.lock(object.name()).await;
+                    // The follower's first sync repeats and reports a failure, and makes the pending writes.
+                    let _ = controller.apply(&mut slot, &object, epoch);
+                }
             })
             .await;
             self.tables.publish_all();
@@ -163,9 +169,10 @@ impl Controller {
 
     /// Reads a CRD from the store and serves it. Returns the status update that it needs.
     async fn observe(self: &Arc<Self>, name: &str, slot: &mut Slot) -> Result<Option<Edit>, Status> {
+        let epoch = self.dependencies.backing.store.epoch();
         match self.definitions.get("", name, ReadAt::Latest).await {
-            Ok(object) if object.revision() == slot.synced => Ok(None),
-            Ok(object) => self.apply(slot, &object),
+            Ok(object) if object.revision() == slot.synced && !slot.epoch.is_over() => Ok(None),
+            Ok(object) => self.apply(slot, &object, epoch),
             Err(status) if status.is_not_found() => {
                 self.forget(name, slot);
                 Ok(None)
@@ -175,7 +182,7 @@ impl Controller {
     }
 
     /// Serves a CRD in this state, and cleans up after it if it is terminating. Returns the status update that it needs.
-    fn apply(self: &Arc<Self>, slot: &mut Slot, object: &Object) -> Result<Option<Edit>, Status> {
+    fn apply(self: &Arc<Self>, slot: &mut Slot, object: &Object, epoch: Epoch) -> Result<Option<Edit>, Status> {
         let (name, size) = (object.name(), object.bytes().len());
         let decoded = offload::once(size, || json::decode(object.bytes())).map_err(|why| unreadable(name, why))?;
         let definition = Definition(&decoded);
@@ -185,7 +192,7 @@ impl Controller {
         let names = self.claim(name, &decoded);
         // Serve the resource before any client can see it as established.
         offload::once(size, || self.serve(slot, definition, object));
-        slot.observed = object.revision();
+        (slot.observed, slot.synced, slot.epoch) = (object.revision(), 0, epoch);
         slot.versions = definition.versions().filter(|v| v.is_served()).map(|v| v.name()).collect();
         slot.terminating = definition.awaits_cleanup();
         if !slot.terminating {

@@ -7,6 +7,7 @@ use std::{
 };
 
 use apimachinery::Str;
+use storage::Epoch;
 use tokio::sync::OwnedMutexGuard;
 
 use super::cleanup::Running;
@@ -19,6 +20,8 @@ pub(super) struct Slot {
     pub(super) observed: u64,
     /// The last revision that needed no write; 0 for none.
     pub(super) synced: u64,
+    /// The store's epoch that both revisions belong to. They are forgotten when it ends.
+    pub(super) epoch: Epoch,
     /// The versions that the CRD asks to have served.
     pub(super) versions: Vec<Str>,
     /// The served resource.
@@ -55,7 +58,11 @@ impl Slots {
     pub(super) async fn lock(&self, name: &str) -> SlotGuard {
         let name = Str::from(name);
         let slot = self.all().entry(name.clone()).or_default().clone();
-        SlotGuard { slots: self.clone(), name, slot: slot.lock_owned().await }
+        let mut slot = slot.lock_owned().await;
+        if slot.epoch.is_over() {
+            (slot.observed, slot.synced) = (0, 0);
+        }
+        SlotGuard { slots: self.clone(), name, slot }
     }
 
     /// Returns all names.

@@ -25,10 +25,18 @@ fn watch_after(server: &Server, object: &Value) -> Watch {
 #[test]
 fn objects_newer_than_the_schema_are_made_to_fit() {
     let (etcd, path) = (Etcd::start(), widgets("a.test"));
-    let (server, key) = (server_on(&etcd.url()), |name: &str| format!("/registry/a.test/widgets/{name}"));
+    let (mut server, key) = (server_on(&etcd.url()), |name: &str| format!("/registry/a.test/widgets/{name}"));
     server.made(CRDS, crd("a.test"));
     server.made(&path, widget("a.test", "sealed"));
-    let sealed = etcd.get(&key("sealed")).expect("it is stored");
+    let label = |server: &Server, value: &str| {
+        patch(server, &format!("{path}/sealed"), json!({"metadata": {"labels": {"a": value}, "managedFields": [{}]}}));
+        etcd.get(&key("sealed")).expect("it is stored")
+    };
+    let sealed = label(&server, "b");
+    server.kill();
+    server.run();
+    assert_ne!(label(&server, "c"), sealed);
+    assert_eq!(label(&server, "b"), sealed, "a seal outlasts the process");
     redefine(&server, json!({"color": {"type": "string", "default": "blue"}}));
     let mut watch = watch_after(&server, &server.request("GET", &path, None).json());
 
