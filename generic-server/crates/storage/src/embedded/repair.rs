@@ -132,8 +132,8 @@ impl<'a> Backup<'a> {
                 None => current.remove(&version.key),
             };
         }
-        // Starting from the snapshot has added a gap.
-        let gap = remains.gaps.iter().find(|gap| gap.end == remains.last);
+        // Starting from the snapshot has added a gap, after which it has at most deleted expired keys.
+        let gap = remains.gaps.iter().max_by_key(|gap| gap.start);
         let revision = gap.map_or(remains.last, |gap| gap.start - 1);
         let is_skipped = own.gaps.iter().any(|gap| gap.contains(&revision));
         if is_skipped || revision > own.last && own.is_end_known {

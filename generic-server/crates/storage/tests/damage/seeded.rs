@@ -1,6 +1,11 @@
 //! Seeded bit flips, zeroed blocks and truncations in every file of a store, judged by a model of its writes.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use storage::{
@@ -209,9 +214,9 @@ async fn any_damage_is_reported_and_repaired() {
                 opened += usize::from(check_start(&bad, &model, &case).await);
             }
         }
+        println!("up to seed {seed}: {opened} cases opened, and {lossy} lost objects in the repair");
     }
     let all = seeds as usize * cases;
-    println!("{all} cases: {opened} opened, {lossy} lost objects in the repair");
     assert!((1..all).contains(&opened) && (1..all / 2).contains(&lossy), "{opened} opened, {lossy} lossy, of {all}");
 }
 
@@ -222,13 +227,19 @@ async fn backup_and_journal_replace_a_lost_database() {
     let (mut model, mut dice) = (Model::default(), Dice(1));
     let store = open(&live).unwrap();
     model.write(&store, &mut dice, 60).await;
+    // It has expired when the backup is opened.
+    let event = store.put("/event", Bytes::new(), Expect::Absent, Some(Duration::from_secs(60))).await.unwrap();
+    model.writes.insert(event, ("/event".into(), Some(Bytes::new())));
     store.snapshot(snapshot.clone()).await.unwrap();
     store.close().await;
     // This run overwrites the start of the journal.
     let store = open(&live).unwrap();
+    model.writes.insert(store.delete("/event", event).await.unwrap(), ("/event".into(), None));
     model.write(&store, &mut dice, 30).await;
     store.close().await;
-    Embedded::open(&backup, EmbeddedOptions { from_snapshot: Some(snapshot), ..options() }).unwrap().close().await;
+    let wall_clock = Some(SystemTime::now() + Duration::from_secs(120));
+    let from_snapshot = EmbeddedOptions { from_snapshot: Some(snapshot), wall_clock, ..options() };
+    Embedded::open(&backup, from_snapshot).unwrap().close().await;
     fs::remove_file(live.join(DATABASE)).unwrap();
     let report = repair(&live, &new, Some(&backup)).unwrap();
     assert!(report.lost.is_empty() && report.unknown_after.is_none() && !report.damaged.is_empty(), "{report:?}");
