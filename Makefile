@@ -121,7 +121,7 @@ lifecycle-short: deps
 	$(LIFECYCLE) -m unittest discover integration-tests/lifecycle/tests
 	$(BUILD_DEBUG)
 	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=12 --shares=2 \
-		--every-step --without=last-bytes
+		--every-step
 
 # Runs the image of `make dist` on a kubeadm cluster, through server swaps, restarts and etcd faults. Needs root and
 # Debian.

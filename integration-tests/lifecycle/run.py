@@ -93,7 +93,7 @@ def _empty(workload: Workload) -> None:
         workload.apply(workload.touch(key))
     # The newest go first, so that each object is deleted before what it depends on.
     for key in reversed(list(entries)):
-        while key in entries:
+        while key in entries and key not in workload.stuck:
             workload.delete(key)
 
 

@@ -31,6 +31,8 @@ class Workload:
         self.random = Random(0)
         # The objects that are close to a limit. They get only writes that keep their size.
         self.full: set[Key] = set()
+        # Those of them that etcd has refused to mark for deletion.
+        self.stuck: set[Key] = set()
         self._numbers = itertools.count(NAMES)
         self._labels = itertools.count()
 
@@ -102,8 +104,16 @@ class Workload:
         """Deletes an object. One with a finalizer takes two calls."""
         if "deletionTimestamp" in self.model.entries[key].item["metadata"]:
             self.apply(Write("PATCH", key, {"metadata": {"finalizers": None}}))
-        else:
-            self.apply(Write("DELETE", key))
+            return
+        write = Write("DELETE", key)
+        response = self.api.send(write)
+        # As with the Go server, etcd has no room to mark an object at its limit. The embedded store has.
+        if key in self.full and response.status == 500 and b"etcdserver: request is too large" in response.content:
+            self.report.count("deletion refused by etcd for an object at its limit")
+            self.stuck.add(key)
+            return
+        require(response.ok, Check.WRITE, f"{write}: {response}")
+        self.acknowledge(write, response)
 
     def churn(self, resources: list[Resource], count: int) -> None:
         """Creates, patches and deletes objects of these built-in resources and of all custom ones."""

@@ -13,6 +13,26 @@ fn patch(server: &Server, name: &str, kind: &str, body: &[u8]) -> Reply {
 }
 
 #[test]
+fn largest_object_can_be_deleted() {
+    let server = Server::start();
+    let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let version = json!({"name": "v1", "served": true, "storage": true, "schema": schema});
+    let spec =
+        json!({"group": "a.test", "scope": "Cluster", "names": {"plural": "ws", "kind": "W"}, "versions": [version]});
+    server.made(definitions, json!({"metadata": {"name": "ws.a.test"}, "spec": spec}));
+    let metadata = json!({"name": "w", "finalizers": ["a.test/hold"]});
+    server.made("/apis/a.test/v1/ws", json!({"apiVersion": "a.test/v1", "kind": "W", "metadata": metadata}));
+    let patch = |body: Value| server.request("PATCH", "/apis/a.test/v1/ws/w", Some(&body)).status;
+    let sizes: Vec<usize> = ((1536 << 10) - 1024..1537 << 10).step_by(16).collect();
+    let accepted = sizes.partition_point(|size| patch(json!({"text": "x".repeat(*size)})) == 200);
+    assert!((1..64).contains(&accepted), "the limit is 1.5 MiB, with the metadata: {accepted}");
+    assert_eq!(server.request("DELETE", "/apis/a.test/v1/ws/w", None).status, 200);
+    assert_eq!(patch(json!({"metadata": {"finalizers": null}})), 200);
+    assert_eq!(server.request("GET", "/apis/a.test/v1/ws/w", None).status, 404);
+}
+
+#[test]
 fn an_object_that_is_too_large_with_its_managers_is_stored_without() {
     let server = Server::start();
     let data = |count: usize| (0..count).map(|i| (format!("k{i:05}"), json!("v"))).collect::<serde_json::Map<_, _>>();

@@ -1,6 +1,6 @@
 //! Key and value limits that all backends enforce.
 
-use crate::Error;
+use crate::{Error, Expect};
 
 /// The maximum key length, in bytes.
 pub const MAX_KEY: usize = 4096;
@@ -10,6 +10,10 @@ pub const MAX_VALUE: usize = 1536 * 1024 - 8 * 1024;
 
 /// The maximum value size of the local stores, in bytes: etcd's default request limit. etcd enforces its own.
 pub const MAX_LOCAL_VALUE: usize = 1536 * 1024;
+
+/// What a local store allows a value beyond [`MAX_LOCAL_VALUE`] when it replaces another, in bytes. The caller keeps
+/// this room for the writes that precede a deletion.
+pub const HEADROOM: usize = 4096;
 
 /// Rejects a key that is empty, too long, or contains a NUL byte (the embedded store's separator).
 pub fn check_key(key: &str) -> Result<(), Error> {
@@ -31,6 +35,12 @@ pub fn check_value(value: &[u8]) -> Result<(), Error> {
         return Err(Error::TooLarge { size: value.len(), limit: MAX_LOCAL_VALUE });
     }
     Ok(())
+}
+
+/// Like [`check_value`], but a value that replaces another may use the [`HEADROOM`].
+pub(crate) fn check_put(value: &[u8], expect: Expect) -> Result<(), Error> {
+    let fits = expect != Expect::Absent && value.len() <= MAX_LOCAL_VALUE + HEADROOM;
+    if fits { Ok(()) } else { check_value(value) }
 }
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ impl Version {
 impl Store for Memory {
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         limits::check_key(key)?;
-        limits::check_value(&value)?;
+        limits::check_put(&value, expect)?;
         let mut state = self.state()?;
         let previous = state.expect(key, expect)?;
         state.write(key, Some(value), previous, ttl.map(|ttl| Instant::now() + ttl));

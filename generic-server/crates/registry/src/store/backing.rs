@@ -6,10 +6,14 @@ use apimachinery::{
     Str,
     meta::{GrRef, GroupResource},
 };
-use storage::{Store, encrypt::Encryption};
+use storage::{
+    Error, Store,
+    encrypt::Encryption,
+    limits::{MAX_LOCAL_VALUE, check_value},
+};
 
 use super::{
-    encoded::{Encoded, Form, ProtobufIfLarge},
+    encoded::{Encoded, Form, ProtobufIfLarge, smaller},
     metrics::Measured,
 };
 use crate::{
@@ -49,6 +53,16 @@ impl Backing {
         };
         Arc::new(Encoded { store, form })
     }
+}
+
+/// Fails if an object's JSON would be stored in a local store's headroom, which is kept for objects being deleted.
+pub(super) fn check_size(row: &Resource, store: &dyn Store, json: &[u8]) -> Result<(), Error> {
+    let is_local = || store.delivered_revision().is_some();
+    if json.len() <= MAX_LOCAL_VALUE || !is_local() {
+        return Ok(());
+    }
+    let has_protobuf = row.built_in && !ALWAYS_JSON.contains(&row.group.as_str());
+    check_value(has_protobuf.then(|| smaller(json)).flatten().as_deref().unwrap_or(json))
 }
 
 /// The feature gate for storing custom resources as CBOR.

@@ -75,7 +75,7 @@ impl Layer for Encoded {
 pub(super) struct ProtobufIfLarge(pub(super) Arc<dyn Store>);
 
 /// Returns an object's protobuf, if it is smaller than its JSON and can be read back.
-fn smaller(text: &[u8]) -> Option<Bytes> {
+pub(super) fn smaller(text: &[u8]) -> Option<Bytes> {
     Form::Protobuf.encode(text).ok().filter(|bytes| bytes.len() < text.len() && protobuf::decode(bytes).is_ok())
 }
 

@@ -18,6 +18,7 @@ use traces::Span;
 
 use super::{
     Registry, Write, Written,
+    backing::check_size,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State},
     is_too_large, metadata,
     reserve::HeldReservation,
@@ -184,6 +185,9 @@ impl Registry {
             || self.same_as_stored(&new, current, &stored) && self.is_stored(update, current, &stored).await?;
         if spared {
             return self.unwritten(&stored, current).map(Attempt::Done);
+        }
+        if !metadata::is_deleting(&current.value) {
+            check_size(&self.row, &*self.store, &stored).map_err(|error| self.store_error(error, "update", name))?;
         }
         held.writing();
         traces::event("Transaction prepared", |_| {});

@@ -440,7 +440,7 @@ impl Shared {
 impl Store for Embedded {
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
         limits::check_key(key)?;
-        limits::check_value(&value)?;
+        limits::check_put(&value, expect)?;
         let sum = format::value_sum(&value);
         self.write(key, Change::Put { value, sum, then: Vec::new(), expect, ttl }).await
     }
