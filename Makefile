@@ -15,9 +15,9 @@ PACKAGES = $(TARGET)/dist
 export CARGO_INCREMENTAL ?= 0
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
-# Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags. A new directory gets Node,RBAC,
-# and a file that records it. So does one that last ran with RBAC, such as a restored one. Any other keeps the flag's
-# default, which its clients may rely on.
+# Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags, and SERVER names a binary to
+# use instead of building one. A new directory gets Node,RBAC, and a file that records it. So does one that last ran with
+# RBAC, such as a restored one. Any other keeps the flag's default, which its clients may rely on.
 DATA = $(lastword data $(patsubst --data-dir=%,%,$(filter --data-dir=%,$(subst --data-dir ,--data-dir=,$(ARGS)))))
 USES_RBAC = $(or $(wildcard $(DATA)/use-rbac),$(shell grep -sl RBAC $(DATA)/flags.json),$(if $(wildcard $(DATA)/pki),,new))
 OWN_MODE = $(filter --authorization-mode% --authorization-config%,$(ARGS))
@@ -27,7 +27,7 @@ ifeq ($(USES_RBAC),new)
 else ifeq ($(USES_RBAC)$(OWN_MODE),)
 	@echo "$(DATA) was created without RBAC. To turn it on, run: touch $(DATA)/use-rbac" >&2
 endif
-	cargo run --profile quick -- $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
+	$(or $(SERVER),cargo run --profile quick --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
 
 # Builds the tarball, the Debian package, the container image and the envtest archive (docs/install.md). Needs Debian.
 dist:

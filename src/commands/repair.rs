@@ -34,7 +34,7 @@ pub(super) const COMMAND: Command = Command {
         It lists every object that the damage has hit, and the writes that are lost. Objects keep their resource \
         versions, history is dropped, and clients list again. When root runs it, the files go to the owner of the old \
         store.\n\n  \
-        kube-apiserver repair /var/lib/kube-apiserver.repaired --data-dir /var/lib/kube-apiserver",
+        kube-apiserver repair /var/lib/repaired --data-dir /var/lib/kube-apiserver",
     operands: &["DIR"],
     flags: &[Flag::new(
         "from-backup",
