@@ -56,7 +56,10 @@ fn modules_form_layers() {
     let manifest = fs::read_to_string(root.join("Cargo.toml")).expect("the workspace's manifest");
     let members = manifest.split_once("members = [").and_then(|(_, rest)| rest.split_once(']')).expect("members").0;
     for member in members.split(',').map(|name| name.trim().trim_matches('"')).filter(|name| !name.is_empty()) {
-        assert_layered(&root.join(member).join("src"), "crate::");
+        // That package has only tests.
+        if member != "integration-tests/operator" {
+            assert_layered(&root.join(member).join("src"), "crate::");
+        }
     }
     assert_layered(&root.join("kube-core/src/groups"), "groups::");
 }
