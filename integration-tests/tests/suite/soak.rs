@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use integration_tests::{Etcd, Issuer, Mood, Server, TokenKey, Webhook, claims, current};
+use integration_tests::{Etcd, Issuer, Mood, Server, TokenKey, Webhook, claims, current, send};
 use serde_json::{Value, json};
 
 use crate::encryption::plugin::{Mood as PluginMood, Plugin};
@@ -97,13 +97,14 @@ fn meanwhile<T: Send>(server: &Server, what: &str, run: impl Fn() -> T + Send + 
                 })
             })
             .collect();
-        let answers = asked.into_iter().map(|one| one.join().expect("no panic")).collect();
+        // A failure is raised only once the other thread has been stopped, or the scope would never end.
+        let answers: Vec<_> = asked.into_iter().map(|one| one.join()).collect();
         while done.load(Ordering::Relaxed) < 3 && !other.is_finished() {
             thread::yield_now();
         }
         stop.store(true, Ordering::Relaxed);
         other.join().expect("others are served");
-        answers
+        answers.into_iter().map(|answer| answer.expect("no panic")).collect()
     })
 }
 
@@ -266,7 +267,8 @@ impl World {
     }
 
     fn aggregated(&self) -> u16 {
-        self.server.request("GET", "/apis/soak.example.com/v1?timeout=3s", None).status
+        // On a busy machine, the deadline can cut an oversized response short.
+        send(self.server.port(), "GET", "/apis/soak.example.com/v1?timeout=3s", "", b"").map_or(0, |reply| reply.status)
     }
 }
 
