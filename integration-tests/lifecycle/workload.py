@@ -18,6 +18,8 @@ BLOB_DEFINITION = definitions.definition("blobs", {"type": "object", "x-kubernet
 BLOBS = definitions.resource_of(BLOB_DEFINITION)
 # Objects that stay until the end.
 PERMANENT = {Key(NAMESPACES, "", WRITERS), definitions.key_of(BLOBS)}
+# The kinds to which controllers add a finalizer of their own.
+PROTECTED = {"PersistentVolume", "PersistentVolumeClaim", "VolumeAttributesClass"}
 # The number of names for each kind. There are few, so that new objects take the names of deleted ones.
 NAMES = 3
 
@@ -148,11 +150,7 @@ class Workload:
         if resource.kind in RECONCILED | {"Event", "Namespace"}:
             return {}
         if chance < 0.1 and key.namespace in ("", "default") and not resource.custom:
-            return (
-                {"finalizers": [FINALIZER]}
-                if resource.kind not in ("PersistentVolume", "PersistentVolumeClaim")
-                else {}
-            )
+            return {} if resource.kind in PROTECTED else {"finalizers": [FINALIZER]}
         owners = [
             each for each in self.choices() if each.namespace in ("", key.namespace) and each.resource.kind != "Event"
         ]
