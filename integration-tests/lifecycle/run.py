@@ -53,7 +53,9 @@ def run(
         if workload.random.random() < 0.5 and "schema-change" not in without:
             races.change_schema(workload, concurrently=False)
         limit, size = limits.pick(sizes)
-        if "last-bytes" in without and abs(size - limits.MAX_STORED) <= limit.margin:
+        # As with the Go server, a CRD at etcd's own limit has no room for its status, and is never served.
+        is_too_tight = limit.name == "definition-size" and bool(installation.flag("etcd-servers"))
+        if (is_too_tight or "last-bytes" in without) and abs(size - limits.MAX_STORED) <= limit.margin:
             size = limit.value - limit.margin - 1
         if limit.name not in without:
             limits.approach(workload, limit, size)
