@@ -202,6 +202,12 @@ fn change_of(shared: &Shared, event: Event) -> Option<Arc<Change>> {
     match (&current, &previous) {
         (None, None) | (None | Some(CacheEntry::Object(_)), Some(CacheEntry::Broken(_))) => None,
         (Some(_), None) if create_revision != revision => None,
+        // A later change of it would reach a watcher that never heard of it, as after a key rotation.
+        (Some(CacheEntry::Broken(_)), None)
+            if shared.latest().get(&key).map(CacheEntry::revision) != Some(revision) =>
+        {
+            None
+        }
         _ => Some(Arc::new(Change::new(revision, Instant::now(), key, current, previous))).inspect(|new| new.cool()),
     }
 }

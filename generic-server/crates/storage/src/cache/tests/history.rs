@@ -64,6 +64,17 @@ async fn slow_watch_list_misses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unreadable_creation_expires_history() {
+    let store = Memory::new();
+    let cache = small_cache(store.clone()).await;
+    let start = put(&*store, "a/x", "l f 0").await;
+    put(&*store, "a/y", "unreadable").await;
+    update(&*store, 1..20).await;
+    put(&*store, "a/y", "l f 1").await;
+    assert!(matches!(cache.watch(Start::After(start), all()).await, Err(CacheError::Expired { .. })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn compaction_expires_history() {
     let store = Memory::new();
     let cache = small_cache(store.clone()).await;
