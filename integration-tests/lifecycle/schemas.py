@@ -78,7 +78,8 @@ def changed(random: Random, schema: Json) -> tuple[Json, list[str]]:
         if name not in fields:
             fields[name] = _field(random, name, depth)
             changes.append("field added with a default" if "default" in fields[name] else "field added")
-        elif random.random() < 0.5:
+        # The last field stays, because the server omits empty `properties`, as the Go server does.
+        elif random.random() < 0.5 and len(fields) > 1:
             del fields[name]
             changes.append("field removed")
         elif "default" in fields[name] and random.random() < 0.5:
