@@ -4,6 +4,8 @@
 use integration_tests::{Answer, Server, Webhook};
 use serde_json::{Value, json};
 
+use crate::kube_rs;
+
 const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
 const HOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -109,10 +111,8 @@ fn policies_of_files_count_for_everybody_and_are_followed() {
 fn webhooks_of_files_are_called_first_and_about_configurations_too() {
     let dir = folders();
     let hook = Webhook::start(&["127.0.0.1"], |review| {
-        let request = &review["request"];
-        let allowed = !request["name"].as_str().unwrap_or_default().starts_with("bad");
-        let response = json!({"uid": request["uid"], "allowed": allowed, "status": {"message": "by file"}});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
+        let is_bad = review["request"]["name"].as_str().unwrap_or_default().starts_with("bad");
+        Answer::Json(if is_bad { kube_rs::deny(&review, "by file") } else { kube_rs::allow(&review) })
     });
     let client = json!({"url": format!("https://127.0.0.1:{}/", hook.port()), "caBundle": hook.bundle()});
     let rule = |groups: &str, resource: &str| {

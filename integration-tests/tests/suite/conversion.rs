@@ -6,13 +6,15 @@ use std::sync::{
 };
 
 use integration_tests::{Answer, Reply, Server, Watch, Webhook, send};
+use kube::Status;
 use serde_json::{Value, json};
+
+use crate::kube_rs;
 
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Converts between `spec.size` in v1 and `spec.count` in v2.
-fn converted(object: &Value, to: &str) -> Value {
-    let mut object = object.clone();
+fn converted(mut object: Value, to: &str) -> Value {
     object["apiVersion"] = to.into();
     let spec = object["spec"].as_object_mut().expect("a spec");
     let (old, new) = if to.ends_with("/v2") { ("size", "count") } else { ("count", "size") };
@@ -22,17 +24,12 @@ fn converted(object: &Value, to: &str) -> Value {
     object
 }
 
-fn review(request: &Value, result: Value, objects: Vec<Value>) -> Answer {
-    Answer::Json(json!({
-        "kind": "ConversionReview", "apiVersion": request["apiVersion"],
-        "response": {"uid": request["request"]["uid"], "result": result, "convertedObjects": objects},
-    }))
+fn convert(request: &Value) -> Answer {
+    Answer::Json(kube_rs::convert(request, converted))
 }
 
-fn convert(request: &Value) -> Answer {
-    let to = request["request"]["desiredAPIVersion"].as_str().expect("a version");
-    let objects = request["request"]["objects"].as_array().expect("objects");
-    review(request, json!({"status": "Success"}), objects.iter().map(|object| converted(object, to)).collect())
+fn fail(request: &Value, message: &str) -> Answer {
+    Answer::Json(kube_rs::conversion(request, |_, response| response.failure(Status::failure(message, ""))))
 }
 
 fn definition(group: &str, client_config: Value) -> Value {
@@ -128,7 +125,7 @@ fn a_list_is_converted_in_batches_and_a_watch_once_for_all() {
         let objects = request["request"]["objects"].as_array().expect("objects");
         match objects.iter().all(|object| object["metadata"]["resourceVersion"].is_null()) {
             true => convert(&request),
-            false => review(&request, json!({"status": "Failure", "message": "a resourceVersion"}), vec![]),
+            false => fail(&request, "a resourceVersion"),
         }
     });
     for i in 0..300 {
@@ -169,18 +166,16 @@ fn selectors_look_at_what_the_webhook_has_made_of_objects() {
         let fails = fails.clone();
         move |request| {
             if fails.load(Ordering::SeqCst) {
-                return review(&request, json!({"status": "Failure", "message": "not today"}), vec![]);
+                return fail(&request, "not today");
             }
-            let to = request["request"]["desiredAPIVersion"].as_str().expect("a version");
-            let tiered = |object: &Value| {
+            let tiered = |object: Value, to: &str| {
                 let mut object = converted(object, to);
                 if let Some(count) = object["spec"]["count"].as_i64() {
                     object["metadata"]["labels"] = json!({"tier": if count < 10 { "low" } else { "high" }});
                 }
                 object
             };
-            let objects = request["request"]["objects"].as_array().expect("objects").iter().map(tiered).collect();
-            review(&request, json!({"status": "Success"}), objects)
+            Answer::Json(kube_rs::convert(&request, tiered))
         }
     });
     for (name, size) in [("a", 1), ("b", 20), ("c", 2), ("d", 30)] {
@@ -237,8 +232,11 @@ fn selectors_look_at_what_the_webhook_has_made_of_objects() {
 type Lie = (fn(&Value) -> Answer, &'static str);
 
 const LIES: &[Lie] = &[
-    (|r| review(r, json!({"status": "Success"}), vec![]), "returned 0 objects, expected 1"),
-    (|r| review(r, json!({"status": "Failure", "message": "not today"}), vec![]), "failed: not today"),
+    (
+        |r| Answer::Json(kube_rs::conversion(r, |_, response| response.success(vec![]))),
+        "returned 0 objects, expected 1",
+    ),
+    (|r| fail(r, "not today"), "failed: not today"),
     (|r| with(r, |o| o["metadata"]["name"] = "b".into()), "returned invalid object: must have the same name: a != b"),
     (|r| with(r, |o| o["metadata"]["uid"] = "x".into()), "must have the same UID"),
     (|r| with(r, |o| o["kind"] = "Other".into()), "invalid kind (expected Gadget, received Other)"),
@@ -263,10 +261,11 @@ const LIES: &[Lie] = &[
 
 /// Converts the object, then modifies it before responding.
 fn with(request: &Value, change: fn(&mut Value)) -> Answer {
-    let to = request["request"]["desiredAPIVersion"].as_str().expect("a version");
-    let mut object = converted(&request["request"]["objects"][0], to);
-    change(&mut object);
-    review(request, json!({"status": "Success"}), vec![object])
+    Answer::Json(kube_rs::convert(request, |object, to| {
+        let mut object = converted(object, to);
+        change(&mut object);
+        object
+    }))
 }
 
 #[test]

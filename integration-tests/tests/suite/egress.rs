@@ -1,7 +1,9 @@
 //! Egress through proxies.
 
-use integration_tests::{Answer, Etcd, Proxy, Server, Webhook};
+use integration_tests::{Etcd, Proxy, Server, Webhook};
 use serde_json::json;
+
+use crate::kube_rs;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -31,18 +33,11 @@ fn webhook(server: &Server, webhook: &Webhook) {
     assert_eq!(server.request("POST", place, Some(&configuration)).status, 201);
 }
 
-fn allowing() -> Webhook {
-    Webhook::start(&["127.0.0.1"], |review| {
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-    })
-}
-
 #[test]
 fn webhooks_at_urls_are_reached_through_the_control_planes_proxy() {
     let mut server = Server::prepare();
     let socket = configure(&mut server, "controlplane", &[]);
-    let (allowing, refusing) = (allowing(), allowing());
+    let (allowing, refusing) = (kube_rs::allowing(&["127.0.0.1"]), kube_rs::allowing(&["127.0.0.1"]));
     let forbidden = format!("127.0.0.1:{}", refusing.port());
     let proxy = Proxy::serve(socket.clone(), move |address| Some(address.to_owned()).filter(|to| *to != forbidden));
     server.run();
@@ -71,7 +66,7 @@ fn webhooks_at_urls_are_reached_through_the_control_planes_proxy() {
 fn what_is_in_the_cluster_has_a_proxy_of_its_own() {
     let mut server = Server::prepare();
     let socket = configure(&mut server, "cluster", &[]);
-    let hook = allowing();
+    let hook = kube_rs::allowing(&["127.0.0.1"]);
     // Only the proxy can reach the node's address.
     let inside = format!("127.0.0.1:{}", hook.port());
     let proxy = Proxy::serve(socket, move |_| Some(inside.clone()));

@@ -7,6 +7,8 @@ use integration_tests::{Answer, Reply, Server, Webhook};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+use crate::kube_rs;
+
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const REQUESTS: &str = "/debug/api_priority_and_fairness/dump_requests";
 
@@ -16,17 +18,14 @@ const TIMES: usize = 50;
 /// A request that holds its seat until released, with its user and the channel that releases it.
 struct Call {
     user: String,
-    uid: Value,
+    review: Value,
     answer: oneshot::Sender<Value>,
 }
 
 impl Call {
     fn let_go(self) {
-        let response = json!({"uid": self.uid, "allowed": true});
         // Its client may have given up.
-        let _ = self.answer.send(json!({
-            "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response,
-        }));
+        let _ = self.answer.send(kube_rs::allow(&self.review));
     }
 }
 
@@ -35,9 +34,8 @@ fn holding() -> (Webhook, mpsc::Receiver<Call>) {
     let (tell, calls) = mpsc::channel();
     let webhook = Webhook::start(&["127.0.0.1"], move |review| {
         let (answer, later) = oneshot::channel();
-        let request = &review["request"];
-        let user = request["userInfo"]["username"].as_str().unwrap_or_default().to_owned();
-        tell.send(Call { user, uid: request["uid"].clone(), answer }).expect("the test waits");
+        let user = review["request"]["userInfo"]["username"].as_str().unwrap_or_default().to_owned();
+        tell.send(Call { user, review, answer }).expect("the test waits");
         Answer::Later(later)
     });
     (webhook, calls)

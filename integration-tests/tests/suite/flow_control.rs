@@ -5,6 +5,8 @@ use std::sync::{Mutex, mpsc};
 use integration_tests::{Answer, Reply, Server, Webhook, raw};
 use serde_json::json;
 
+use crate::kube_rs;
+
 const GROUP: &str = "/apis/flowcontrol.apiserver.k8s.io/v1";
 
 fn ask(server: &Server, token: &str, method: &str, path: &str, body: &str) -> Reply {
@@ -100,8 +102,7 @@ fn without_priority_levels_writes_at_once_are_limited_but_for_masters() {
     let slow = Webhook::start(&["127.0.0.1"], move |review| {
         arrived.send(()).expect("the test waits");
         wait.lock().expect("not poisoned").recv().expect("the test lets go");
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
+        Answer::Json(kube_rs::allow(&review))
     });
     let configuration = json!({"metadata": {"name": "slow"}, "webhooks": [{
         "name": "slow.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None", "timeoutSeconds": 30,

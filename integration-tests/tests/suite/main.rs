@@ -38,6 +38,7 @@ mod health;
 mod helm;
 mod history;
 mod killed_deletions;
+mod kube_rs;
 mod kubectl;
 mod kubectl_apply;
 mod kubectl_operations;

@@ -6,6 +6,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Answer, Authority, Collector, Etcd, Proxy, Server, Webhook};
 use serde_json::{Value, json};
 
+use crate::kube_rs;
+
 /// A PEM block that is not a certificate or a key.
 const SKIPPED: &str = "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n";
 
@@ -40,10 +42,7 @@ fn is_authenticated(server: &Server) -> bool {
 
 #[test]
 fn environment_selects_proxy() {
-    let webhook = Webhook::start(&["hook.test", "hook.default.svc", "exempt.default.svc", "127.0.0.1"], |review| {
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-    });
+    let webhook = kube_rs::allowing(&["hook.test", "hook.default.svc", "exempt.default.svc", "127.0.0.1"]);
     let port = webhook.port();
     let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
     let mut server = Server::prepare();

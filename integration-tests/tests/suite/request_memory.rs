@@ -16,6 +16,8 @@ use integration_tests::{Answer, Reply, Server, Webhook, raw, send, tls_config};
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::{Value, json};
 
+use crate::kube_rs;
+
 const MAX_BODY: usize = 3 << 20;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -129,11 +131,6 @@ fn register(server: &Server, webhook: &Webhook, resource: &str) {
     server.made(path, json!({"metadata": {"name": "memory"}, "webhooks": [hook]}));
 }
 
-fn reviewed(review: &Value, mut response: Value) -> Value {
-    response["uid"] = review["request"]["uid"].clone();
-    json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response})
-}
-
 #[test]
 fn every_encoding_is_bounded() {
     let server = Capped::start(384, &["--feature-gates=CBORServingAndStorage=true"]);
@@ -168,7 +165,10 @@ fn every_patch_is_bounded() {
 
     let patch = STANDARD.encode(format!(r#"[{{"op":"add","path":"/spec/containers","value":{many}}}]"#));
     let webhook = Webhook::start(&["127.0.0.1"], move |review| {
-        Answer::Json(reviewed(&review, json!({"allowed": true, "patchType": "JSONPatch", "patch": patch})))
+        // In base64, so that the reply is small and only the patched object is too large.
+        let response =
+            json!({"uid": review["request"]["uid"], "allowed": true, "patchType": "JSONPatch", "patch": patch});
+        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
     });
     register(&server.server, &webhook, "pods");
     server.refuses(("POST", PODS, JSON), valid, 500, TOO_LARGE);
@@ -276,7 +276,7 @@ fn webhook_callbacks_do_not_deadlock() {
         thread::spawn(move || {
             let name = review["request"]["name"].as_str().expect("a name");
             let allowed = name.ends_with("-copy") || create(&format!("{name}-copy")) == 201;
-            _ = answer.send(reviewed(&review, json!({"allowed": allowed})));
+            _ = answer.send(if allowed { kube_rs::allow(&review) } else { kube_rs::deny(&review, "no copy") });
         });
         Answer::Later(later)
     });

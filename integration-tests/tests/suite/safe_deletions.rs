@@ -8,6 +8,8 @@ use integration_tests::{Answer, Etcd, Server, Webhook, send};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
+use crate::kube_rs;
+
 const SNAPSHOT: &str = "/debug/storage/snapshot";
 const NAMESPACES: &str = "/api/v1/namespaces";
 const DEFAULT: &str = "/api/v1/namespaces/default";
@@ -74,11 +76,6 @@ struct Hold {
     held: Arc<Mutex<Vec<Pending>>>,
 }
 
-fn allowed(review: &Value) -> Value {
-    json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview",
-        "response": {"uid": review["request"]["uid"], "allowed": true}})
-}
-
 impl Hold {
     fn install(server: &Server) -> Self {
         let held: Arc<Mutex<Vec<_>>> = Arc::default();
@@ -86,7 +83,7 @@ impl Hold {
         let webhook = Webhook::start(&["127.0.0.1"], move |review| {
             let request = &review["request"];
             if request["oldObject"]["metadata"]["name"] != "held" || request["userInfo"]["username"] == "admin" {
-                return Answer::Json(allowed(&review));
+                return Answer::Json(kube_rs::allow(&review));
             }
             let (answer, later) = oneshot::channel();
             seen.lock().expect("not poisoned").push((review, answer));
@@ -107,7 +104,7 @@ impl Hold {
         server.in_the_end("the deletions begin", || self.held.lock().expect("not poisoned").len() >= count);
         meanwhile();
         let release = |(review, answer): (Value, oneshot::Sender<Value>)| {
-            let _ = answer.send(allowed(&review)); // the request may have been canceled
+            let _ = answer.send(kube_rs::allow(&review)); // the request may have been canceled
             review["request"].clone()
         };
         self.held.lock().expect("not poisoned").drain(..).map(release).collect()

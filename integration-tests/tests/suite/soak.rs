@@ -15,7 +15,10 @@ use std::{
 use integration_tests::{Etcd, Issuer, Mood, Server, TokenKey, Webhook, claims, current, send};
 use serde_json::{Value, json};
 
-use crate::encryption::plugin::{Mood as PluginMood, Plugin};
+use crate::{
+    encryption::plugin::{Mood as PluginMood, Plugin},
+    kube_rs,
+};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
@@ -124,11 +127,6 @@ fn review(kind: &str, asked: &Value, status: Value) -> Value {
     json!({"apiVersion": asked["apiVersion"], "kind": kind, "status": status})
 }
 
-fn admission_review(asked: &Value, allowed: bool) -> Value {
-    let response = json!({"uid": asked["request"]["uid"], "allowed": allowed, "status": {"message": "no"}});
-    json!({"apiVersion": asked["apiVersion"], "kind": "AdmissionReview", "response": response})
-}
-
 impl World {
     fn start() -> Self {
         let issuer = Issuer::start();
@@ -152,8 +150,7 @@ impl World {
             |asked| review("ImageReview", asked, json!({"allowed": true})),
             |asked| review("ImageReview", asked, json!({"allowed": 1})),
         );
-        let admission =
-            Backend::start(|asked| admission_review(asked, true), |_| json!({"response": {"uid": "other"}}));
+        let admission = Backend::start(kube_rs::allow, |_| json!({"response": {"uid": "other"}}));
         let aggregated = Backend::start(|_| json!({"kind": "APIResourceList", "resources": []}), |_| json!("no"));
         let mut server = Server::prepare();
         let dir = server.dir().to_owned();

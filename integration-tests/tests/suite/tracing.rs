@@ -2,8 +2,10 @@
 
 use std::path::Path;
 
-use integration_tests::{Answer, Collected, Collector, Server, Webhook, raw};
-use serde_json::{Value, json};
+use integration_tests::{Collected, Collector, Server, raw};
+use serde_json::json;
+
+use crate::kube_rs;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -51,10 +53,7 @@ fn names(spans: &[Collected]) -> Vec<&str> {
 fn a_trusted_clients_trace_goes_on_through_every_step_the_store_and_webhooks() {
     let collector = Collector::start(0);
     let server = traced(&collector, 0);
-    let webhook = Webhook::start(&["127.0.0.1"], |review| {
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-    });
+    let webhook = kube_rs::allowing(&["127.0.0.1"]);
     let hook = json!({
         "name": "a.b.c", "admissionReviewVersions": ["v1"], "sideEffects": "None",
         "clientConfig": {"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()},
@@ -190,10 +189,7 @@ fn a_configuration_that_is_wrong_stops_the_start() {
 #[test]
 fn without_a_configuration_a_clients_trace_reaches_webhooks_all_the_same() {
     let server = Server::start();
-    let webhook = Webhook::start(&["127.0.0.1"], |review: Value| {
-        let response = json!({"uid": review["request"]["uid"], "allowed": true});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-    });
+    let webhook = kube_rs::allowing(&["127.0.0.1"]);
     let hook = json!({
         "name": "a.b.c", "admissionReviewVersions": ["v1"], "sideEffects": "None",
         "clientConfig": {"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()},

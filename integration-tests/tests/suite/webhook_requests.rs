@@ -1,19 +1,16 @@
 //! What admission webhooks are told, how they are reached, and what becomes of unusual patches.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Answer, Kubelet, Proxy, Server, Webhook, own_address, raw};
 use serde_json::{Value, json};
+
+use crate::kube_rs;
 
 const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations";
 
 /// Starts a webhook that allows everything, with the patch that `patch` builds from the request.
 fn patching(patch: impl Fn(&Value) -> Value + Send + Sync + 'static) -> (Webhook, Value) {
-    let webhook = Webhook::start(&["127.0.0.1"], move |review| {
-        let patch = STANDARD.encode(patch(&review["request"]).to_string());
-        let uid = &review["request"]["uid"];
-        let response = json!({"uid": uid, "allowed": true, "patchType": "JSONPatch", "patch": patch});
-        Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-    });
+    let webhook =
+        Webhook::start(&["127.0.0.1"], move |review| Answer::Json(kube_rs::patch(&review, patch(&review["request"]))));
     let target = json!({"url": format!("https://127.0.0.1:{}/hook/", webhook.port()), "caBundle": webhook.bundle()});
     (webhook, target)
 }

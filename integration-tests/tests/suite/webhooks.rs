@@ -5,21 +5,19 @@ use std::{
     time::Duration,
 };
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use integration_tests::{Answer, Reply, Server, Webhook};
+use kube::{DynamicObject, Status, admission::AdmissionRequest};
 use serde_json::{Value, json};
+
+use crate::kube_rs;
 
 const CONFIGURATIONS: &str = "/apis/admissionregistration.k8s.io/v1";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-fn response(review: &Value, mut response: Value) -> Answer {
+/// Builds by hand a reply that kube-rs cannot send.
+fn handwritten(review: &Value, mut response: Value) -> Answer {
     response["uid"] = review["request"]["uid"].clone();
     Answer::Json(json!({"kind": "AdmissionReview", "apiVersion": review["apiVersion"], "response": response}))
-}
-
-fn patched(review: &Value, operations: &Value) -> Answer {
-    let patch = STANDARD.encode(operations.to_string());
-    response(review, json!({"allowed": true, "patchType": "JSONPatch", "patch": patch}))
 }
 
 /// Builds a webhook configuration entry for ConfigMaps. `more` overrides members.
@@ -64,13 +62,16 @@ fn webhooks_change_what_is_written_one_after_the_other_and_see_what_it_is() {
             seen.lock().expect("not poisoned").push(review["request"].clone());
             let data = &review["request"]["object"]["data"];
             let count = data["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0) + 1;
-            patched(&review, &json!([{"op": "add", "path": "/data/count", "value": count.to_string()}]))
+            Answer::Json(kube_rs::patch(
+                &review,
+                json!([{"op": "add", "path": "/data/count", "value": count.to_string()}]),
+            ))
         })
     };
     let second = Webhook::start(&["127.0.0.1"], |review| {
         let path =
             json!([{"op": "add", "path": "/data/second", "value": review["request"]["object"]["data"]["count"]}]);
-        patched(&review, &path)
+        Answer::Json(kube_rs::patch(&review, path))
     });
     let hooks = [
         hook(&first, "first.example.com", json!({"reinvocationPolicy": "IfNeeded"})),
@@ -116,7 +117,7 @@ fn what_webhooks_take_is_no_time_of_the_server() {
     let slow = |kind: &str| {
         let hook_of = Webhook::start(&["127.0.0.1"], |review| {
             std::thread::sleep(TAKES);
-            response(&review, json!({"allowed": true}))
+            Answer::Json(kube_rs::allow(&review))
         });
         configure(&server, kind, kind, &[hook(&hook_of, &format!("{kind}.example.com"), json!({}))]);
         hook_of
@@ -147,18 +148,18 @@ fn what_webhooks_take_is_no_time_of_the_server() {
 #[test]
 fn webhooks_refuse_and_warn() {
     let server = Server::start();
-    let webhook = Webhook::start(&["127.0.0.1"], |review| {
-        let request = &review["request"];
-        let object = if request["operation"] == "DELETE" { &request["oldObject"] } else { &request["object"] };
-        let reply = match object["metadata"]["name"].as_str() {
-            Some("plain") => json!({"allowed": false}),
-            Some("coded") => json!({"allowed": false, "status": {
-                "code": 409, "reason": "Conflict", "message": "taken", "details": {"causes": [{"field": "x"}]},
-            }}),
-            Some("warned") => json!({"allowed": true, "warnings": ["mind the gap"]}),
-            _ => json!({"allowed": true}),
-        };
-        response(&review, reply)
+    let webhook = kube_rs::admitting(|request: &AdmissionRequest<DynamicObject>, mut response| {
+        match request.name.as_str() {
+            "plain" => return response.deny(""),
+            "coded" => {
+                let details = serde_json::from_value(json!({"causes": [{"field": "x"}]})).expect("details");
+                response.result = Status::failure("", "Conflict").with_code(409).with_details(details);
+                return response.deny("taken");
+            }
+            "warned" => response.warnings = Some(vec!["mind the gap".to_owned()]),
+            _ => {}
+        }
+        response
     });
     configure(&server, "validating", "one", &[hook(&webhook, "v.example.com", json!({}))]);
     refused(
@@ -192,7 +193,10 @@ fn a_review_shows_what_was_asked() {
         let seen = seen.clone();
         move |review| {
             seen.lock().expect("not poisoned").push(review["request"].clone());
-            response(&review, json!({"allowed": true, "warnings": ["", "seen", "two\nlines"]}))
+            Answer::Json(kube_rs::admit(&review, |_: &AdmissionRequest<DynamicObject>, mut response| {
+                response.warnings = Some(["", "seen", "two\nlines"].map(str::to_owned).into());
+                response
+            }))
         }
     });
     let rules = json!({"rules": [{
@@ -242,11 +246,12 @@ fn what_fails_is_a_refusal_unless_failures_are_ignored() {
         Some("hangs") => Answer::Hang,
         Some("status") => Answer::Raw(503, "out of order".into()),
         Some("garbage") => Answer::Raw(200, "[".into()),
-        Some("patch") => response(&review, json!({"allowed": true, "patchType": "JSONPatch", "patch": "AA=="})),
+        Some("bare") => handwritten(&review, json!({"allowed": false})),
+        Some("patch") => handwritten(&review, json!({"allowed": true, "patchType": "JSONPatch", "patch": "AA=="})),
         Some("uid") => Answer::Json(json!({
             "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": {"uid": "x", "allowed": true},
         })),
-        _ => response(&review, json!({"allowed": true})),
+        _ => Answer::Json(kube_rs::allow(&review)),
     });
     let name = "m.example.com";
     configure(&server, "mutating", "one", &[hook(&webhook, name, json!({"timeoutSeconds": 1}))]);
@@ -262,6 +267,8 @@ fn what_fails_is_a_refusal_unless_failures_are_ignored() {
     starts(&create(&server, "garbage"), "failed to call webhook: yaml: line 1: did not find expected node content");
     starts(&create(&server, "patch"), "received undecodable patch in webhook response: ");
     starts(&create(&server, "uid"), "received invalid webhook response: expected response.uid=");
+    let message = "admission webhook \"m.example.com\" denied the request without explanation";
+    refused(&create(&server, "bare"), 400, message);
     assert_eq!(create(&server, "fine").status, 201);
     for name in ["hangs", "status", "garbage", "uid"] {
         assert_eq!(server.request("GET", &format!("{MAPS}/{name}"), None).status, 404, "{name} was not written");
@@ -282,7 +289,7 @@ fn what_fails_is_a_refusal_unless_failures_are_ignored() {
 #[test]
 fn selectors_conditions_and_dry_runs_decide_whether_a_webhook_is_called() {
     let server = Server::start();
-    let webhook = Webhook::start(&["127.0.0.1"], |review| response(&review, json!({"allowed": false})));
+    let webhook = Webhook::start(&["127.0.0.1"], |review| Answer::Json(kube_rs::deny(&review, "")));
     let more = json!({
         "sideEffects": "NoneOnDryRun",
         "objectSelector": {"matchLabels": {"judged": "yes"}},
@@ -321,9 +328,10 @@ fn a_webhook_that_matches_equivalents_gets_the_version_that_it_knows() {
             && request["requestKind"]["version"] == "v2"
             && request["kind"]["version"] == "v1";
         if !fits {
-            return response(&review, json!({"allowed": false, "status": {"message": request.to_string()}}));
+            return Answer::Json(kube_rs::deny(&review, &request.to_string()));
         }
-        patched(&review, &json!([{"op": "replace", "path": "/spec/targetCPUUtilizationPercentage", "value": 42}]))
+        let operations = json!([{"op": "replace", "path": "/spec/targetCPUUtilizationPercentage", "value": 42}]);
+        Answer::Json(kube_rs::patch(&review, operations))
     });
     let more = json!({"matchPolicy": "Equivalent", "rules": [{
         "operations": ["*"], "apiGroups": ["autoscaling"], "apiVersions": ["v1"],
@@ -354,7 +362,7 @@ fn reviews_and_what_is_posted_to_objects_are_admitted_like_new_objects() {
             let request = review["request"].clone();
             let denied = request["object"]["metadata"]["labels"]["denied"].is_string();
             seen.lock().expect("not poisoned").push(request);
-            response(&review, json!({"allowed": !denied, "status": {"message": "no"}}))
+            Answer::Json(if denied { kube_rs::deny(&review, "no") } else { kube_rs::allow(&review) })
         })
     };
     let rules = json!([{

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
 use super::{API_SERVICES, CRDS, Lag, code, crd, patch, server_on, widget, widgets};
+use crate::kube_rs;
 
 const WEBHOOKS: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
 const DEFINITION: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.a.test";
@@ -92,9 +93,7 @@ fn create_held(server: &Server, configurations: &str, meanwhile: impl FnOnce()) 
         let create = scope.spawn(|| server.request("POST", &widgets("a.test"), Some(&widget("a.test", "late"))));
         let (review, answer) = held.recv_timeout(Duration::from_secs(60)).expect("a review");
         meanwhile();
-        let allowed = json!({"apiVersion": review["apiVersion"], "kind": "AdmissionReview",
-            "response": {"uid": review["request"]["uid"], "allowed": true}});
-        answer.send(allowed).expect("the create waits");
+        answer.send(kube_rs::allow(&review)).expect("the create waits");
         create.join().expect("no panic").status
     })
 }

@@ -8,6 +8,8 @@ use std::sync::{
 use integration_tests::{Answer, Server, Webhook, raw};
 use serde_json::{Value, json};
 
+use crate::kube_rs;
+
 const SECRETS: &str = "/api/v1/namespaces/default/secrets?dryRun=All";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const APISERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -100,11 +102,11 @@ impl<'a> Faults<'a> {
 
 /// Allows an AdmissionReview, or converts the objects of a ConversionReview.
 fn answer(review: &Value) -> Value {
-    let request = &review["request"];
-    let mut objects = request["objects"].as_array().cloned().unwrap_or_default();
-    for object in &mut objects {
-        object["apiVersion"] = request["desiredAPIVersion"].clone();
+    if review["kind"] == "AdmissionReview" {
+        return kube_rs::allow(review);
     }
-    json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": {"uid": request["uid"],
-        "allowed": true, "convertedObjects": objects, "result": {"status": "Success"}}})
+    kube_rs::convert(review, |mut object, version| {
+        object["apiVersion"] = version.into();
+        object
+    })
 }
