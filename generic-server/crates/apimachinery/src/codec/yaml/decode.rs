@@ -12,11 +12,16 @@ use super::{
     YamlError,
     go_syntax::{go_quote, go_syntax},
     input::{Lenient, parser},
+    json,
     reread::reread,
     resolve::{Scalar, resolve},
     source::Source,
 };
-use crate::{Map, Str, Value, codec::text::Warning, json::max_depth};
+use crate::{
+    Map, Str, Value,
+    codec::text::{Warning, replaced_in_json},
+    json::max_depth,
+};
 
 /// The maximum total length of the text that aliases repeat: twice what upstream can store. Differs: upstream counts only
 /// nodes, so one long string can be repeated without bound.
@@ -41,8 +46,11 @@ pub struct Decoded {
 }
 
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
-/// and non-string keys become strings.
+/// and non-string keys become strings. A JSON object is read as JSON.
 pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
+    if let Some((value, _)) = json::decode(bytes) {
+        return Ok(value);
+    }
     read(bytes, |source| Decoder::new(source, false).document().map(|d| d.value))
 }
 
@@ -53,14 +61,16 @@ pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError>
 
 /// Like [`decode`], and also reports what is lost.
 pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
-    if let Some(value) = super::json::decode(bytes) {
-        return Ok(Decoded { value, duplicates: None, warnings: Vec::new() });
+    let report =
+        |lines: Vec<String>| (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
+    if let Some((value, has_duplicates)) = json::decode(bytes) {
+        let lines = if has_duplicates { json::duplicates(bytes, MAX_DUPLICATES) } else { Vec::new() };
+        return Ok(Decoded { value, duplicates: report(lines), warnings: Vec::from_iter(replaced_in_json(bytes)) });
     }
     read(bytes, |source| {
         let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(source, false).document()?;
         let lines = if has_duplicates { Decoder::new(source, true).document()?.duplicates } else { Vec::new() };
-        let duplicates = (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
-        Ok(Decoded { value, duplicates, warnings })
+        Ok(Decoded { value, duplicates: report(lines), warnings })
     })
 }
 
