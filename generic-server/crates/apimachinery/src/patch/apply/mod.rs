@@ -11,6 +11,7 @@ mod field_set;
 mod items;
 mod managers;
 mod merge;
+mod nulls;
 mod of_value;
 mod plain;
 mod reconcile;
@@ -340,8 +341,8 @@ fn track(
             managers.cap();
             set_managers(new, managers);
         }
-        // The object does not fit another manager's version. Dropping the managers is better than keeping wrong ones.
-        Err(_) => drop(take_managers(new)),
+        // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.
+        Err(_) => keep(new),
     }
 }
 

@@ -326,6 +326,67 @@ fn custom_resources_follow_their_schema() {
 }
 
 #[test]
+fn null_and_empty_replace_own_content() {
+    let with = |spec: &str| format!(r#"{{"metadata":{{"name":"t"}},"spec":{spec}}}"#);
+    for (full, emptied) in [
+        (r#"{"env":{"A":"1"}}"#, r#"{"env":null}"#),
+        (r#"{"env":{"A":"1"}}"#, r#"{"env":{}}"#),
+        (r#"{"env":{"A":"1"}}"#, "null"),
+        (r#"{"env":{"A":"1"}}"#, "{}"),
+        (r#"{"atom":{"a":"1"}}"#, r#"{"atom":null}"#),
+        (r#"{"tags":["a"]}"#, r#"{"tags":null}"#),
+        (r#"{"ports":[{"name":"p"}]}"#, r#"{"ports":null}"#),
+        (r#"{"free":{"a":{"b":{"c":1}}}}"#, r#"{"free":{"a":null}}"#),
+        (r#"{"free":{"a":{"b":1},"c":{"d":1}}}"#, r#"{"free":{"a":{},"c":null}}"#),
+    ] {
+        let mut story = Story::custom();
+        story.apply("anna", &with(full));
+        for _ in 0..2 {
+            story.apply("anna", &with(emptied)).holds(&["spec"], emptied);
+        }
+    }
+}
+
+#[test]
+fn null_spares_what_others_own() {
+    Story::custom()
+        .apply("anna", r#"{"metadata":{"name":"t"},"spec":{"env":{"A":"1"},"tags":["a"]}}"#)
+        .apply("bert", r#"{"metadata":{"name":"t"},"spec":{"env":{"B":"1"},"tags":["b"]}}"#)
+        .apply("anna", r#"{"metadata":{"name":"t"},"spec":{"env":null,"tags":null}}"#)
+        .holds(&["spec"], r#"{"env":{"B":"1"},"tags":["b"]}"#)
+        .apply("anna", r#"{"metadata":{"name":"t"},"spec":{"env":{"A":"1"}}}"#)
+        .apply("anna", r#"{"metadata":{"name":"t"},"spec":null}"#)
+        .holds(&["spec"], r#"{"env":{"B":"1"},"tags":["b"]}"#);
+}
+
+#[test]
+fn null_takes_only_defaults_along() {
+    let mut story = Story::of("apps", "v1", "Deployment");
+    story.apply(
+        "anna",
+        r#"{"metadata":{"name":"d","labels":{"a":"1"},"finalizers":["a"]},"spec":{"strategy":{"rollingUpdate":{"maxSurge":1}}}}"#,
+    );
+    // Defaulting and admission set fields that nobody owns.
+    let object = story.object.as_mut().expect("applied");
+    object.set(&["spec", "strategy", "rollingUpdate", "maxUnavailable"], "25%");
+    object.set(&["spec", "template", "spec", "securityContext", "runAsUser"], 1);
+    object.set(&["metadata", "labels", "added"], "1");
+    object.set(&["metadata", "finalizers"], json(r#"["a","added"]"#));
+    for _ in 0..2 {
+        story
+            .apply(
+                "anna",
+                r#"{"metadata":{"name":"d","labels":null,"finalizers":null},
+                    "spec":{"strategy":{"rollingUpdate":null},"template":{"spec":{"securityContext":null}}}}"#,
+            )
+            .holds(&["spec", "strategy", "rollingUpdate"], "null")
+            .holds(&["spec", "template", "spec", "securityContext"], r#"{"runAsUser":1}"#)
+            .holds(&["metadata", "labels"], r#"{"added":"1"}"#)
+            .holds(&["metadata", "finalizers"], r#"["added"]"#);
+    }
+}
+
+#[test]
 fn configurations_that_do_not_fit_are_refused() {
     let mut story = Story::config_map();
     let refuse = |story: &mut Story, rest: &str, detail: &str| {

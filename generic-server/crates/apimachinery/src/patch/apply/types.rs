@@ -202,6 +202,11 @@ impl<'s> MapAtom<'s> {
         deduced && !self.whole && self.object.is_none_or(|o| o.fields.is_empty())
     }
 
+    /// Returns whether the type declares members, rather than being a map with arbitrary keys.
+    pub(super) fn is_struct(&self) -> bool {
+        self.object.is_some_and(|o| !o.fields.is_empty())
+    }
+
     /// Returns the definition of a declared member.
     pub(super) fn field(&self, name: &str) -> Option<&'s Field> {
         self.object.and_then(|o| o.field(name))

@@ -8,6 +8,7 @@ use super::{
     field_set::FieldSet,
     managers::{Entry, Managers},
     merge::merge,
+    nulls::{Clearing, null_fields},
     of_value::field_set,
     reconcile::{reconcile, with_named_members},
     remove::remove,
@@ -227,16 +228,22 @@ impl<'a> Updater<'a> {
         }
         // An applier usually sends the same fields as last time.
         let keeps_all = managers.0.iter().chain(&last).all(|entry| entry.version == self.version)
-            && last.as_ref().is_some_and(|last| last.set.difference(&applier.set).is_empty())
-            && !clears_list(config, &merged);
+            && last.as_ref().is_some_and(|last| last.set.difference(&applier.set).is_empty());
         let last = last.filter(|_| !keeps_all);
-        let new = self.prune(&merged, managers, last.as_ref()).map_err(|e| format!("failed to prune fields: {e}"))?;
+        let new =
+            self.prune(&merged, config, managers, last.as_ref()).map_err(|e| format!("failed to prune fields: {e}"))?;
         self.update((live, &new), &self.compare(live, &new)?, managers, Some(&applier), force)?;
         managers.0.retain(|e| !e.set.is_empty());
         Ok((!super::compare::equal(live, &new)).then_some(new))
     }
 
-    fn prune(&self, merged: &Value, managers: &Managers, last: Option<&Entry>) -> Result<Value, String> {
+    fn prune(
+        &self,
+        merged: &Value,
+        config: &Value,
+        managers: &Managers,
+        last: Option<&Entry>,
+    ) -> Result<Value, String> {
         let Some(last) = last.filter(|e| !e.set.is_empty()) else { return Ok(merged.clone()) };
         let here = self.here(merged);
         let (Some(ty), Some(merged)) = (self.at(&last.version), self.convert(&here, &last.version)?) else {
@@ -245,12 +252,22 @@ impl<'a> Updater<'a> {
         let last_set = with_named_members(&last.set, ty);
         let value = remove(&merged.value, &last_set, ty);
         let pruned = Versioned { value, version: merged.version.clone() };
-        let pruned = self.add_back_owned(&merged, pruned, managers)?;
-        let pruned = self.add_back_dangling(&merged, pruned, &last_set, ty)?;
-        match self.convert(&pruned, self.version)? {
-            Some(v) => Ok(v.value),
-            None => Err(format!("no version {}", self.version)),
+        let owned = self.add_back_owned(&merged, pruned, managers)?;
+        let nulls = super::strip_set(&null_fields(config, self.ty()));
+        // A list that is now null would otherwise go, with its parents and the items that nobody owns.
+        let dropped = last_set.difference(&with_named_members(&nulls, self.ty()));
+        let pruned = self.in_request_version(&self.add_back_dangling(&merged, owned.clone(), &dropped, ty)?)?;
+        if nulls.is_empty() {
+            return Ok(pruned);
         }
+        let removed = self.compare(&here.value, &pruned)?.removed;
+        let owned = field_set(&self.in_request_version(&owned)?, self.ty());
+        Ok(Clearing { nulls: &nulls.0, removed: &removed.0, owned: Some(&owned.0) }.clear(&pruned, self.ty()))
+    }
+
+    fn in_request_version(&self, object: &Versioned) -> Result<Value, String> {
+        let converted = self.convert(object, self.version)?;
+        converted.map(|object| object.value).ok_or_else(|| format!("no version {}", self.version))
     }
 
     /// Restores fields owned by other managers or the new configuration.
@@ -294,27 +311,6 @@ impl<'a> Updater<'a> {
         let named = |value: &Value| with_named_members(&field_set(value, ty), ty);
         let gone = named(&merged.value).difference(&named(&pruned.value)).intersection(last);
         Ok(Versioned { value: remove(&merged.value, &gone, ty), version: merged.version.clone() })
-    }
-}
-
-/// Returns whether a configuration may have a null where the merged object has a list. Pruning removes such a list
-/// although the applier still names it.
-fn clears_list(config: &Value, merged: &Value) -> bool {
-    match config {
-        Value::Null => matches!(merged, Value::Array(_)),
-        Value::Object(members) => {
-            members.iter().any(|(name, value)| merged.get(name).is_some_and(|merged| clears_list(value, merged)))
-        }
-        Value::Array(items) => items.iter().any(has_null),
-        _ => false,
-    }
-}
-
-fn has_null(value: &Value) -> bool {
-    match value {
-        Value::Object(members) => members.values().any(has_null),
-        Value::Array(items) => items.iter().any(has_null),
-        scalar => scalar.is_null(),
     }
 }
 
