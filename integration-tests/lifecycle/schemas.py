@@ -33,7 +33,7 @@ MAX_DEPTH = 2
 
 def served(value: Any, schema: Json) -> Any:
     """Returns a value without the fields that the schema lacks, and with the schema's defaults."""
-    if schema.get("x-kubernetes-preserve-unknown-fields"):
+    if value is None or schema.get("x-kubernetes-preserve-unknown-fields"):
         return value
     if "items" in schema:
         return [served(item, schema["items"]) for item in value]
@@ -59,7 +59,7 @@ def value(random: Random, depth: int = 0) -> Json:
     for name in random.sample(_names(depth), random.randrange(6 - depth)):
         if name in CONTAINERS:
             inner = value(random, depth + 1)
-            result[name] = {"object": inner, "list": [inner, {}], "map": {"key": inner}}[name]
+            result[name] = {"object": inner, "list": [inner, None, {}], "map": {"key": inner}}[name]
         else:
             result[name] = random.choice(SCALARS[name[0]][1])
     return result
@@ -104,7 +104,7 @@ def _field(random: Random, name: str, depth: int) -> Json:
     field: Json
     if name in CONTAINERS:
         inner = generate(random, depth + 1)
-        lists, maps = {"type": "array", "items": inner}, {"type": "object", "additionalProperties": inner}
+        lists, maps = {"type": "array", "items": inner | {"nullable": True}}, {"type": "object", "additionalProperties": inner}
         field = {"object": inner, "list": lists, "map": maps}[name]
     else:
         field = {"type": SCALARS[name[0]][0]}

@@ -1,5 +1,5 @@
 //! Treats two arbitrary JSON inputs (separated by a zero byte) as a document and a patch; the first byte selects the
-//! patch type. If the patch applies, the result must be encodable.
+//! patch type. If the patch applies, the result must be encodable, and a merge patch's must match a model.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -32,7 +32,9 @@ fuzz_target!(|bytes: &[u8]| {
         1 => {
             let once = merge::apply(&document, &patch);
             if let Ok(once) = &once {
-                assert_eq!(merge::apply(once, &patch).as_ref(), Ok(once));
+                if patch.as_object().is_some() {
+                    assert_eq!(*once, merged(&document, &patch));
+                }
             }
             written(once.ok());
         }
@@ -43,6 +45,24 @@ fuzz_target!(|bytes: &[u8]| {
     }
     assert_eq!(json::encode(&document), before, "the document itself is left as it was");
 });
+
+/// RFC 7386, with upstream's exception: a list that replaces no object has the null members of its objects removed.
+fn merged(target: &Value, patch: &Value) -> Value {
+    match patch {
+        Value::Object(members) => {
+            let mut result = target.as_object().cloned().unwrap_or_default();
+            for (key, member) in members {
+                let before = result.remove(key).unwrap_or_default();
+                if !member.is_null() {
+                    result.insert(key.clone(), merged(&before, member));
+                }
+            }
+            Value::Object(result)
+        }
+        Value::Array(items) if target.as_object().is_none() => items.iter().map(|item| merged(&Value::Null, item)).collect(),
+        other => other.clone(),
+    }
+}
 
 /// Asserts that a patch result is valid JSON.
 fn written(result: Option<Value>) {

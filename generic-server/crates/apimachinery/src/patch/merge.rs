@@ -7,9 +7,9 @@ use crate::{Map, Str, Value};
 
 /// Merges `patch` into `doc`: null removes a field, objects are merged, and any other value replaces the old one.
 ///
-/// As in upstream, a value that replaces a non-object has its nulls removed, even inside lists, while a list that
-/// replaces an object keeps them. A patch that is neither an object nor a list is rejected with 400. A list replaces
-/// the document, which the caller then detects as a non-object.
+/// Null items of a list stay. As in upstream, and unlike in the RFC, the objects in a list lose their null members,
+/// unless the list replaces an object. A patch that is neither an object nor a list is rejected with 400. A list
+/// replaces the document, which the caller then detects as a non-object.
 pub fn apply(doc: &Value, patch: &Value) -> Result<Value, PatchError> {
     match patch {
         Value::Object(members) => match doc {
@@ -57,26 +57,21 @@ fn merge_members(current: &Map, patch: &Map) -> Map {
     Map::from_entries(out)
 }
 
-fn has_null(value: &Value) -> bool {
+fn has_null_member(value: &Value) -> bool {
     match value {
-        Value::Null => true,
-        Value::Array(items) => items.iter().any(has_null),
-        Value::Object(members) => members.values().any(has_null),
+        Value::Array(items) => items.iter().any(has_null_member),
+        Value::Object(members) => members.values().any(|member| member.is_null() || has_null_member(member)),
         _ => false,
     }
 }
 
 fn without_nulls(value: &Value) -> Value {
-    if has_null(value) { drop_nulls(value) } else { value.clone() }
+    if has_null_member(value) { drop_nulls(value) } else { value.clone() }
 }
 
 fn drop_nulls(value: &Value) -> Value {
     match value {
-        Value::Array(items) => {
-            let mut kept = Vec::with_capacity(items.len());
-            kept.extend(items.iter().filter(|v| !v.is_null()).map(drop_nulls));
-            Value::Array(Arc::new(kept))
-        }
+        Value::Array(items) => Value::Array(Arc::new(items.iter().map(drop_nulls).collect())),
         Value::Object(members) => {
             let mut kept = Vec::with_capacity(members.len());
             kept.extend(members.iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k.clone(), drop_nulls(v))));
@@ -108,9 +103,11 @@ mod tests {
     }
 
     #[test]
-    fn nulls_in_lists_go_unless_an_object_is_replaced() {
-        check(r#"{"a":"b"}"#, r#"{"a":[1,null,{"x":null}]}"#, r#"{"a":[1,{}]}"#);
-        check(r#"{"a":{}}"#, r#"{"a":[1,null]}"#, r#"{"a":[1,null]}"#);
+    fn lists_keep_null_items() {
+        check(r#"{"a":"b"}"#, r#"{"a":[1,null,{"x":null}]}"#, r#"{"a":[1,null,{}]}"#);
+        check(r#"{"a":[0,1]}"#, r#"{"a":[null,7]}"#, r#"{"a":[null,7]}"#);
+        check("{}", r#"{"a":{"b":[[null]],"c":null}}"#, r#"{"a":{"b":[[null]]}}"#);
+        check(r#"{"a":{}}"#, r#"{"a":[null,{"x":null}]}"#, r#"{"a":[null,{"x":null}]}"#);
     }
 
     #[test]
