@@ -104,6 +104,31 @@ fn a_namespace_is_whole_and_goes_with_all_that_is_in_it() {
 }
 
 #[test]
+fn manifest_is_deleted_namespace_first() {
+    let server = server();
+    widgets(&server);
+    let namespace = |name: &str| format!("/api/v1/namespaces/{name}");
+    for name in ["shop", "unused"] {
+        server.made("/api/v1/namespaces", json!({"metadata": {"name": name}}));
+    }
+    let account = namespace("shop/serviceaccounts/default");
+    server.in_the_end("it has its account", || code(&server, &account) == 200);
+    assert_eq!(server.request("PATCH", &account, Some(&json!({"automountServiceAccountToken": false}))).status, 200);
+    server.made(&namespace("shop/secrets"), json!({"metadata": {"name": "s"}}));
+    let widgets = "/apis/example.com/v1/namespaces/shop/widgets";
+    server.made(widgets, json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}}));
+
+    delete(&server, &namespace("shop"), "Background");
+    // A later deletion finishes first, so the controller has seen the earlier one, and is not holding this one back.
+    delete(&server, &namespace("unused"), "Background");
+    is_gone(&server, &namespace("unused"));
+    for path in [namespace("shop/secrets/s"), format!("{widgets}/w"), account] {
+        delete(&server, &path, "Background");
+    }
+    is_gone(&server, &namespace("shop"));
+}
+
+#[test]
 fn dependents_go_before_their_owner_after_it_or_not_at_all() {
     let server = server();
     let path = |name: &str| format!("{MAPS}/{name}");

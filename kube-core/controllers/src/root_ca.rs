@@ -6,7 +6,8 @@ use apimachinery::{Value, object};
 
 use crate::{context::ControllerContext, per_namespace, per_namespace::Wanted, ready::Ready};
 
-const NAME: &str = "kube-root-ca.crt";
+/// The name of the ConfigMap.
+pub(crate) const NAME: &str = "kube-root-ca.crt";
 const DESCRIPTION: &str = "kubernetes.io/description";
 const TEXT: &str = "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as \
                     the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of \

@@ -25,6 +25,12 @@ const WELL: [(&str, &str, &str); 5] = [
     (FINALIZERS, "ContentHasNoFinalizers", "All content-preserving finalizers finished"),
 ];
 
+/// Returns whether a namespace has the conditions that a pass over its content leaves.
+pub(super) fn are_in(namespace: &Value) -> bool {
+    let conditions = namespace.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
+    conditions.iter().any(|condition| condition.str_at(&["type"]) == Some(CONTENT))
+}
+
 /// The findings collected while deleting content.
 #[derive(Default)]
 pub(super) struct Conditions {

@@ -6,6 +6,7 @@
 
 mod conditions;
 mod content;
+mod delay;
 mod remaining;
 
 use std::{sync::Arc, time::Duration};
@@ -18,10 +19,12 @@ use apimachinery::{
 };
 use conditions::Conditions;
 use content::{Content, Deleted};
+use delay::Delays;
 use generic_server::table::Lookup;
 use registry::read_error;
 use remaining::Watchers;
 use storage::cache::{Object, ReadAt};
+use tokio::time::Instant;
 
 use crate::{
     client::{Client, segment},
@@ -36,8 +39,6 @@ use crate::{
 /// The number of namespaces synced concurrently (`--concurrent-namespace-syncs`).
 const WORKERS: usize = 10;
 const BACKOFF: Backoff = Backoff { base: Duration::from_millis(5), max: Duration::from_secs(60) };
-/// The time allowed for other servers on the same store to observe that a namespace is terminating.
-const SETTLE: Duration = Duration::from_secs(5);
 /// The delay before the final sweep of a deleted namespace.
 const SWEEP_AFTER: Duration = Duration::from_secs(5);
 /// The finalizer that this controller removes.
@@ -48,17 +49,18 @@ struct Controller {
     shared: Arc<ControllerContext>,
     client: Client,
     watchers: Watchers,
+    delays: Delays,
 }
 
 /// Deletes the content of terminating namespaces.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let queue = Queue::new("namespace", BACKOFF, &shared.metrics);
     let namespaces = shared.lister("", "namespaces").clone();
-    let delay = if shared.single { Duration::ZERO } else { SETTLE };
-    let controller = Arc::new(Controller { client: shared.client(), watchers: Watchers::new(queue.clone()), shared });
+    let (watchers, delays) = (Watchers::new(queue.clone()), Delays::new(shared.single));
+    let controller = Arc::new(Controller { client: shared.client(), watchers, delays, shared });
     let added = queue.clone();
     let each = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| match (old, new) {
-        (_, Some(namespace)) if is_terminating(namespace) => added.add_after(namespace.name().into(), delay),
+        (_, Some(namespace)) if is_terminating(namespace) => added.add(namespace.name().into()),
         (Some(gone), None) => added.add_after(gone.name().into(), SWEEP_AFTER),
         _ => {}
     };
@@ -113,14 +115,23 @@ impl Controller {
         self.watchers.forget(name);
         let namespace = match self.shared.lister("", "namespaces").get_value("", name).await {
             Ok(namespace) => namespace,
-            Err(status) if status.is_not_found() => return self.sweep(name).await,
+            Err(status) if status.is_not_found() => {
+                self.delays.forget(name);
+                return self.sweep(name).await;
+            }
             Err(status) => return Err(status),
         };
-        let Some(deleted_at) = Meta::of(&namespace).deletion_timestamp() else { return Ok(Outcome::Done) };
+        let Some(deleted_at) = Meta::of(&namespace).deletion_timestamp() else {
+            self.delays.forget(name);
+            return Ok(Outcome::Done);
+        };
         let deleted_at = Timestamp::parse(deleted_at, TimeForm::Seconds).unwrap_or_else(|_| Timestamp::now());
         let finalizers = namespace.at(&["spec", "finalizers"]).and_then(Value::as_array).unwrap_or_default();
         if finalizers.is_empty() {
             return Ok(Outcome::Done);
+        }
+        if self.must_wait(name, &namespace).await {
+            return Ok(Outcome::After(delay::POLL));
         }
         let namespace = self.as_terminating(name, namespace).await?;
         let Some(namespace) = namespace else { return Ok(Outcome::Done) };
@@ -132,6 +143,27 @@ impl Controller {
         }
         self.finalize(name, &namespace).await?;
         Ok(Outcome::Done)
+    }
+
+    /// Returns whether the client that deleted the namespace may still be deleting its content.
+    async fn must_wait(&self, name: &Str, namespace: &Value) -> bool {
+        let uid = Meta::of(namespace).uid();
+        if conditions::are_in(namespace) || self.delays.is_over(name, uid) {
+            return false;
+        }
+        let local: usize = self.shared.kinds.list().in_namespaces().iter().map(|kind| delay::count(kind, name)).sum();
+        !self.delays.observe((name, uid), local + self.count_remote(name).await, Instant::now())
+    }
+
+    /// Counts a namespace's objects on other servers. Failures are left for the deletion to report.
+    async fn count_remote(&self, name: &str) -> usize {
+        let found = remote::discover(&self.client, &self.shared.kinds, &[Verb::List, Verb::Delete]).await;
+        let mut count = 0;
+        for resource in found.unwrap_or_default().resources.iter().filter(|resource| resource.namespaced) {
+            let items = self.client.list_metadata(&resource.collection(name)).await.unwrap_or_default();
+            count += items.iter().filter(|item| !Meta::of(item).is_terminating()).count();
+        }
+        count
     }
 
     /// Ensures that the phase is `Terminating` and returns the resulting namespace.

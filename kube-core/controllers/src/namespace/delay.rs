@@ -1,0 +1,125 @@
+//! Decides when to start emptying a deleted namespace.
+//!
+//! `kubectl delete -f` deletes a manifest in its order, usually the namespace first, and fails if an object is already
+//! gone. It relies on the five seconds that upstream waits. Differs: the wait starts again while the content shrinks,
+//! so that long manifests work too, and it ends when nothing that a manifest could name is left.
+
+use std::{
+    collections::HashMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use apimachinery::{Str, json::scan};
+use storage::cache::CacheEntry;
+use tokio::time::Instant;
+
+use crate::{kinds::StoredKind, root_ca, service_accounts};
+
+/// How long the content must stay the same.
+const QUIET: Duration = Duration::from_secs(5);
+/// The longest delay, however steadily the content shrinks.
+const LONGEST: Duration = Duration::from_secs(60);
+/// How often the content is counted during the delay.
+pub(super) const POLL: Duration = Duration::from_millis(250);
+
+/// The delays of the terminating namespaces.
+pub(super) struct Delays {
+    shortest: Duration,
+    by_name: Mutex<HashMap<Str, Delay>>,
+}
+
+struct Delay {
+    uid: Str,
+    began: Instant,
+    /// The lowest count of objects so far, and when it was first seen.
+    lowest: (usize, Instant),
+    is_over: bool,
+}
+
+impl Delays {
+    /// Unless the server is `single`, others always get time to observe that a namespace is terminating.
+    pub(super) fn new(single: bool) -> Self {
+        Delays { shortest: if single { Duration::ZERO } else { QUIET }, by_name: Mutex::default() }
+    }
+
+    /// Returns whether a namespace's delay has already ended.
+    pub(super) fn is_over(&self, name: &str, uid: &str) -> bool {
+        self.lock().get(name).is_some_and(|delay| delay.is_over && delay.uid == uid)
+    }
+
+    /// Records how many objects a namespace has, and returns whether that ends its delay.
+    pub(super) fn observe(&self, (name, uid): (&Str, &str), count: usize, now: Instant) -> bool {
+        let new = || Delay { uid: uid.into(), began: now, lowest: (count, now), is_over: false };
+        let mut by_name = self.lock();
+        let delay = by_name.entry(name.clone()).or_insert_with(new);
+        if delay.uid != uid {
+            *delay = new();
+        }
+        if count < delay.lowest.0 {
+            delay.lowest = (count, now);
+        }
+        let (waited, quiet) = (now - delay.began, now - delay.lowest.1);
+        delay.is_over |= waited >= self.shortest && (count == 0 || quiet >= QUIET || waited >= LONGEST);
+        delay.is_over
+    }
+
+    /// Drops the delay of a namespace that is no longer terminating.
+    pub(super) fn forget(&self, name: &str) {
+        self.lock().remove(name);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<Str, Delay>> {
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Counts the objects of a kind that a client may be about to delete. An unknown number counts as one.
+pub(super) fn count(kind: &StoredKind, namespace: &str) -> usize {
+    let Ok(snapshot) = kind.lister.cache().synced() else { return 1 };
+    let prefix = kind.lister.namespace_prefix(namespace);
+    let has = |bytes: &[u8], field: &str| scan::field(bytes, &["metadata", field]).is_some();
+    let objects = snapshot.range(&prefix, None).filter_map(CacheEntry::object).filter(|object| {
+        let is_generated = kind.group.is_empty()
+            && match (kind.plural.as_str(), object.name()) {
+                ("configmaps", root_ca::NAME) => true,
+                // The controller sets no fields, so a manager is a client that has adopted it.
+                ("serviceaccounts", service_accounts::NAME) => !has(object.bytes(), "managedFields"),
+                _ => false,
+            };
+        !is_generated && !has(object.bytes(), "deletionTimestamp")
+    });
+    // Events expire by themselves, which must not prolong the delay.
+    objects.take(if kind.plural == "events" { 1 } else { usize::MAX }).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the second at which the delay ends, given the count at each second.
+    fn end(single: bool, count: impl Fn(usize) -> usize) -> Option<usize> {
+        let (delays, name, start) = (Delays::new(single), Str::from("team"), Instant::now());
+        let at = |second: usize| start + Duration::from_secs(second as u64);
+        (0..100).find(|&second| delays.observe((&name, "uid"), count(second), at(second)))
+    }
+
+    #[test]
+    fn delay_follows_the_content() {
+        assert_eq!(end(true, |_| 0), Some(0));
+        assert_eq!(end(false, |_| 0), Some(5));
+        assert_eq!(end(true, |_| 3), Some(5));
+        assert_eq!(end(false, |_| 3), Some(5));
+        assert_eq!(end(true, |second| 20_usize.saturating_sub(second)), Some(20));
+        assert_eq!(end(true, |second| 20_usize.saturating_sub(second).max(10)), Some(15));
+        assert_eq!(end(true, |second| 1000 - second), Some(60));
+    }
+
+    #[test]
+    fn recreated_namespace_waits_again() {
+        let (delays, name, now) = (Delays::new(true), Str::from("team"), Instant::now());
+        assert!(delays.observe((&name, "old"), 0, now));
+        assert!(delays.is_over("team", "old") && !delays.is_over("team", "new"));
+        assert!(!delays.observe((&name, "new"), 1, now + LONGEST));
+    }
+}
