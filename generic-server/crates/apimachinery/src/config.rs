@@ -1,15 +1,19 @@
 //! Decodes server configuration files (such as `kind: AuthenticationConfiguration`) as strictly as upstream. Decoding
 //! stops at the first error; a decoded file conforms to the schema of its version. What upstream ignores in a file is
 //! reported as a [`Warning`]. Neither errors nor warnings quote the file's values.
+//!
+//! The functions that build a file's schema also describe the responses of webhooks and other programs.
 
 mod document;
+mod fold;
 mod near_miss;
 mod redact;
 mod untyped;
 
 use std::sync::Arc;
 
-pub use document::{DocumentError, Unregistered, read_document, type_text};
+pub use document::{DocumentError, Unregistered, declared_type, read_document, type_text};
+pub use fold::unmarshal;
 pub use near_miss::{nearest, suggestion};
 pub use redact::redact_urls;
 pub use untyped::Untyped;
@@ -17,7 +21,7 @@ pub use untyped::Untyped;
 pub use crate::codec::text::Warning;
 use crate::{
     Str, Value,
-    schema::{DecodeError, Field, IntFormat, Object, Schema, Shape},
+    schema::{DecodeError, Field, IntFormat, Object, Schema, Shape, StringFormat, Validation, builtin},
 };
 
 /// A kind of configuration file.
@@ -154,9 +158,42 @@ pub fn pointer(name: &'static str, schema: Schema) -> Field {
     Field { pointer: true, ..field(name, schema) }
 }
 
+/// Returns the schema of a string.
+pub fn string() -> Schema {
+    Schema::of(Shape::String(StringFormat::Plain))
+}
+
+/// Gives a schema the name of its Go type (`types.UID`), which appears in errors.
+pub fn named(go_type: impl Into<Str>, schema: Schema) -> Schema {
+    Schema { validation: Some(Box::new(Validation { type_name: go_type.into(), ..Validation::default() })), ..schema }
+}
+
+/// Refers to a built-in type by its OpenAPI name.
+///
+/// # Panics
+/// There is no such type.
+pub fn built_in(name: &'static str) -> Schema {
+    Schema::of(Shape::Ref(builtin::by_name(name).expect("the name is that of a built-in type")))
+}
+
 /// Declares a string field.
 pub fn text(name: &'static str) -> Field {
-    field(name, Schema::of(Shape::String(Default::default())))
+    field(name, string())
+}
+
+/// Declares a field of bytes, which are base64 once decoded.
+pub fn bytes(name: &'static str) -> Field {
+    field(name, Schema::of(Shape::String(StringFormat::Byte)))
+}
+
+/// Declares a map field.
+pub fn map(name: &'static str, values: Schema) -> Field {
+    field(name, Schema::of(Shape::Map(Arc::new(values))))
+}
+
+/// Declares a string map field.
+pub fn text_map(name: &'static str) -> Field {
+    map(name, string())
 }
 
 /// Declares a boolean field.
@@ -176,7 +213,7 @@ pub fn list(name: &'static str, items: Schema) -> Field {
 
 /// Declares a string list field.
 pub fn texts(name: &'static str) -> Field {
-    list(name, Schema::of(Shape::String(Default::default())))
+    list(name, string())
 }
 
 #[cfg(test)]

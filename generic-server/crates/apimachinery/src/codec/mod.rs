@@ -1,5 +1,6 @@
 //! Codecs between bytes and values: JSON, YAML, Kubernetes protobuf, CBOR.
 
+pub mod base64;
 pub mod cbor;
 mod media;
 pub mod pem;

@@ -1,15 +1,7 @@
 //! Parses PEM exactly like `encoding/pem` in Go 1.26. Signers use that parser, so a parser that found different blocks
 //! or bytes in the same input would validate one thing while another gets signed.
 
-use base64::{
-    Engine as _,
-    alphabet::STANDARD,
-    engine::{GeneralPurpose, GeneralPurposeConfig},
-};
-
-/// A base64 engine that requires padding and ignores the unused bits of the last character.
-const BASE64: GeneralPurpose =
-    GeneralPurpose::new(&STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
+use super::base64;
 
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"\n-----END ";
@@ -90,7 +82,7 @@ fn block(text: &[u8], inside: usize, end: usize) -> Result<(Block<'_>, &[u8]), F
     if end > at {
         let content: Vec<u8> =
             text[at..end].iter().copied().filter(|b| !matches!(b, b' ' | b'\t' | b'\r' | b'\n')).collect();
-        der = BASE64.decode(content).map_err(|_| Fault::Next)?;
+        der = base64::decode(content).map_err(|_| Fault::Next)?;
     }
     let (_, consumed) = self::line(trailer);
     Ok((Block { label, headers, der }, &trailer[consumed..]))

@@ -1,7 +1,7 @@
 //! Parses JSON or YAML files and responses that are expected to declare their type.
 
 use crate::{
-    Value,
+    Map, Str, Value,
     codec::{
         json::{self, JsonError},
         yaml::{self, YamlError},
@@ -65,6 +65,20 @@ pub fn type_text<'a>(document: &'a Value, key: &str) -> Result<&'a str, Document
         Some(Value::String(text)) => Ok(text),
         Some(other) => Err(DocumentError::Type(WrongType::of(other, format!(".{key}"), "string"))),
     }
+}
+
+/// Returns a document's `apiVersion` and `kind`, which are empty if absent. Upstream finds them without regard to case,
+/// even where other keys must match exactly.
+///
+/// # Errors
+/// One of them is not a string.
+pub fn declared_type(document: &Value) -> Result<(String, String), DocumentError> {
+    let declared = |name: &str| {
+        let mut keys = document.as_object().into_iter().flat_map(Map::keys);
+        let key = keys.find(|key| key.eq_ignore_ascii_case(name)).filter(|_| document.get(name).is_none());
+        type_text(document, key.map_or(name, Str::as_str)).map(str::to_owned)
+    };
+    Ok((declared("apiVersion")?, declared("kind")?))
 }
 
 pub(super) fn not_an_object(document: &Value) -> DocumentError {

@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{ConfigError, DocumentError, Unregistered, Warning, document, nearest, suggestion, type_text};
+use super::{ConfigError, DocumentError, Unregistered, Warning, declared_type, document, fold, nearest, suggestion};
 use crate::{
-    Map, Str, Value,
+    Value,
     codec::{
         json::{self, Finding, JsonError},
         scan, text,
@@ -97,15 +97,10 @@ impl Untyped {
         if document.as_object().is_none() && !document.is_null() {
             return Err(document::not_an_object(&document));
         }
-        // Upstream finds the type without regard to case, even where other keys must match exactly.
-        let declared = |name: &str| {
-            let mut keys = document.as_object().into_iter().flat_map(Map::keys);
-            let key = keys.find(|key| key.eq_ignore_ascii_case(name)).filter(|_| document.get(name).is_none());
-            type_text(&document, key.map_or(name, Str::as_str)).map(str::to_owned)
-        };
+        let (api_version, kind) = declared_type(&document)?;
         Ok(Untyped {
-            api_version: declared("apiVersion")?,
-            kind: declared("kind")?,
+            api_version,
+            kind,
             document,
             text,
             repeated: None,
@@ -161,7 +156,7 @@ impl Untyped {
     /// regard to case, and numbers and booleans are accepted for strings.
     #[must_use]
     pub fn folded(self, shape: &Schema) -> Self {
-        let document = fold(shape, &self.document);
+        let document = fold::fold(shape, &self.document, fold::scalar_as_text);
         if document == self.document { self } else { Untyped { text: json::encode(&document), document, ..self } }
     }
 
@@ -315,26 +310,6 @@ fn unknown_key<'a>(shape: &'a Schema, value: &'a Value, path: &'a str) -> Option
             inner.or_else(|| Some((&**object, path, value.get(path).unwrap_or(&Value::Null))))
         }
         _ => None,
-    }
-}
-
-fn fold(shape: &Schema, value: &Value) -> Value {
-    let members = |member: &dyn Fn(&Str, &Value) -> (Str, Value)| {
-        let members = value.as_object().into_iter().flatten().map(|(key, value)| member(key, value));
-        Value::Object(Map::from_entries(members.collect()))
-    };
-    match (&shape.resolve().shape, value) {
-        (Shape::Object(object), Value::Object(given)) => members(&|key, value| {
-            let matches = |name: &Str| name == key || name.eq_ignore_ascii_case(key) && !given.contains_key(name);
-            let field = object.fields.iter().find(|field| matches(&field.name));
-            field.map_or_else(|| (key.clone(), value.clone()), |field| (field.name.clone(), fold(&field.schema, value)))
-        }),
-        (Shape::Map(values), Value::Object(_)) => members(&|key, value| (key.clone(), fold(values, value))),
-        (Shape::List(items), Value::Array(given)) => {
-            given.iter().map(|item| fold(items, item)).collect::<Vec<_>>().into()
-        }
-        (Shape::String(_), Value::Int(_) | Value::Float(_) | Value::Bool(_)) => json::encode_text(value).into(),
-        _ => value.clone(),
     }
 }
 

@@ -266,10 +266,10 @@ impl Decoder<'_> {
     }
 
     fn bytes(&mut self, text: Str) -> Result<Value, DecodeError> {
-        Ok(match packed_base64(&text) {
+        Ok(match crate::codec::base64::normalize(&text) {
             Ok(packed) => Value::String(packed),
-            Err(at) => {
-                self.wrong.get_or_insert_with(|| DecodeError(format!("illegal base64 data at input byte {at}")));
+            Err(error) => {
+                self.wrong.get_or_insert_with(|| DecodeError(error.to_string()));
                 Value::Null
             }
         })
@@ -373,52 +373,7 @@ fn quantity(value: Value) -> Result<Value, DecodeError> {
 /// Normalizes base64 like a Go round trip, which accepts and drops line breaks and spare trailing bits. On error,
 /// returns the offset of the invalid byte.
 pub fn packed_base64(text: &Str) -> Result<Str, usize> {
-    let is_break = |c: char| matches!(c, '\r' | '\n');
-    let packed: Str =
-        if text.contains(is_break) { text.chars().filter(|c| !is_break(*c)).collect() } else { text.clone() };
-    match base64_fault(packed.as_bytes()) {
-        None => Ok(without_spare_bits(packed)),
-        Some(at) => {
-            let mut written = text.char_indices().filter(|(_, c)| !is_break(*c)).flat_map(|(i, c)| i..i + c.len_utf8());
-            Err(written.nth(at).unwrap_or(text.len()))
-        }
-    }
-}
-
-/// Zeroes the unused trailing bits of the last base64 digit.
-fn without_spare_bits(text: Str) -> Str {
-    use base64::{
-        Engine as _,
-        engine::general_purpose::{GeneralPurpose, PAD, STANDARD},
-    };
-    const LENIENT: GeneralPurpose =
-        GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
-    if !text.ends_with('=') {
-        return text;
-    }
-    let last = text.len() - 4; // digits come in groups of four
-    match LENIENT.decode(&text[last..]) {
-        Ok(bytes) => {
-            let end = STANDARD.encode(bytes);
-            if text.ends_with(&end) { text } else { format!("{}{end}", &text[..last]).into() }
-        }
-        Err(_) => text,
-    }
-}
-
-/// Returns the byte offset that Go reports for invalid standard padded base64, or `None` if it is valid.
-fn base64_fault(bytes: &[u8]) -> Option<usize> {
-    let digit = |b: &u8| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/');
-    let digits = bytes.iter().take_while(|b| digit(b)).count();
-    let padding = &bytes[digits..];
-    match (digits % 4, padding) {
-        (0, []) | (2, b"==") | (3, b"=") => None,
-        (left, []) => Some(digits - left), // the last group of four is truncated
-        (2, b"=") => Some(bytes.len()),
-        (2, [b'=', b'=', ..]) => Some(digits + 2),
-        (3, [b'=', ..]) => Some(digits + 1),
-        _ => Some(digits), // an invalid byte or misplaced padding
-    }
+    crate::codec::base64::normalize(text).map_err(|error| error.offset)
 }
 
 #[cfg(test)]

@@ -133,6 +133,10 @@ fn embeds(embedded: &Embedded, field: &str) -> bool {
 
 /// Returns the Go type of a node, as reflection prints it.
 pub(crate) fn go_type(schema: &Schema) -> String {
+    // Only Go's names have a package; those in CRDs (`object`, `string`) do not.
+    if let Some(named) = schema.validation.as_ref().filter(|it| it.type_name.contains('.')) {
+        return named.type_name.to_string();
+    }
     match &schema.shape {
         Shape::Any => "interface {}".into(),
         Shape::Object(object) => match object.definition {
