@@ -10,8 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::Value;
-use base64::{Engine, engine::general_purpose::STANDARD};
+use apimachinery::{Value, codec::base64};
 pub use error::{KubeconfigError, KubeconfigFault};
 
 use crate::{exec_plugin::ExecConfig, forward_proxy::ProxyUrl};
@@ -127,7 +126,7 @@ impl Settings {
     fn users_of(document: &Value, directory: &Path) -> Result<(Vec<Self>, String), KubeconfigFault> {
         let root = Part { value: document, name: "config", of: "", directory };
         let mut users = Vec::new();
-        for entry in root.list("users")? {
+        for entry in root.list("users") {
             let name = entry.str_at(&["name"]).unwrap_or_default();
             let mut settings = Self::of_user(name);
             if let Some(user) = root.named("users", "user", name)? {
@@ -135,9 +134,9 @@ impl Settings {
             }
             users.push(settings);
         }
-        let context_name = root.text("current-context")?;
+        let context_name = root.text("current-context");
         let context = root.named("contexts", "context", &context_name)?;
-        let current = context.map_or(Ok(String::new()), |context| context.text("user"))?;
+        let current = context.map(|context| context.text("user")).unwrap_or_default();
         Ok((users, current))
     }
 
@@ -168,13 +167,13 @@ impl Settings {
     /// Resolves the current context of a decoded file.
     fn of(document: &Value, directory: &Path) -> Result<Self, KubeconfigFault> {
         let root = Part { value: document, name: "config", of: "", directory };
-        let context_name = root.text("current-context")?;
+        let context_name = root.text("current-context");
         let context = root.named("contexts", "context", &context_name)?;
         if context.is_none() && !context_name.is_empty() {
             return Err(KubeconfigFault::NoContext(context_name).invalid());
         }
-        let of_context = |key: &str| context.as_ref().map_or(Ok(String::new()), |context| context.text(key));
-        let (cluster_name, user_name) = (of_context("cluster")?, of_context("user")?);
+        let of_context = |key: &str| context.as_ref().map(|context| context.text(key)).unwrap_or_default();
+        let (cluster_name, user_name) = (of_context("cluster"), of_context("user"));
         let Some(cluster) = root.named("clusters", "cluster", &cluster_name)? else {
             return Err(KubeconfigFault::NoCluster.invalid());
         };
@@ -198,7 +197,7 @@ fn load<T>(path: &Path, read: impl FnOnce(&Value, &Path) -> Result<T, Kubeconfig
     found.map_err(|fault| KubeconfigError::Load { path: path.to_owned(), fault })
 }
 
-/// An object in the file.
+/// An object in the decoded file.
 struct Part<'a> {
     value: &'a Value,
     /// The kind of object.
@@ -213,38 +212,21 @@ impl<'a> Part<'a> {
         self.value.get(key).filter(|value| !value.is_null())
     }
 
-    fn wrong_type(&self, field: &str, wanted: &'static str) -> KubeconfigFault {
-        KubeconfigFault::Type { object: self.name.to_owned(), field: field.to_owned(), wanted }
+    fn text(&self, key: &str) -> String {
+        self.value.str_at(&[key]).unwrap_or_default().to_owned()
     }
 
-    fn text(&self, key: &str) -> Result<String, KubeconfigFault> {
-        match self.member(key) {
-            None => Ok(String::new()),
-            Some(value) => match value.as_str() {
-                Some(text) => Ok(text.to_owned()),
-                None => Err(self.wrong_type(key, "string")),
-            },
-        }
+    fn flag(&self, key: &str) -> bool {
+        self.member(key) == Some(&Value::Bool(true))
     }
 
-    fn flag(&self, key: &str) -> Result<bool, KubeconfigFault> {
-        match self.member(key) {
-            None => Ok(false),
-            Some(Value::Bool(flag)) => Ok(*flag),
-            Some(_) => Err(self.wrong_type(key, "boolean")),
-        }
-    }
-
-    fn list(&self, key: &str) -> Result<&'a [Value], KubeconfigFault> {
-        match self.member(key) {
-            None => Ok(&[]),
-            Some(value) => value.as_array().ok_or_else(|| self.wrong_type(key, "list")),
-        }
+    fn list(&self, key: &str) -> &'a [Value] {
+        self.member(key).and_then(Value::as_array).unwrap_or_default()
     }
 
     /// Finds an entry by name in a list of named objects.
     fn named(&self, list: &str, key: &'a str, name: &'a str) -> Result<Option<Part<'a>>, KubeconfigFault> {
-        let mut entries = self.list(list)?.iter().filter(|entry| entry.str_at(&["name"]).unwrap_or_default() == name);
+        let mut entries = self.list(list).iter().filter(|entry| entry.str_at(&["name"]).unwrap_or_default() == name);
         let Some(entry) = entries.next() else { return Ok(None) };
         if entries.next().is_some() {
             return Err(KubeconfigFault::Duplicate { name: name.to_owned(), list: list.to_owned() });
@@ -259,13 +241,13 @@ impl<'a> Part<'a> {
 
     /// Reads either a file reference or base64 data, but not both.
     fn source(&self, file: &str, data: &str) -> Result<Option<ContentSource>, KubeconfigFault> {
-        let (path, text) = (self.text(file)?, self.text(data)?);
+        let (path, text) = (self.text(file), self.text(data));
         if !path.is_empty() && !text.is_empty() {
             let (data, file, object) = (data.to_owned(), file.to_owned(), self.name.to_owned());
             return Err(KubeconfigFault::FileAndData { data, file, object });
         }
         if !text.is_empty() {
-            let bytes = STANDARD.decode(text.trim()).map_err(|_| self.wrong_type(data, "base64"))?;
+            let bytes = base64::decode(text).map_err(|why| KubeconfigFault::NoObject(why.to_string()))?;
             return Ok(Some(ContentSource::Inline(bytes)));
         }
         if path.is_empty() {
@@ -302,7 +284,7 @@ mod tests {
              users: [{{name: u, user: {{{user}}}}}]\n\
              contexts: [{{name: x, context: {{cluster: c, user: u}}}}]\ncurrent-context: x\n"
         );
-        Settings::of(&yaml::decode(text.as_bytes()).expect("YAML"), Path::new("/nowhere"))
+        Settings::of(&file::decode(Path::new("file"), text.as_bytes())?, Path::new("/nowhere"))
     }
 
     #[test]
@@ -374,6 +356,16 @@ mod tests {
     }
 
     #[test]
+    fn data_has_all_forms_of_bytes() {
+        let cluster = |data: &str| read(&format!("server: 'https://h', certificate-authority-data: {data}"), "");
+        for data in ["YWJjZA==", r#""YWJj\r\nZA==\n""#, "YWJjZB==", "[97, 98, 99, 100]"] {
+            assert!(cluster(data).expect(data).authorities == Some(ContentSource::Inline(b"abcd".to_vec())), "{data}");
+        }
+        let why = cluster("secret%").expect_err("not base64").to_string();
+        assert_eq!(why, "illegal base64 data at input byte 6 (line 1)");
+    }
+
+    #[test]
     fn what_is_wrong_is_told() {
         let check = |cluster: &str, user: &str, expect: &str| {
             let found = read(cluster, user).expect_err("wrong");
@@ -403,12 +395,6 @@ mod tests {
             "server: 'https://h', proxy-url: 'ftp://a:secret@p'",
             "",
             "invalid 'proxy-url' \"xxxxx@p\" for cluster \"c\": must be an http, https, or socks5 URL",
-        );
-        check("server: 1", "", "cluster.server must be of type string");
-        check(
-            "server: 'https://h', certificate-authority-data: '%'",
-            "",
-            "cluster.certificate-authority-data must be of type base64",
         );
         check(
             "server: 'https://h', insecure-skip-tls-verify: true, certificate-authority-data: YQ==",

@@ -15,16 +15,16 @@ const EXEC_EXTENSION: &str = "client.authentication.k8s.io/exec";
 impl Part<'_> {
     /// Adds this cluster to settings that already have their user, whose credentials depend on the server's URL.
     pub(super) fn cluster(&self, settings: &mut Settings) -> Result<(), KubeconfigFault> {
-        let server = self.text("server")?;
+        let server = self.text("server");
         if server.is_empty() {
             return Err(KubeconfigFault::NoServer(self.of.to_owned()));
         }
         settings.cluster = self.of.to_owned();
         settings.proxy = self.proxy()?;
-        settings.disables_compression = self.flag("disable-compression")?;
+        settings.disables_compression = self.flag("disable-compression");
         let config = &mut settings.config;
-        config.server_name = Some(self.text("tls-server-name")?).filter(|name| !name.is_empty());
-        config.insecure = self.flag("insecure-skip-tls-verify")?;
+        config.server_name = Some(self.text("tls-server-name")).filter(|name| !name.is_empty());
+        config.insecure = self.flag("insecure-skip-tls-verify");
         config.authorities = self.source("certificate-authority", "certificate-authority-data")?;
         if config.insecure && config.authorities.is_some() {
             return Err(KubeconfigFault::InsecureAuthorities);
@@ -36,7 +36,7 @@ impl Part<'_> {
     }
 
     fn proxy(&self) -> Result<Option<ProxyUrl>, KubeconfigFault> {
-        let url = self.text("proxy-url")?;
+        let url = self.text("proxy-url");
         if url.is_empty() {
             return Ok(None);
         }

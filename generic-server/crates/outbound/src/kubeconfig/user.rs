@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use apimachinery::{Value, meta::go_text::quote};
+use apimachinery::{Map, Value, meta::go_text::quote};
 
 use super::{Credentials, KubeconfigFault, Part, Settings};
 use crate::exec_plugin::ExecConfig;
@@ -16,8 +16,8 @@ impl Part<'_> {
         if self.member("auth-provider").is_some() {
             return Err(KubeconfigFault::Plugin { plugin: "auth-provider", user: self.of.to_owned() });
         }
-        let (token, file) = (self.text("token")?, self.text("tokenFile")?);
-        let (user, password) = (self.text("username")?, self.text("password")?);
+        let (token, file) = (self.text("token"), self.text("tokenFile"));
+        let (user, password) = (self.text("username"), self.text("password"));
         let has_password = !user.is_empty() || !password.is_empty();
         if has_password && !(token.is_empty() && file.is_empty()) {
             return Err(KubeconfigFault::SeveralMethods(self.of.to_owned()));
@@ -35,7 +35,7 @@ impl Part<'_> {
                 let key = self.source("client-key", "client-key-data")?;
                 Some((certificate, key.ok_or_else(|| KubeconfigFault::NoKey(self.of.to_owned()))?))
             }
-            None if self.text("client-key")?.is_empty() && self.text("client-key-data")?.is_empty() => None,
+            None if self.text("client-key").is_empty() && self.text("client-key-data").is_empty() => None,
             None => {
                 settings.ignored.push("the client key, which has no certificate");
                 None
@@ -54,14 +54,14 @@ impl Part<'_> {
     fn impersonation(&self) -> Result<Vec<(String, String)>, KubeconfigFault> {
         // The `act-` forms are the names of client-go's internal type, which are accepted as aliases.
         let key = |key: &str| if self.member(key).is_some() { key.to_owned() } else { format!("act-{key}") };
-        let (user, uid) = (self.text(&key("as"))?, self.text(&key("as-uid"))?);
+        let (user, uid) = (self.text(&key("as")), self.text(&key("as-uid")));
         let mut details: Vec<_> = (!uid.is_empty()).then(|| ("Impersonate-Uid".to_owned(), uid)).into_iter().collect();
-        details.extend(self.texts(&key("as-groups"))?.into_iter().map(|group| ("Impersonate-Group".to_owned(), group)));
+        details.extend(self.texts(&key("as-groups")).into_iter().map(|group| ("Impersonate-Group".to_owned(), group)));
         if let Some(value) = self.member(&key("as-user-extra")) {
             let extra = Part { value, name: "as-user-extra", ..*self };
-            for key in value.as_object().ok_or_else(|| self.wrong_type(extra.name, "map"))?.keys() {
+            for key in value.as_object().into_iter().flat_map(Map::keys) {
                 let name: String = key.bytes().map(header_byte).collect();
-                details.extend(extra.texts(key)?.into_iter().map(|value| (format!("Impersonate-Extra-{name}"), value)));
+                details.extend(extra.texts(key).into_iter().map(|value| (format!("Impersonate-Extra-{name}"), value)));
             }
         }
         match (user.is_empty(), details.is_empty()) {
@@ -77,17 +77,17 @@ impl Part<'_> {
             true => Err(invalid(format!("{what} must be specified for {} to use exec authentication plugin", self.of))),
             false => Ok(text),
         };
-        let command = required("command", self.text("command")?)?;
-        let api_version = required("apiVersion", self.text("apiVersion")?)?;
+        let command = required("command", self.text("command"))?;
+        let api_version = required("apiVersion", self.text("apiVersion"))?;
         if !matches!(api_version.as_str(), V1 | V1BETA1) {
             return Err(invalid(format!("exec plugin: invalid apiVersion {}", quote(&api_version))));
         }
         let variable = |value: &Value| {
             let variable = Part { value, name: "env", ..*self };
-            Ok((required("env variable name", variable.text("name")?)?, variable.text("value")?))
+            Ok((required("env variable name", variable.text("name"))?, variable.text("value")))
         };
-        let env = self.list("env")?.iter().map(variable).collect::<Result<_, KubeconfigFault>>()?;
-        let mode = match self.text("interactiveMode")? {
+        let env = self.list("env").iter().map(variable).collect::<Result<_, KubeconfigFault>>()?;
+        let mode = match self.text("interactiveMode") {
             mode if mode.is_empty() && api_version == V1BETA1 => "IfAvailable".to_owned(),
             mode => required("interactiveMode", mode)?,
         };
@@ -97,21 +97,17 @@ impl Part<'_> {
         Ok(ExecConfig {
             // A bare name is looked up in PATH.
             command: if command.contains('/') { self.directory.join(command) } else { PathBuf::from(command) },
-            args: self.texts("args")?,
+            args: self.texts("args"),
             env,
             api_version,
-            install_hint: self.text("installHint")?,
-            provides_cluster: self.flag("provideClusterInfo")?,
+            install_hint: self.text("installHint"),
+            provides_cluster: self.flag("provideClusterInfo"),
             needs_terminal: mode == "Always",
         })
     }
 
-    fn texts(&self, key: &str) -> Result<Vec<String>, KubeconfigFault> {
-        let text = |item: &Value| match item {
-            Value::Null => Ok(String::new()),
-            item => item.as_str().map(str::to_owned).ok_or_else(|| self.wrong_type(key, "list of strings")),
-        };
-        self.list(key)?.iter().map(text).collect()
+    fn texts(&self, key: &str) -> Vec<String> {
+        self.list(key).iter().filter_map(Value::as_str).map(str::to_owned).collect()
     }
 }
 
