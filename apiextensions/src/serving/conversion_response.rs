@@ -10,7 +10,7 @@ use apimachinery::{
     },
     value::Path,
 };
-use outbound::{MemberType, ReviewKind, check_response, read_review, stated_kind};
+use outbound::{KnownKinds, ReviewKind, decode_review, stated_kind};
 
 use generic_server::custom::go_type;
 
@@ -40,24 +40,16 @@ impl Problem {
     }
 }
 
-/// The members of a response and their types.
-const MEMBERS: [(&str, MemberType); 3] = [
-    ("uid", MemberType::Text("types.UID")),
-    ("convertedObjects", MemberType::List("[]runtime.RawExtension")),
-    ("result", MemberType::Object("v1.Status")),
-];
-
 /// Returns the converted objects of a review response. `version` and `uid` are those of the request.
 pub(super) fn of_review(body: &[u8], version: &str, uid: &str) -> Result<Vec<Value>, String> {
     let asked = ReviewKind { group: "apiextensions.k8s.io", version, kind: "ConversionReview" };
-    let review = read_review(body, asked).map_err(|why| why.to_string())?;
-    check_response(&review, "Conversion", &MEMBERS).map_err(|why| why.to_string())?;
+    let review = decode_review(body, asked, KnownKinds::Admission).map_err(|why| why.0)?;
     // The older review version was never validated this strictly.
     let (expected, stated) = ("apiextensions.k8s.io/v1, Kind=ConversionReview", stated_kind(&review));
     if version == "v1" && stated != expected {
         return Err(format!("expected webhook response of {expected}, got {stated}"));
     }
-    let response = review.get("response").filter(|r| r.as_object().is_some()).ok_or("no response provided")?;
+    let response = review.get("response").ok_or("no response provided")?;
     let found = response.str_at(&["uid"]).unwrap_or("");
     if version == "v1" && found != uid {
         return Err(format!("expected response.uid={uid:?}, got {}", go_text::quote(found)));

@@ -7,14 +7,12 @@ use apimachinery::{
     codec::json,
     meta::{duration::GoDuration, status::Status},
     object,
+    schema::DecodeError,
 };
 use async_trait::async_trait;
 use authz::ExpiringCache;
 use generic_server::audit::Level;
-use outbound::{
-    AnswerError, Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, MemberType, ReviewKind, check_members,
-    read_review_by,
-};
+use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 use registry::admission::{Admission, Attributes, Operation, Steps};
 
 use super::PluginConfigError;
@@ -220,15 +218,9 @@ fn spec_of(pod: &Value, subresource: &str, namespace: &str) -> Value {
 }
 
 /// Parses the status of a review response.
-fn read(body: &[u8]) -> Result<Answer, AnswerError> {
+fn read(body: &[u8]) -> Result<Answer, DecodeError> {
     let asked = ReviewKind { group: GROUP, version: VERSION, kind: KIND };
-    let review = read_review_by(body, asked, KnownKinds::All("pkg/api/legacyscheme/scheme.go:30"))?;
-    let members = [
-        ("allowed", MemberType::Bool),
-        ("reason", MemberType::Text("string")),
-        ("auditAnnotations", MemberType::Texts("map[string]string")),
-    ];
-    check_members(&review, "status", "v1alpha1.ImageReviewStatus", &members)?;
+    let review = decode_review(body, asked, KnownKinds::All("pkg/api/legacyscheme/scheme.go:30"))?;
     let annotations = review.at(&["status", "auditAnnotations"]).and_then(Value::as_object).into_iter().flatten();
     let annotations = annotations.filter_map(|(key, value)| Some((key.clone(), value.as_shared_str()?.clone())));
     Ok(Answer {

@@ -1,11 +1,19 @@
-//! Parses webhook responses: an object of an expected kind, in JSON or YAML, regardless of Content-Type.
+//! Decodes webhook responses: an object of an expected kind, checked against that kind's schema.
+
+mod reply;
+mod schemas;
 
 use apimachinery::{
     Value,
-    config::{DocumentError, Unregistered, read_document},
-    meta::{GvkRef, go_text::WrongType},
-    schema::builtin,
+    config::{
+        self, DocumentError, Unregistered, declared_type, field, named, object, read_document, string, text_map, texts,
+    },
+    meta::{GroupVersion, GvkRef, go_text::WrongType},
+    schema::{self, DecodeError, Field, Schema, builtin},
 };
+
+pub use self::reply::Reply;
+use self::reply::message;
 
 /// The kind of a webhook's request and response objects.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +61,40 @@ pub enum AnswerError {
     WrongType(#[from] WrongType),
 }
 
-/// Parses a response. If it declares no kind, the request's kind is assumed.
+/// Decodes the response to a review. If it declares no kind, the request's kind is assumed.
+///
+/// # Errors
+/// The body is malformed, of another kind, or has a value of the wrong type. Returns upstream's message.
+pub fn decode(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<Value, DecodeError> {
+    let reply = match asked.kind {
+        // Most of it is custom resources, which upstream decodes into maps.
+        "ConversionReview" => Reply::parse_unmerged(body)?,
+        _ => Reply::parse(body)?,
+    };
+    GroupVersion::parse(&reply.api_version).map_err(message)?;
+    check_kind(&reply.api_version, &reply.kind, asked, scheme).map_err(message)?;
+    let shape = schemas::of(asked).ok_or_else(|| message(format!("{} is not a review", asked.kind)))?;
+    reply.decode(shape).map_err(|error| in_version(error, asked))
+}
+
+/// Renames the v1 type in an error, for a review that shares the schema of v1.
+fn in_version(error: DecodeError, asked: ReviewKind<'_>) -> DecodeError {
+    let package = asked.group.trim_end_matches(".k8s.io");
+    match error.0.rsplit_once("v1.") {
+        Some((head, name)) if builtin::by_name(&format!("io.k8s.api.{package}.v1.{name}")).is_some() => {
+            DecodeError(format!("{head}{}.{name}", asked.version))
+        }
+        _ => error,
+    }
+}
+
+/// Decodes the body of an unsuccessful response, if it is a Status that reports a failure.
+pub(crate) fn failure_status(body: &[u8]) -> Option<Value> {
+    let reply = Reply::parse(body).ok().filter(|reply| reply.kind == "Status")?;
+    reply.decode(&schemas::status()).ok().filter(|status| status.str_at(&["status"]) == Some("Failure"))
+}
+
+/// Parses a response and checks its kind, but not its members. [`decode_review`](crate::decode_review) does both.
 ///
 /// # Errors
 /// The body is malformed or of the wrong kind.
@@ -67,10 +108,20 @@ pub fn read(body: &[u8], asked: ReviewKind<'_>) -> Result<Value, AnswerError> {
 /// See [`read`].
 pub fn read_by(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<Value, AnswerError> {
     let document = read_document(body)?;
-    let text = |key: &str| document.str_at(&[key]).unwrap_or_default();
+    let (api_version, kind) = declared_type(&document)?;
+    check_kind(&api_version, &kind, asked, scheme).map(|()| document)
+}
+
+fn check_kind(api_version: &str, kind: &str, asked: ReviewKind<'_>, scheme: KnownKinds) -> Result<(), AnswerError> {
     let own = format!("{}/{}", asked.group, asked.version);
-    let api_version = Some(text("apiVersion")).filter(|v| !v.is_empty()).unwrap_or(&own);
-    let kind = Some(text("kind")).filter(|k| !k.is_empty()).unwrap_or(asked.kind);
+    let (api_version, kind) = match (api_version, kind) {
+        // A Status is recognized under every version.
+        (_, "Status") => ("v1", kind),
+        ("", "") => (own.as_str(), asked.kind),
+        ("", _) => (own.as_str(), kind),
+        (_, "") => (api_version, asked.kind),
+        declared => declared,
+    };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let is_review =
         group == asked.group && kind == asked.kind && (version == asked.version || matches!(version, "v1" | "v1beta1"));
@@ -79,7 +130,7 @@ pub fn read_by(body: &[u8], asked: ReviewKind<'_>, scheme: KnownKinds) -> Result
         KnownKinds::All(_) => builtin::by_gvk(GvkRef::new(group, version, kind)).is_some(),
     };
     if is_review && version == asked.version {
-        return Ok(document);
+        return Ok(());
     }
     if is_review || is_known {
         return Err(AnswerError::OtherKind {
@@ -147,32 +198,29 @@ fn check_part(
     go_type: &str,
     members: &[(&str, MemberType)],
 ) -> Result<(), WrongType> {
-    let Some(response) = document.get(part).filter(|r| !r.is_null()) else { return Ok(()) };
-    let short = go_type.rsplit('.').next().unwrap_or(go_type);
-    let wrong = |found: &Value, field: &str, of: &str| Err(WrongType::of(found, field, of));
-    if response.as_object().is_none() {
-        return wrong(response, &format!("{name}{}.{part}", if part == "response" { "Review" } else { "" }), go_type);
-    }
-    for (member, of) in members {
-        let Some(value) = response.get(member).filter(|v| !v.is_null()) else { continue };
-        let field = format!("{short}.{part}.{member}");
-        let no_text = |v: &&Value| !v.is_null() && v.as_str().is_none();
-        let (fits, of, text) = match (*of, value) {
-            (MemberType::Texts(of), Value::Array(texts)) => (true, of, texts.iter().find(no_text)),
-            (MemberType::Texts(of), Value::Object(texts)) => (true, of, texts.values().find(no_text)),
-            (MemberType::Texts(of), _) => (false, of, None),
-            (MemberType::Bool, value) => (matches!(value, Value::Bool(_)), "bool", None),
-            (MemberType::Text(of), value) => (value.as_str().is_some(), of, None),
-            (MemberType::Object(of), value) => (value.as_object().is_some(), of, None),
-            (MemberType::List(of), value) => (value.as_array().is_some(), of, None),
-        };
-        match text {
-            Some(text) => return wrong(text, &field, "string"),
-            None if !fits => return wrong(value, &field, of),
-            None => {}
+    let Some(value) = document.get(part) else { return Ok(()) };
+    let declared = |name: &str, field: Field| Field { name: name.into(), ..field };
+    let members = members.iter().map(|(name, of)| declared(name, of.field()));
+    let review = format!("{name}{}", if part == "response" { "Review" } else { "" });
+    let shape = object(review, [declared(part, field("", object(go_type, members)))]);
+    let mut only = Value::object();
+    only.set(&[part], value.clone());
+    schema::decode(&shape, only).map(drop).map_err(|error| WrongType::from_message(&error.0))
+}
+
+impl MemberType {
+    /// Returns a nameless field of this type.
+    fn field(self) -> Field {
+        match self {
+            MemberType::Bool => config::flag(""),
+            MemberType::Text("[]uint8") => config::bytes(""),
+            MemberType::Text(go_type) => field("", named(go_type, string())),
+            MemberType::Object(go_type) => field("", object(go_type, [])),
+            MemberType::Texts(go_type) if go_type.starts_with("map") => text_map(""),
+            MemberType::Texts(_) => texts(""),
+            MemberType::List(go_type) => field("", named(go_type, config::list("", Schema::default()).schema)),
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -15,14 +15,16 @@ use std::{
 
 use apimachinery::{
     Value,
-    codec::{json, yaml},
+    codec::json,
+    config::{self, field, flag, pointer, root, text},
     meta::{TimeForm, Timestamp},
     object,
+    schema::{Schema, Shape, StringFormat},
 };
 use http::HeaderValue;
 use tokio::{io::AsyncReadExt as _, process::Command, sync::Mutex};
 
-use crate::tls::Identity;
+use crate::{answer::Reply, tls::Identity};
 
 /// The time after which a plugin is killed.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -150,23 +152,19 @@ pub(crate) fn secret_header(text: &str) -> Option<HeaderValue> {
 
 /// Reads an `ExecCredential` in JSON or YAML.
 fn parse(output: &[u8], api_version: &str) -> Result<Issued, String> {
-    let document = json::decode(output).ok().or_else(|| yaml::decode(output).ok());
-    let is_credential =
-        |d: &Value| d.as_object().is_some() && d.str_at(&["kind"]).is_none_or(|k| k == "ExecCredential");
-    let document = document.filter(is_credential).ok_or("decoding stdout: not an ExecCredential")?;
-    let returned = document.str_at(&["apiVersion"]).unwrap_or_default();
+    let reply = Reply::parse(output).ok().filter(|reply| matches!(reply.kind(), "" | "ExecCredential"));
+    let reply = reply.ok_or("decoding stdout: not an ExecCredential")?;
+    let returned = &reply.api_version;
     if returned != api_version {
         return Err(format!(
             "exec plugin is configured to use API version {api_version}, plugin returned version {returned}"
         ));
     }
-    let status = document.get("status").filter(|status| !status.is_null());
-    let status = status.ok_or("exec plugin didn't return a status field")?;
-    let text = |key: &str| match status.get(key) {
-        None | Some(Value::Null) => Ok(""),
-        Some(value) => value.as_str().ok_or_else(|| format!("decoding stdout: status.{key} is not a string")),
-    };
-    let identity = match (text("token")?, text("clientCertificateData")?, text("clientKeyData")?) {
+    let version = api_version.rsplit('/').next().unwrap_or_default();
+    let document = reply.decode(&shape(version)).map_err(|why| format!("decoding stdout: {why}"))?;
+    let status = document.get("status").ok_or("exec plugin didn't return a status field")?;
+    let text = |key: &str| status.str_at(&[key]).unwrap_or_default();
+    let identity = match (text("token"), text("clientCertificateData"), text("clientKeyData")) {
         ("", "", "") => return Err("exec plugin didn't return a token or cert/key pair".to_owned()),
         (_, "", "") => None,
         (_, "", _) | (_, _, "") => return Err("exec plugin returned only certificate or key, not both".to_owned()),
@@ -176,15 +174,23 @@ fn parse(output: &[u8], api_version: &str) -> Result<Issued, String> {
         let checked = x509::certified_key(&own.certificate, &own.key, &x509::provider());
         checked.map_err(|why| format!("failed parsing client key/certificate: {why}"))?;
     }
-    let authorization = match text("token")? {
+    let authorization = match text("token") {
         "" => None,
         token => Some(secret_header(&format!("Bearer {token}")).ok_or("exec plugin returned an invalid token")?),
     };
-    let expiry = match text("expirationTimestamp")? {
+    let expiry = match text("expirationTimestamp") {
         "" => None,
         time => Some(Timestamp::parse(time, TimeForm::Seconds).map_err(|why| format!("decoding stdout: {why}"))?),
     };
     Ok(Issued { authorization, identity: identity.map(Arc::new), expiry, is_rejected: AtomicBool::new(false) })
+}
+
+fn shape(version: &str) -> Schema {
+    let go_type = |name: &str| format!("{version}.ExecCredential{name}");
+    let expiry = pointer("expirationTimestamp", Schema::of(Shape::String(StringFormat::Time)));
+    let status = [expiry, text("token"), text("clientCertificateData"), text("clientKeyData")];
+    let spec = field("spec", config::object(go_type("Spec"), [flag("interactive")]));
+    root(go_type(""), [spec, pointer("status", config::object(go_type("Status"), status))])
 }
 
 #[cfg(test)]
@@ -240,6 +246,11 @@ mod tests {
             (shell(r#"echo "$HEAD""#), "exec plugin didn't return a status field"),
             (shell(r#"echo "$HEAD {}""#), "exec plugin didn't return a token or cert/key pair"),
             (shell(r#"echo "$HEAD {clientKeyData: k}""#), "exec plugin returned only certificate or key, not both"),
+            (
+                shell(r#"echo "$HEAD {token: [secret]}""#),
+                "decoding stdout: json: cannot unmarshal array into Go struct field ExecCredentialStatus.status.token of \
+                 type string",
+            ),
             (missing, "exec: executable /nowhere not found\n\nGet it."),
         ] {
             assert_eq!(ExecPlugin::new(config).credentials().await.err().as_deref(), Some(expect));

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, io, time::Duration};
 
-use apimachinery::{codec::json, meta::go_text};
+use apimachinery::meta::go_text;
 use http::{Response, header};
 
 /// A failed call, with upstream's message and the information needed to decide on a retry.
@@ -255,10 +255,7 @@ const MAX_TEXT: usize = 2048;
 /// Describes an unsuccessful response as upstream's client does: the message and reason of a failure Status, or else
 /// the meaning of the code. Only text bodies are quoted.
 fn status(code: u16, content_type: &str, body: &[u8]) -> (String, Option<&'static str>) {
-    if let Ok(document) = json::decode(body)
-        && document.str_at(&["kind"]) == Some("Status")
-        && document.str_at(&["status"]) == Some("Failure")
-    {
+    if let Some(document) = crate::answer::failure_status(body) {
         let message = document.str_at(&["message"]).unwrap_or_default().to_owned();
         let stated = document.str_at(&["reason"]).unwrap_or_default();
         let known = ["Timeout", "TooManyRequests", "InternalError", "ServerTimeout"];

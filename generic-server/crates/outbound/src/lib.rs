@@ -5,7 +5,7 @@
 //! finds services. `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
 //! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
 //! file, `webhook_users` selects the `authenticator` for other webhooks, and `backoff` schedules retries. `redirect`
-//! follows redirects, and `answer` reads a response's kind.
+//! follows redirects, and `answer` decodes responses.
 //!
 //! ```
 //! use std::{cell::Cell, time::Duration};
@@ -54,8 +54,8 @@ mod webhook;
 mod webhook_users;
 
 pub use answer::{
-    AnswerError, KnownKinds, MemberType, ReviewKind, check_members, check_response, read as read_review,
-    read_by as read_review_by, stated_kind,
+    AnswerError, KnownKinds, MemberType, Reply, ReviewKind, check_members, check_response, decode as decode_review,
+    read as read_review, read_by as read_review_by, stated_kind,
 };
 pub use backoff::Backoff;
 pub use body::{OutboundBody, full};

@@ -1,8 +1,12 @@
 //! Builds `AdmissionReview` requests and parses their responses (admission.k8s.io v1 and v1beta1).
 
-use apimachinery::{Str, Value, codec::json, meta::go_text::quote, object, schema::packed_base64};
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
-use outbound::{AnswerError, MemberType, ReviewKind, check_response, read_review, stated_kind};
+use apimachinery::{
+    Str, Value,
+    codec::{base64, json},
+    meta::go_text::quote,
+    object,
+};
+use outbound::{KnownKinds, ReviewKind, decode_review, stated_kind};
 
 use super::Target;
 use crate::attributes::{Request, WriteAttributes};
@@ -70,13 +74,11 @@ pub(super) enum Unreadable {
 /// Decodes a response.
 pub(super) fn answer(version: Version, uid: &str, mutating: bool, body: &[u8]) -> Result<Answer, Unreadable> {
     let asked = ReviewKind { group: "admission.k8s.io", version: version.name(), kind: "AdmissionReview" };
-    let undecodable = |why: AnswerError| Unreadable::Undecodable(why.to_string());
-    let review = read_review(body, asked).map_err(undecodable)?;
-    check_response(&review, "Admission", &MEMBERS).map_err(|why| undecodable(why.into()))?;
+    let review = decode_review(body, asked, KnownKinds::Admission).map_err(|why| Unreadable::Undecodable(why.0))?;
     let invalid = |why: String| Err(Unreadable::Invalid(why));
-    let response = review.get("response").filter(|r| r.as_object().is_some());
-    let Some(response) = response else { return invalid("webhook response was absent".into()) };
-    let patch = read_patch(response).map_err(Unreadable::Undecodable)?;
+    let Some(response) = review.get("response") else { return invalid("webhook response was absent".into()) };
+    let patch = base64::decode(response.str_at(&["patch"]).unwrap_or_default());
+    let patch = patch.map_err(|why| Unreadable::Undecodable(why.to_string()))?;
     let patch_type = response.str_at(&["patchType"]);
     if version == Version::V1
         && let Some(why) = objection(&review, response, uid, mutating, &patch)
@@ -93,33 +95,20 @@ pub(super) fn answer(version: Version, uid: &str, mutating: bool, body: &[u8]) -
             Version::V1Beta1 => Str::new_static("JSONPatch"),
         },
         patch: if mutating { patch } else { Vec::new() },
-        warnings: warnings.iter().filter_map(Value::as_str).map(str::to_owned).collect(),
+        warnings: warnings
+            .iter()
+            .filter_map(Value::as_str)
+            .filter(|text| !text.is_empty())
+            .map(str::to_owned)
+            .collect(),
         annotations: read_annotations(response),
     })
 }
-
-/// The members of a response and their types.
-const MEMBERS: [(&str, MemberType); 7] = [
-    ("uid", MemberType::Text("types.UID")),
-    ("allowed", MemberType::Bool),
-    ("status", MemberType::Object("v1.Status")),
-    ("patch", MemberType::Text("[]uint8")),
-    ("patchType", MemberType::Text("v1.PatchType")),
-    ("auditAnnotations", MemberType::Texts("map[string]string")),
-    ("warnings", MemberType::Texts("[]string")),
-];
 
 /// Returns the audit annotations of a response.
 fn read_annotations(response: &Value) -> Vec<(Str, Str)> {
     let members = response.get("auditAnnotations").and_then(Value::as_object).into_iter().flatten();
     members.filter_map(|(key, value)| Some((key.clone(), value.as_shared_str()?.clone()))).collect()
-}
-
-/// Decodes the patch of a response; empty if absent.
-fn read_patch(response: &Value) -> Result<Vec<u8>, String> {
-    let Some(text) = response.get("patch").and_then(Value::as_shared_str) else { return Ok(Vec::new()) };
-    let packed = packed_base64(text).map_err(|at| format!("illegal base64 data at input byte {at}"))?;
-    BASE64.decode(packed.as_bytes()).map_err(|e| e.to_string())
 }
 
 /// Validates a v1 response. Earlier versions were never validated this strictly.
@@ -219,6 +208,15 @@ mod tests {
         check(Version::V1, false, &v1("[]"), go("array", "AdmissionReview.response", "v1.AdmissionResponse"));
         let patch = undecodable("illegal base64 data at input byte 0");
         check(Version::V1, true, &v1(r#"{"uid":"u","patch":"!!","patchType":"JSONPatch"}"#), patch);
+    }
+
+    #[test]
+    fn patch_has_all_forms_of_bytes() {
+        for patch in ["[91,93]", r#""W1\r\n0=\n""#, r#""W11=""#] {
+            let body = v1(&format!(r#"{{"uid":"u","patch":{patch},"patchType":"JSONPatch"}}"#));
+            let patched = Answer { patch: b"[]".to_vec(), patch_type: "JSONPatch".into(), ..Answer::default() };
+            check(Version::V1, true, &body, Ok(patched));
+        }
     }
 
     #[test]

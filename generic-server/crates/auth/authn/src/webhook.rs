@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, codec::json, meta::GvkRef, object, schema, schema::builtin, value::Seen};
+use apimachinery::{Str, Value, codec::json, object, value::Seen};
 use async_trait::async_trait;
 use auth::User;
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
@@ -94,11 +94,7 @@ impl TokenAuthenticator for WebhookTokens {
 /// Decodes a webhook response.
 fn read(answer: &[u8], version: &str) -> Result<Value, String> {
     let asked = ReviewKind { group: GROUP, version, kind: KIND };
-    let review = outbound::read_review_by(answer, asked, KnownKinds::All(REGISTRY)).map_err(|why| why.to_string())?;
-    // Both versions have the same members.
-    let shape = builtin::schema_of(GvkRef::new(GROUP, "v1", KIND)).ok_or("unknown kind")?;
-    let (review, _) = schema::decode_text(shape, review, Some(answer)).map_err(|e| e.to_string())?;
-    Ok(review)
+    outbound::decode_review(answer, asked, KnownKinds::All(REGISTRY)).map_err(|why| why.0)
 }
 
 /// Returns the token's owner and the requested audiences that it is valid for.

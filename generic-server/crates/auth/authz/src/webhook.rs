@@ -2,13 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use apimachinery::{Str, Value, codec::json};
+use apimachinery::{Str, Value, codec::json, schema::DecodeError};
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, User, UserRules, Verdict};
-use outbound::{
-    AnswerError, Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, MemberType, ReviewKind, check_members,
-    read_review_by,
-};
+use outbound::{Backoff, Call, CallError, KnownKinds, KubeconfigWebhook, ReviewKind, decode_review};
 
 use super::{
     cache::ExpiringCache,
@@ -127,17 +124,9 @@ fn result_of(error: &CallError) -> &'static str {
 }
 
 /// Decodes the status of a review response.
-fn read(body: &[u8], version: ReviewVersion) -> Result<Answer, AnswerError> {
+fn read(body: &[u8], version: ReviewVersion) -> Result<Answer, DecodeError> {
     let asked = ReviewKind { group: GROUP, version: version.name(), kind: KIND };
-    let review = read_review_by(body, asked, KnownKinds::All(REGISTRY))?;
-    let members = [
-        ("allowed", MemberType::Bool),
-        ("denied", MemberType::Bool),
-        ("reason", MemberType::Text("string")),
-        ("evaluationError", MemberType::Text("string")),
-    ];
-    let go_type = format!("{}.SubjectAccessReviewStatus", version.name());
-    check_members(&review, "status", &go_type, &members)?;
+    let review = decode_review(body, asked, KnownKinds::All(REGISTRY))?;
     let flag = |name: &str| review.at(&["status", name]) == Some(&Value::Bool(true));
     let reason = review.str_at(&["status", "reason"]).unwrap_or_default().into();
     Ok(Answer { allowed: flag("allowed"), denied: flag("denied"), reason })
