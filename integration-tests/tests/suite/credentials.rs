@@ -260,7 +260,7 @@ fn forged_tokens_are_nobodys() {
     forged.extend([".", "..", "a.b.c", "e30.e30.", "Bearer"].map(str::to_owned));
     forged.push(format!("{}.e30.e30", "A".repeat(100_000)));
     forged.push(key.sign(&changed(&good, "kubernetes.io", json!({"namespace": "default", "serviceaccount": []}))));
-    forged.push(key.sign(&changed(&good, "pad", json!("x".repeat(40_000)))));
+    assert_eq!(status(&key.sign(&changed(&good, "pad", json!("x".repeat(40_000))))), status(&key.sign(&good)));
     for token in &forged {
         let answered = status(token);
         let expect: &[u16] = if token.len() > 60_000 { &[401, 431] } else { &[401] };

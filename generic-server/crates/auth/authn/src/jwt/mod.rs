@@ -8,8 +8,8 @@ use apimachinery::{Str, Value, codec::json};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 pub use key::{KeySetError, KeyType, VerifyingKey, VerifyingKeyError, keys_of_set};
 
-/// The maximum token length, in bytes.
-const MAX_LEN: usize = 32 * 1024;
+/// The maximum token length, in bytes: all that a request's headers can hold.
+const MAX_LEN: usize = 1 << 20;
 
 /// A parsed token. Its contents are untrusted until the signature is verified.
 pub struct Token<'a> {
