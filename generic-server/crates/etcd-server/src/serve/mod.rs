@@ -252,6 +252,8 @@ where
     http2.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PONG);
     http2
         .max_concurrent_streams(MAX_STREAMS)
+        // After a stall, every request of a client may arrive together with its cancellation.
+        .max_pending_accept_reset_streams(MAX_STREAMS as usize)
         .initial_stream_window_size(WINDOW)
         .initial_connection_window_size(4 * WINDOW);
     let served = watcher.watch(builder.serve_connection(TokioIo::new(stream), service).into_owned()).await;

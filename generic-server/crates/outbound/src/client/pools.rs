@@ -63,6 +63,10 @@ impl Pools {
             .pool_idle_timeout(IDLE)
             .http1_max_buf_size(MAX_HEAD.0 as usize)
             .http1_max_headers(MAX_HEAD.1)
+            .http1_allow_obsolete_multiline_headers_in_responses(true)
+            .http1_allow_spaces_after_header_name_in_responses(true)
+            // Each frame that was under way when its request was cancelled can count as an error, and never expires.
+            .http2_max_local_error_reset_streams(None)
             .http2_max_header_list_size(MAX_HEAD.0)
             .http2_initial_stream_window_size(STREAM_WINDOW)
             .http2_initial_connection_window_size(STREAM_WINDOW * (MAX_STREAMS as u32 + 1))

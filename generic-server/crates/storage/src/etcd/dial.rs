@@ -41,6 +41,10 @@ use super::{
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The silence after which a connection is pinged, and the time it then has to answer (same as upstream).
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+/// The bytes that a member may send ahead. Each stream is limited to 2 MiB, and one that is not read must block no other.
+const CONNECTION_WINDOW: u32 = 1 << 30;
+/// The maximum size of a response's headers, which hold gRPC's error messages (same as Go's gRPC client).
+const MAX_HEADER_LIST: u32 = 16 << 20;
 
 /// The way to one member.
 pub(super) struct Dialer {
@@ -76,6 +80,10 @@ impl Dialer {
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEP_ALIVE.0)
             .keep_alive_timeout(KEEP_ALIVE.1)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .max_header_list_size(MAX_HEADER_LIST)
+            // Each frame that was under way when its request was cancelled can count as an error, and never expires.
+            .max_local_error_reset_streams(None)
             .handshake(TokioIo::new(Coalesced::new(stream)))
             .await?;
         let closed = CancellationToken::new();
