@@ -31,7 +31,7 @@ impl Endpoint for Backend {
         let Ok((host, port)) = self.resolver.resolve(&self.service) else { return Ok(unavailable()) };
         let host = if host.contains(':') { format!("[{host}]") } else { host };
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let uri: Uri = format!("https://{host}:{port}{path}").parse().map_err(Status::internal_error)?;
+        let uri: Uri = generic_server::proxy::target_of(&request, &format!("https://{host}:{port}{path}"))?;
         let mut headers = generic_server::proxy::headers_of(&request);
         // Upstream puts the backend here, not the host the client requested.
         if let Ok(backend) = HeaderValue::try_from(format!("{host}:{port}")) {

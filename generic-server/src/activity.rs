@@ -42,8 +42,9 @@ struct State {
     since: Instant,
     /// Whether no request has been seen since a head began.
     unseen: bool,
-    /// Whether a request had a body. Bytes after its response may still belong to that body, whatever they look like.
-    had_body: bool,
+    /// The length of a body that is not known to have arrived, or `u64::MAX` if its end cannot be told. Bytes after its
+    /// response may still belong to it, whatever they look like.
+    body: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,7 +70,7 @@ impl Activity {
     pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
         // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
-        let state = State { open: 0, lasting: 0, waits, since: Instant::now(), unseen: true, had_body: false };
+        let state = State { open: 0, lasting: 0, waits, since: Instant::now(), unseen: true, body: None };
         Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
     }
 
@@ -104,14 +105,21 @@ impl Activity {
         state.open == 0 && state.unseen && state.waits == Waits::Head
     }
 
-    /// Records that the new request has a body.
-    pub(crate) fn brings_body(&self) {
-        self.state().had_body = true;
+    /// Records that the new request has a body, and its length unless it is chunked.
+    pub(crate) fn brings_body(&self, length: Option<u64>) {
+        let mut state = self.state();
+        state.body = Some(length.filter(|_| state.body.is_none()).unwrap_or(u64::MAX));
+    }
+
+    /// Records how many bytes came between the last head and what is now read as the next.
+    pub(crate) fn body_arrived(&self, bytes: u64) {
+        let mut state = self.state();
+        state.body = state.body.filter(|length| *length != bytes).map(|_| u64::MAX);
     }
 
     /// Returns whether the bytes being read as a head are certain to be one.
     pub(crate) fn is_certainly_head(&self) -> bool {
-        self.in_head() && !self.state().had_body
+        self.in_head() && self.state().body.is_none()
     }
 
     /// Hands the connection over to another protocol.

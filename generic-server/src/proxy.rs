@@ -2,6 +2,7 @@
 
 pub mod upgrade;
 
+use apimachinery::meta::status::Status;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version, header};
 use http_body_util::BodyExt as _;
 use outbound::{HttpsClient, ResponseBody, transport};
@@ -12,7 +13,7 @@ use crate::{
     body::Body,
     request::Request,
     response::{NO_CACHE, Response},
-    transport::Peer,
+    transport::{LongTarget, Peer},
 };
 
 /// Hop-by-hop headers (RFC 9110, 7.6.1), including proxy credentials.
@@ -46,6 +47,19 @@ pub enum ForwardError {
     /// The backend accepted the upgrade, but the connection failed.
     #[error("{0}")]
     Broken(String),
+}
+
+const TOO_LONG: &str = "a URL over 65534 bytes cannot be proxied";
+
+/// Parses the URL to forward a request to.
+///
+/// # Errors
+/// 414 if the URL or the request's own is too long for the HTTP client, and 400 if it is malformed.
+pub fn target_of(request: &Request, url: &str) -> Result<Uri, Status> {
+    if url.len() >= usize::from(u16::MAX) || request.extensions.get::<LongTarget>().is_some() {
+        return Err(Status::new(StatusCode::URI_TOO_LONG.as_u16(), "", TOO_LONG));
+    }
+    url.parse().map_err(|error| Status::bad_request(format!("invalid URL: {error}")))
 }
 
 /// Returns the headers to forward to another server: strips credentials and hop-by-hop headers, and adds forwarding
@@ -92,6 +106,10 @@ pub async fn forward_at(
     mut headers: HeaderMap,
     rate: Option<Rate>,
 ) -> Result<Response, ForwardError> {
+    // A target made from the request's URI would lack the query.
+    if request.extensions.get::<LongTarget>().is_some() {
+        return Err(ForwardError::Unreachable(TOO_LONG.to_owned()));
+    }
     // Without this, hyper takes a GET of unknown length to have no body.
     if request.method == Method::GET
         && request.body.is_some()

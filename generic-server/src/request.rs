@@ -34,7 +34,7 @@ pub struct Request(Box<RequestParts>);
 pub struct RequestParts {
     /// The HTTP method.
     pub method: Method,
-    /// The URI as sent.
+    /// The URI as sent. One over 64 KiB lacks its query, which is then only in `query`.
     pub uri: Uri,
     /// The headers.
     pub headers: HeaderMap,

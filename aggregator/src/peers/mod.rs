@@ -184,7 +184,7 @@ impl Endpoint for Reroute {
             return Err(Status::service_unavailable(why));
         };
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let uri: Uri = format!("https://{address}{path}").parse().map_err(Status::internal_error)?;
+        let uri: Uri = generic_server::proxy::target_of(&request, &format!("https://{address}{path}"))?;
         let mut headers = headers_of(&request);
         if let Err(why) = identify(&mut headers, &request.user, true) {
             metrics.failed("proxy_transport", labels);

@@ -26,6 +26,7 @@ use crate::{
     request::{Request, source_ips},
     response,
     response::Response,
+    transport::LongTarget,
 };
 
 /// Creates a request's recorder, which collects data until the policy is evaluated.
@@ -218,7 +219,7 @@ pub(super) fn shown(user: &User) -> audit::User {
 /// Formats the path and query as Go's URL does.
 fn uri_of(request: &Request) -> Str {
     let path = GoUrl { path: request.uri.path(), ..GoUrl::default() }.escaped_path();
-    match request.uri.query() {
+    match request.extensions.get().map(LongTarget::query).or(request.uri.query()) {
         Some(query) => format!("{path}?{query}").into(),
         None => path.into(),
     }

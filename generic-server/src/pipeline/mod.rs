@@ -50,7 +50,7 @@ use crate::{
     negotiate::ServesCbor,
     request::{Request, RequestBody, RequestParts, Rest, mend_headers, waits_to_send},
     response::{self, NO_CACHE, Response},
-    transport::{Lasting, Lifecycle, Peer},
+    transport::{Lasting, Lifecycle, LongTarget, Peer},
 };
 
 /// The entry point to the server chain.
@@ -116,11 +116,17 @@ impl Pipeline {
     ) -> http::Response<Body> {
         let received = Instant::now();
         mend_headers(&mut parts.headers);
+        let long = parts.extensions.get::<LongTarget>();
+        match long.map(|long| long.uri(&parts.uri)) {
+            Some(Some(uri)) => parts.uri = uri,
+            Some(None) => return response::text(http::StatusCode::URI_TOO_LONG, "414 URI Too Long"),
+            None => {}
+        }
         let Some(path) = strict_percent_decode(parts.uri.path()) else {
             return response::text(http::StatusCode::BAD_REQUEST, "400 Bad Request");
         };
         let path = String::from_utf8_lossy(&path);
-        let query = Query::parse(parts.uri.query().unwrap_or(""));
+        let query = Query::parse(long.map(LongTarget::query).or(parts.uri.query()).unwrap_or(""));
         let mut info = apimachinery::request::resolve(parts.method.as_str(), &path, &query);
         if !self.authorizes_selectors {
             info.forget_selectors();

@@ -32,10 +32,13 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use super::{
     Lifecycle, Listener, Tls,
+    frames::{Frames, MAX_FRAME},
     gather::Gather,
     head::Heads,
     hpack,
-    refuse::{MAX_HEADERS, refuse, too_many_headers},
+    interim::Interim,
+    long_target,
+    refuse::{MAX_HEADER_BYTES, MAX_HEADERS, refuse, too_many_headers},
     turn::Turns,
 };
 use crate::{
@@ -60,11 +63,11 @@ const STREAM_WINDOW: u32 = 256 * 1024;
 const CONNECTION_WINDOW: u32 = 4 * 1024 * 1024;
 /// The per-stream send buffer size, in bytes.
 const SEND_BUFFER: usize = 128 * 1024;
-/// The maximum total size of request headers; more gets a 431. Equals upstream's limit plus the slack that Go's reader
-/// adds.
-const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
 /// The HTTP/2 header limit. HTTP/2 adds 32 bytes per header, and upstream allows for ten.
 const MAX_HEADER_LIST: u32 = (1 << 20) + 320;
+/// How many requests, for each stream allowed, may be cancelled before the server has looked at them. More are a flood,
+/// and end the connection. Go's server runs one handler for each stream and queues four.
+const MAX_CANCELLED_PER_STREAM: usize = 5;
 
 /// Connection settings from the serving flags.
 #[derive(Clone, Debug)]
@@ -304,23 +307,32 @@ where
     let go_away = Arc::new(Notify::new());
     let stop = server.lifecycle.stopped_listening().clone();
     let turns = Turns::default();
+    let streams = server.options.max_streams.max(ConnectionOptions::DEFAULT_MAX_STREAMS) as usize;
     let mut http = hyper::server::conn::http2::Builder::new(turns.clone());
     http.timer(TokioTimer::new())
         .max_concurrent_streams(server.options.max_streams)
+        .max_pending_accept_reset_streams(streams.saturating_mul(MAX_CANCELLED_PER_STREAM))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_frame_size(STREAM_WINDOW)
+        .max_frame_size(MAX_FRAME as u32)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
     let usage = Activity::new(true, server.options.request_timeout, peer.guest.clone());
     let used = Arc::clone(&usage);
     let signal = Arc::clone(&go_away);
-    let service = service_fn(move |request| {
+    let (stream, interim) = (Gather::new(stream), Interim::default());
+    let frames = Frames::new(stream.clone(), interim.clone());
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        let expectation = interim.expected_by(request.headers_mut());
         let (server, peer, signal) = (Arc::clone(&server), peer.clone(), Arc::clone(&signal));
         let in_use = used.begin();
         // Boxed: a request's future is large, and hyper moves it several times before it runs.
         Box::pin(async move {
-            let mut response = respond(&server, request, peer, in_use).await;
+            let response = pin!(respond(&server, request, peer, in_use));
+            let mut response = match expectation {
+                Some(expectation) => expectation.answer(response).await,
+                None => response.await,
+            };
             let closes = response.headers_mut().remove(header::CONNECTION).is_some_and(|value| value == "close");
             if closes || happens(server.options.goaway_chance) {
                 signal.notify_one();
@@ -329,8 +341,7 @@ where
             Ok::<_, Infallible>(response)
         })
     });
-    let stream = Gather::new(stream);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream.clone()), service));
+    let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
     let mut told = None;
     loop {
         tokio::select! {
@@ -364,7 +375,7 @@ where
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, peer, used) = (Arc::clone(&server), peer.clone(), Arc::clone(&used));
         if !request.body().is_end_stream() {
-            used.brings_body();
+            used.brings_body(request.body().size_hint().exact());
         }
         let in_use = used.begin();
         Box::pin(async move {
@@ -411,6 +422,7 @@ where
     S: Fn(Request<Incoming>) -> F,
     F: Future<Output = Response<Body>>,
 {
+    long_target::restore(&mut request);
     let head = request.method() == Method::HEAD;
     let mut response = if server.lifecycle.refuse_requests().is_cancelled() && !is_probe(request.uri().path()) {
         try_elsewhere()

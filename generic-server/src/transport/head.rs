@@ -1,6 +1,6 @@
 //! Handles malformed HTTP/1.1 request heads, to which hyper responds with a bare 400. This layer sits between hyper and
 //! the connection and substitutes the responses of Go's server, which clients expect. Input that Go accepts but hyper
-//! rejects is rewritten so that both accept it ([`FirstLine`]).
+//! rejects is rewritten so that both accept it ([`FirstLine`], [`RequestLine`]).
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::target::FirstLine;
+use super::{long_target::RequestLine, target::FirstLine};
 use crate::activity::Activity;
 
 /// The number of request head bytes retained to diagnose errors.
@@ -28,6 +28,8 @@ pub(super) struct Heads<S> {
     /// The bytes of the current head read so far.
     head: Vec<u8>,
     line: FirstLine,
+    long_line: RequestLine,
+    position: Position,
     /// Bytes that did not fit in the caller's buffer because the request line grew.
     rest: Vec<u8>,
     /// The response that replaces hyper's, and the number of bytes sent.
@@ -36,50 +38,83 @@ pub(super) struct Heads<S> {
 
 impl<S> Heads<S> {
     pub(super) fn new(stream: S, usage: Arc<Activity>) -> Self {
-        Heads { stream, usage, head: Vec::new(), line: FirstLine::default(), rest: Vec::new(), refusal: None }
+        let (line, long_line, position) = Default::default();
+        Heads { stream, usage, head: Vec::new(), line, long_line, position, rest: Vec::new(), refusal: None }
+    }
+}
+
+/// Finds the end of a head, and counts the bytes after it.
+#[derive(Clone, Copy, Default)]
+enum Position {
+    #[default]
+    BeforeHead,
+    InLine,
+    AtLineStart,
+    PastHead(u64),
+}
+
+impl Position {
+    fn after(mut self, mut bytes: &[u8]) -> Self {
+        loop {
+            (self, bytes) = match (self, bytes) {
+                (Position::PastHead(count), _) => return Position::PastHead(count + bytes.len() as u64),
+                (_, []) => return self,
+                (Position::InLine, _) => match bytes.iter().position(|byte| *byte == b'\n') {
+                    Some(end) => (Position::AtLineStart, &bytes[end + 1..]),
+                    None => return self,
+                },
+                (Position::AtLineStart, [b'\n', rest @ ..]) => (Position::PastHead(0), rest),
+                (_, [b'\r' | b'\n', rest @ ..]) => (self, rest),
+                _ => (Position::InLine, bytes),
+            };
+        }
+    }
+}
+
+impl<S> Heads<S> {
+    /// Notes bytes from the client. Returns what hyper is to read in their place, or `None` if they are unchanged.
+    fn inspect(&mut self, read: &[u8]) -> Option<Vec<u8>> {
+        if self.usage.read() {
+            self.usage.body_arrived(if let Position::PastHead(count) = self.position { count } else { 0 });
+            self.head.clear();
+            (self.line, self.long_line, self.position) = Default::default();
+        }
+        self.position = self.position.after(read);
+        if !self.usage.in_head() {
+            self.head = Vec::new();
+            return None;
+        }
+        let room = KEPT.saturating_sub(self.head.len());
+        self.head.extend_from_slice(&read[..read.len().min(room)]);
+        // The remainder of a body must keep its announced length.
+        if !self.usage.is_certainly_head() {
+            return None;
+        }
+        let escaped = self.line.escaped(read);
+        self.long_line.moved(escaped.as_deref().unwrap_or(read)).or(escaped)
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Heads<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
-        if !self.rest.is_empty() {
-            let fits = self.rest.len().min(buf.remaining());
-            buf.put_slice(&self.rest[..fits]);
-            self.rest.drain(..fits);
-            return Poll::Ready(Ok(()));
-        }
-        if buf.remaining() <= MAX_READ {
-            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        } else {
-            let mut part = ReadBuf::new(buf.initialize_unfilled_to(MAX_READ));
-            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
-            let length = part.filled().len();
-            buf.advance(length);
-        }
-        let read = &buf.filled()[before..];
-        if !read.is_empty() {
-            let this = &mut *self;
-            if this.usage.read() {
-                this.head.clear();
-                this.line = FirstLine::default();
+        while self.rest.is_empty() {
+            if buf.remaining() <= MAX_READ {
+                ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+            } else {
+                let mut part = ReadBuf::new(buf.initialize_unfilled_to(MAX_READ));
+                ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
+                let length = part.filled().len();
+                buf.advance(length);
             }
-            if this.usage.in_head() {
-                let room = KEPT.saturating_sub(this.head.len());
-                this.head.extend_from_slice(&read[..read.len().min(room)]);
-                // The remainder of a body must keep its announced length.
-                if this.usage.is_certainly_head()
-                    && let Some(escaped) = this.line.escaped(read)
-                {
-                    let (now, later) = escaped.split_at(escaped.len().min(buf.capacity() - before));
-                    buf.set_filled(before);
-                    buf.put_slice(now);
-                    this.rest = later.to_vec();
-                }
-            } else if this.head.capacity() > 0 {
-                this.head = Vec::new();
-            }
+            let read = Some(&buf.filled()[before..]).filter(|read| !read.is_empty());
+            let Some(replacement) = read.and_then(|read| self.inspect(read)) else { return Poll::Ready(Ok(())) };
+            buf.set_filled(before);
+            self.rest = replacement;
         }
+        let fits = self.rest.len().min(buf.remaining());
+        buf.put_slice(&self.rest[..fits]);
+        self.rest = self.rest.split_off(fits);
         Poll::Ready(Ok(()))
     }
 }
@@ -190,11 +225,28 @@ mod tests {
         client.write_all(b"GET /<\n").await.expect("room");
         let next = heads.read(&mut read).await.expect("bytes");
         assert_eq!(&read[..next], b"GET /%3C\n");
-        usage.brings_body();
+        usage.brings_body(None);
         drop(usage.begin());
         client.write_all(b"GET /<\n").await.expect("room");
         let last = heads.read(&mut read).await.expect("bytes");
         assert_eq!(&read[..last], b"GET /<\n");
+    }
+
+    #[tokio::test]
+    async fn a_head_follows_only_a_body_that_has_arrived() {
+        for (body, expect) in [("ab", "GET /%3C\n"), ("a", "GET /<\n"), ("abc", "GET /<\n")] {
+            let (mut client, server) = tokio::io::duplex(64);
+            let usage = Activity::new(false, Duration::from_secs(1), None);
+            let (mut heads, mut read) = (Heads::new(server, usage.clone()), [0; 64]);
+            let request = format!("PUT / HTTP/1.1\r\nA: b\r\n\r\n{body}");
+            client.write_all(request.as_bytes()).await.expect("room");
+            heads.read_exact(&mut read[..request.len()]).await.expect("bytes");
+            usage.brings_body(Some(2));
+            drop(usage.begin());
+            client.write_all(b"GET /<\n").await.expect("room");
+            let next = heads.read(&mut read).await.expect("bytes");
+            assert_eq!(&read[..next], expect.as_bytes(), "{body}");
+        }
     }
 
     #[test]

@@ -2,16 +2,19 @@
 //! and HTTP, independent of the Kubernetes API.
 //!
 //! `listener` accepts connections, `tls` configures their encryption, and `connection` serves HTTP/1.1 or HTTP/2 and
-//! calls the service. `refuse` and `head` reject malformed requests, while `target` lets unusual ones through. `turn`
-//! runs HTTP/2 requests and `gather` batches their writes. `activity` decides when to close a connection, and `lifecycle`
-//! coordinates shutdown.
+//! calls the service. `refuse` and `head` reject malformed requests, while `target`, `long_target` and `frames` let
+//! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
+//! writes. `activity` decides when to close a connection, and `lifecycle` coordinates shutdown.
 
 mod connection;
+mod frames;
 mod gather;
 mod head;
 mod hpack;
+mod interim;
 mod lifecycle;
 mod listener;
+mod long_target;
 mod refuse;
 mod target;
 mod tls;
@@ -21,4 +24,5 @@ pub(crate) use connection::HANDSHAKE_ERRORS;
 pub use connection::{ConnectionOptions, Lasting, Memo, Peer, PeerInfo, serve};
 pub use lifecycle::{Lifecycle, ShutdownOptions};
 pub use listener::{BindOptions, Listener};
+pub(crate) use long_target::LongTarget;
 pub use tls::{CertificateFiles, CipherSuiteError, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};

@@ -7,6 +7,9 @@ use hyper::ext::ReasonPhrase;
 
 use crate::Body;
 
+/// The maximum total size of request headers; more gets a 431. Equals upstream's limit plus the slack that Go's reader
+/// adds.
+pub(super) const MAX_HEADER_BYTES: usize = (1 << 20) + 4096;
 /// Upstream knows no limit; the parser needs one.
 pub(super) const MAX_HEADERS: usize = 4096;
 

@@ -57,7 +57,7 @@ impl Endpoint for Logs {
             true => &self.outlets.kubelets.unchecked,
             false => &self.outlets.kubelets.client.current(),
         };
-        let target = url.parse().map_err(Status::internal_error)?;
+        let target = generic_server::proxy::target_of(&request, &url)?;
         request.body = None;
         let headers = generic_server::proxy::with_user_agent(HeaderMap::new());
         let answer = generic_server::proxy::forward(client, &mut request, target, headers).await;

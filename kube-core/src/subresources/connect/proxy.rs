@@ -6,7 +6,7 @@ use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use generic_server::{
     endpoint::Endpoint,
-    proxy::{ForwardError, forward_at, headers_of, wants_upgrade},
+    proxy::{ForwardError, forward_at, headers_of, target_of, wants_upgrade},
     request::Request,
     response::{self, Response},
 };
@@ -68,13 +68,13 @@ impl Proxy {
         let is_read = matches!(request.method, Method::GET | Method::HEAD);
         // A slash is added only to a request that lacks one, or a mutation that empties the path would never end.
         if rest.is_empty() && mutated_path.is_none() && is_read && !wants_upgrade(&request.headers) {
-            return Ok(with_slash(&request.uri));
+            return target_of(request, "/").map(|_| with_slash(&request.uri));
         }
         let base = base.to_owned();
         let query = request.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let rest = cleaned(mutated_path.as_deref().unwrap_or(rest));
         let target = format!("{}://{}{rest}{query}", location.scheme, location.authority);
-        let target: Uri = target.parse().map_err(|e| Status::bad_request(format!("the path is no URL's: {e}")))?;
+        let target = target_of(request, &target)?;
         let (upgrades, host) = (wants_upgrade(&request.headers), host_of(request));
         let headers = headers_for(request, &host, (!upgrades).then(|| format!("{base}{rest}")));
         match forward_at(&location.client, request, target, headers, self.outlets.rate).await {

@@ -80,7 +80,7 @@ impl Stream {
         let kubelet = outlets.kubelets.find(node, &outlets.pods.group_resource()).await?;
         let path = with_query(&path, parameters(self.what, &request.query));
         let url = format!("https://{}{path}", kubelet.authority());
-        let target = url.parse().map_err(Status::internal_error)?;
+        let target = generic_server::proxy::target_of(request, &url)?;
         if self.speaks_websocket(&kubelet) && self.is_asked_for(&request.headers) {
             return self.websocket(request, target).await;
         }
