@@ -24,7 +24,7 @@ impl Field<'_> {
 
     /// Checks that the trimmed string is a CIDR or one of the old object's values.
     pub(crate) fn network_or_old(&self, old: &HashSet<&str>, errors: &mut Errors) {
-        let text = self.text().trim();
+        let text = self.text();
         let rules = rules(old, text, errors);
         for message in ip::cidr(text, rules) {
             self.invalid_as(text, message, errors);

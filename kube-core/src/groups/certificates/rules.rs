@@ -13,6 +13,7 @@ use registry::resource::WriteContext;
 
 use super::{conditions, request};
 use crate::{
+    groups::core::pods::validation::signers::signer_name,
     strategy::{Rules, SubresourceRules, restore},
     validation::{Content, Errors, Field, repeated},
 };
@@ -21,12 +22,16 @@ use crate::{
 pub(super) const SIGNING_REQUESTS: Rules = Rules {
     create,
     update: |_, new, old| restore(new, old, &["spec"]),
-    status_update: |_, new, old| stamp(new, old),
+    status_update: |_, new, old| {
+        keep_decisions(new, old);
+        stamp(new, old);
+    },
     validate: |_, new, errors| validate(new, None, errors),
     revalidate: Some(|_, new, old, errors| validate_update(new, old, Through::Itself, errors)),
     validate_status: |_, new, old, errors| validate_update(new, old, Through::Status, errors),
     subresources: &[SubresourceRules {
         name: "approval",
+        owns: &[],
         update: approval,
         validate: |_, new, old, errors| validate_update(new, old, Through::Approval, errors),
     }],
@@ -77,6 +82,21 @@ fn approval(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     match conditions {
         Some(conditions) => new.set(&["status", "conditions"], conditions),
         None => drop(new.remove_at(&["status", "conditions"])),
+    }
+}
+
+/// Undoes a status update's changes to the Approved and Denied conditions. Validation refuses more or fewer of them.
+fn keep_decisions(new: &mut Value, old: &Value) {
+    let before = old.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
+    let conditions = new.get_mut("status").and_then(|status| status.get_mut("conditions"));
+    let Some(conditions) = conditions.and_then(Value::as_array_mut) else { return };
+    for decision in ["Approved", "Denied"] {
+        let is_it = |condition: &Value| condition.str_at(&["type"]) == Some(decision);
+        let kept: Vec<&Value> = before.iter().filter(|condition| is_it(condition)).collect();
+        let given: Vec<&mut Value> = conditions.iter_mut().filter(|condition| is_it(condition)).collect();
+        if kept.len() == given.len() {
+            given.into_iter().zip(kept).for_each(|(given, kept)| *given = kept.clone());
+        }
     }
 }
 
@@ -184,33 +204,6 @@ fn usages(usages: &Field<'_>, old: &[Value], errors: &mut Errors) {
     }
     if repeated(old).next().is_none() {
         repeated(usages.items()).for_each(|i| usages.index(i).duplicate(errors));
-    }
-}
-
-/// Validates that a signer name is a domain and a path, such as `example.com/signer`.
-pub(crate) fn signer_name(name: &Field<'_>, errors: &mut Errors) {
-    if !name.is_given(errors) {
-        return;
-    }
-    let segments: Vec<&str> = name.text().split('/').collect();
-    let [domain, path] = segments[..] else {
-        name.invalid("must be a fully qualified domain and path of the form 'example.com/signer-name'", errors);
-        return;
-    };
-    labels(name, domain, names::dns1123_label, errors);
-    if !domain.contains('.') {
-        name.invalid_as(domain, "should be a domain with at least two segments separated by dots", errors);
-    }
-    labels(name, path, names::dns1123_subdomain, errors);
-}
-
-/// Reports the first label of a segment that does not follow the rule.
-fn labels(name: &Field<'_>, segment: &str, rule: fn(&str) -> Vec<String>, errors: &mut Errors) {
-    let wrong = segment.split('.').map(|label| (label, rule(label))).find(|(_, messages)| !messages.is_empty());
-    if let Some((label, messages)) = wrong {
-        for message in messages {
-            name.invalid_as(segment, format!("validating label {label:?}: {message}"), errors);
-        }
     }
 }
 

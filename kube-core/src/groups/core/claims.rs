@@ -32,7 +32,7 @@ pub(super) const VOLUMES: Rules = Rules {
     create: create_volume,
     status_update: update_volume_status,
     validate: volumes_validation::create,
-    revalidate: Some(|cx, new, _, errors| volumes_validation::create(cx, new, errors)),
+    revalidate: Some(volumes_validation::revalidate),
     validate_update: Some(volumes_validation::update),
     warn: volumes_validation::warnings,
     ..Rules::STATUS.returns_deleted()
@@ -70,17 +70,25 @@ fn create_claim(cx: &WriteContext<'_>, claim: &mut Value) {
     claim.set(&["status"], object! { "phase" => "Pending" });
     drop_foreign_source(cx, claim, None);
     within(claim, "spec", |spec| {
-        let is_alone = spec.get("dataSourceRef").is_none_or(Value::is_null);
-        if is_alone && spec.get("dataSource").is_some_and(|source| !is_old_source(source)) {
-            spec.make_object().remove("dataSource");
-        }
+        drop_unknown_source(spec);
         join_sources(spec);
     });
 }
 
 fn update_claim(cx: &WriteContext<'_>, claim: &mut Value, old: &Value) {
     drop_foreign_source(cx, claim, Some(old));
+    if ["dataSource", "dataSourceRef"].into_iter().all(|source| old.at(&["spec", source]).is_none_or(Value::is_null)) {
+        within(claim, "spec", drop_unknown_source);
+    }
     within(claim, "spec", join_sources);
+}
+
+/// Drops a `dataSource` of a kind that only `dataSourceRef` may name, as servers did before that field existed.
+fn drop_unknown_source(spec: &mut Value) {
+    let is_alone = spec.get("dataSourceRef").is_none_or(Value::is_null);
+    if is_alone && spec.get("dataSource").is_some_and(|source| !is_old_source(source)) {
+        spec.make_object().remove("dataSource");
+    }
 }
 
 /// Drops a cross-namespace data source unless the gate is on or the claim already has a source.

@@ -6,7 +6,10 @@ use apimachinery::{
 };
 use registry::{features::Features, resource::WriteContext};
 
-use super::pods::validation::{attributes_class, claim_spec, diff, internal};
+use super::pods::{
+    validation::{attributes_class, claim_spec, diff, internal},
+    warnings::of_claim_spec,
+};
 use crate::validation::{Errors, Field, is_native, resource_amount};
 
 pub(super) const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
@@ -31,7 +34,9 @@ pub(super) fn create(_cx: &WriteContext<'_>, claim: &Field<'_>, errors: &mut Err
 
 /// Validates a claim update. In the spec, only a bound claim's size and volume attributes class may change.
 pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let found = errors.len();
     create(cx, new, errors);
+    tolerate_old(old, found, errors);
     let (mut now, mut before) = (new.value().clone(), old.value().clone());
     let text = |value: &Value, path: &[&str]| value.str_at(path).unwrap_or_default().to_owned();
     let volume = ["spec", "volumeName"];
@@ -43,7 +48,7 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     let (old_annotation, annotated) = (text(&before, &annotation), text(&now, &annotation));
     let is_upgrade = !old_annotation.is_empty()
         && before.at(&class).is_none()
-        && annotated.is_empty()
+        && (annotated.is_empty() || annotated == old_annotation)
         && text(&now, &class) == old_annotation;
     if is_upgrade {
         now.remove_at(&class);
@@ -85,6 +90,19 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
         errors.push(FieldError::invalid("volumeMode", mode(new.value()), "field is immutable"));
     }
     attributes_change(new, old, errors);
+}
+
+/// Discards the errors after the first `found` that older servers did not report, if the old claim may have them.
+fn tolerate_old(old: &Field<'_>, found: usize, errors: &mut Errors) {
+    let had_group = ["dataSource", "dataSourceRef"]
+        .into_iter()
+        .any(|source| old.value().at(&["spec", source, "apiGroup"]).is_some());
+    let mut of_selector = errors.afresh();
+    old.at("spec").at("selector").label_selector(&mut of_selector);
+    errors.retain(found, |error| {
+        let is_value = error.field.starts_with("spec.selector.") && error.field.contains(".values[");
+        !((had_group && error.field.ends_with(".apiGroup")) || (is_value && of_selector.len() > 0))
+    });
 }
 
 /// Returns whether a claim may reduce a request that is not yet fulfilled: the feature is enabled or was already in
@@ -187,7 +205,7 @@ fn resource_name(list: &Field<'_>, name: &str, errors: &mut Errors) {
 /// Returns warnings for a claim.
 pub(super) fn warnings(_features: &Features, claim: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(claim);
-    out.extend(fraction(claim.at(&STORAGE), "spec.resources.requests[storage]"));
+    out.extend(of_claim_spec(&Field::root(claim).at("spec")));
     out
 }
 
@@ -197,14 +215,6 @@ pub(super) fn class_warning(object: &Value) -> Vec<String> {
     let why =
         format!("metadata.annotations[{CLASS}]: deprecated since v1.8; use \"storageClassName\" attribute instead");
     is_there.then_some(why).into_iter().collect()
-}
-
-/// Warns about a fractional byte quantity.
-pub(super) fn fraction(amount: Option<&Value>, place: &str) -> Option<String> {
-    let quantity = Quantity::from_value(amount?).ok()?;
-    let is_whole = quantity.scaled(apimachinery::meta::quantity::MILLI) % 1000 == 0;
-    let text = quantity.text();
-    (!is_whole).then(|| format!("{place}: fractional byte value \"{text}\" is invalid, must be an integer"))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ pub(super) const RULES: Rules = Rules {
     validate_status,
     subresources: &[SubresourceRules {
         name: "finalize",
+        owns: &[],
         update: |_, new, old| restore(new, old, &["status"]),
         validate: validate_finalize,
     }],

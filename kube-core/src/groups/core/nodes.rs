@@ -39,6 +39,9 @@ fn defaults(node: &mut Value) {
 /// Returns warnings for a node.
 fn warn(node: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = Vec::new();
+    if node.at(&["spec", "configSource"]).is_some() {
+        out.push("spec.configSource: the feature is removed".to_owned());
+    }
     if node.str_at(&["spec", "externalID"]).is_some_and(|id| !id.is_empty()) {
         out.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
     }
@@ -51,6 +54,7 @@ fn warn(node: &Value, _old: Option<&Value>) -> Vec<String> {
 /// Drops the config source, since dynamic kubelet configuration was removed.
 fn create(_cx: &WriteContext<'_>, node: &mut Value) {
     node.remove_at(&["spec", "configSource"]);
+    node.remove_at(&["status", "config"]);
 }
 
 fn status_update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {

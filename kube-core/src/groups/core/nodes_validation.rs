@@ -62,19 +62,29 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
     }
 }
 
-/// Validates legacy annotations that predate the equivalent fields.
+/// Validates the annotations that held taints and pods to avoid before there were fields for them.
 fn annotations(node: &Field<'_>, errors: &mut Errors) {
     let metadata = node.at("metadata");
     let all = metadata.at("annotations");
-    for (key, called) in [(TAINTS, None), (AVOID, Some("AvoidPods"))] {
-        let text = all.key(key);
-        if text.text().is_empty() {
-            continue;
-        }
-        if let Err(error) = json::decode(text.text().as_bytes()) {
-            let place = called.map_or_else(|| all.to_string(), |called| format!("{all}.{called}"));
-            errors.push(FieldError::invalid(place, key, error.to_string()));
-        }
+    let decoded = |key| Some(all.key(key).text().as_bytes()).filter(|text| !text.is_empty()).map(json::decode);
+    match decoded(TAINTS) {
+        Some(Ok(list)) => taint_list(&all.at(TAINTS).with(&list), errors),
+        Some(Err(error)) => all.invalid_as(TAINTS, error.to_string(), errors),
+        None => {}
+    }
+    match decoded(AVOID) {
+        Some(Ok(avoided)) => all.at(AVOID).with(Field::root(&avoided).at("preferAvoidPods").value()).each(|entry| {
+            match entry.value().at(&["podSignature", "podController"]).filter(|owner| !owner.is_null()) {
+                None => errors.push(FieldError::required(format!("{entry}.PodSignature"), "")),
+                Some(owner) if !Field::root(owner).at("controller").is_true() => {
+                    let place = format!("{entry}.PodSignature.PodController.Controller");
+                    errors.push(FieldError::invalid(place, false, "must point to a controller"));
+                }
+                Some(_) => {}
+            }
+        }),
+        Some(Err(error)) => errors.push(FieldError::invalid(format!("{all}.AvoidPods"), AVOID, error.to_string())),
+        None => {}
     }
 }
 
@@ -82,8 +92,12 @@ fn taints(node: &Field<'_>, errors: &mut Errors) {
     // Upstream reports taint errors under the metadata path.
     let (metadata, spec) = (node.at("metadata"), node.at("spec"));
     let (place, found) = (metadata.at("taints"), spec.at("taints"));
+    taint_list(&place.with(found.value()), errors);
+}
+
+fn taint_list(taints: &Field<'_>, errors: &mut Errors) {
     let mut seen: Seen<(&str, &str)> = Seen::default();
-    place.with(found.value()).each_item(|taint, value| {
+    taints.each_item(|taint, value| {
         taint.at("key").check(names::qualified_name, errors);
         let messages = names::label_value(taint.at("value").text());
         if !messages.is_empty() {

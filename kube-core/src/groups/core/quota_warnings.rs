@@ -18,7 +18,9 @@ pub(super) fn warnings(_features: &Features, quota: &Value, old: Option<&Value>)
         let Some(limit) = amount(&limited) else { continue };
         // The bare resource name applies if there is no explicit requests entry.
         let asked = [format!("requests.{resource}"), resource.to_owned()];
-        let request = asked.iter().find_map(|name| Some((name, amount(name)?)));
+        // Only CPU and memory can be requested under their bare names.
+        let spellings = if matches!(resource, "cpu" | "memory") { 2 } else { 1 };
+        let request = asked[..spellings].iter().find_map(|name| Some((name, amount(name)?)));
         if let Some((asked, request)) = request.filter(|(_, request)| *request > limit) {
             warnings.push(format!("ResourceQuota {asked} ({request}) should be less than {limited} ({limit})"));
         }

@@ -7,13 +7,16 @@ use apimachinery::{
 use registry::{features::Features, resource::WriteContext};
 
 use super::{
-    claims_validation::{class_warning, fraction},
+    claims_validation::class_warning,
     pods::{
         validation::{diff, internal, node_selector, sources},
         warnings::{of_node_selector, old_source},
     },
 };
-use crate::validation::{Errors, Field};
+use crate::{
+    defaults::{each, within},
+    validation::{Errors, Field},
+};
 
 type Rule = fn(&Field<'_>, &mut Errors);
 
@@ -47,7 +50,52 @@ const MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "Read
 
 /// Validates a new volume.
 pub(super) fn create(_cx: &WriteContext<'_>, volume: &Field<'_>, errors: &mut Errors) {
+    whole(volume, None, errors);
+    mount_options(volume, errors);
+}
+
+/// Validates an updated volume as a new one.
+pub(super) fn revalidate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    whole(new, Some(old), errors);
+    mount_options(new, errors);
+}
+
+/// Validates the spec. Invalid label values in its node affinity may stay if the old volume has some.
+fn whole(volume: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
+    let found = errors.len();
     spec(&volume.at("spec"), Some(volume.at("metadata").at("name").text()), errors);
+    let Some(old) = old.filter(|_| errors.len() > found) else { return };
+    let is_value = |error: &FieldError| error.field.contains(".matchExpressions[") && error.field.contains(".values[");
+    let mut before = errors.afresh();
+    node_selector(&old.at("spec").at("nodeAffinity").at("required"), &|| false, &mut before);
+    if before.into_vec().iter().any(is_value) {
+        errors.retain(found, |error| !is_value(error));
+    }
+}
+
+const MOUNT_OPTIONS: &str = "volume.beta.kubernetes.io/mount-options";
+/// The sources that take the annotation.
+const WITH_MOUNT_OPTIONS: [&str; 13] = [
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "glusterfs",
+    "nfs",
+    "rbd",
+    "quobyte",
+    "iscsi",
+    "cinder",
+    "cephfs",
+    "azureFile",
+    "vsphereVolume",
+    "azureDisk",
+    "photonPersistentDisk",
+];
+
+fn mount_options(volume: &Field<'_>, errors: &mut Errors) {
+    if !WITH_MOUNT_OPTIONS.iter().any(|source| volume.at("spec").at(source).is_set()) {
+        let why = "may not specify mount options for this volume type";
+        volume.at("metadata").at("annotations").at(MOUNT_OPTIONS).forbid(why, errors);
+    }
 }
 
 /// Validates a volume spec, either standalone (with a name) or inline in an attachment.
@@ -246,8 +294,8 @@ fn csi(source: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Validates an update. The volume source is immutable.
-pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    create(cx, new, errors);
+pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    whole(new, Some(old), errors);
     let secret = ["csi", "controllerExpandSecretRef"];
     let only_sources = |volume: &Value| {
         let mut spec = Value::object();
@@ -275,7 +323,10 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     }
     let affinity = spec.at("nodeAffinity");
     let may_move = errors.has("MutablePVNodeAffinity");
-    if !may_move && old_spec.at("nodeAffinity").is_set() && !affinity.same(&old_spec.at("nodeAffinity")) {
+    if !may_move
+        && old_spec.at("nodeAffinity").is_set()
+        && !is_same_affinity(affinity.value(), old_spec.at("nodeAffinity").value())
+    {
         let shown = internal::shown("*VolumeNodeAffinity", affinity.value());
         let why = "field is immutable, except for updating from beta label to GA";
         errors.push(FieldError::invalid("nodeAffinity", shown, why));
@@ -289,12 +340,45 @@ pub(super) fn update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, er
     }
 }
 
+/// The beta labels that a volume's node affinity may replace, and their successors.
+const GRADUATED: [(&str, &str); 5] = [
+    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
+    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    ("beta.kubernetes.io/os", "kubernetes.io/os"),
+    ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
+    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+];
+
+/// Returns whether a node affinity is unchanged, except for beta labels replaced by their successors.
+fn is_same_affinity(new: &Value, old: &Value) -> bool {
+    let mut old = old.clone();
+    let mut terms = new.at(&["required", "nodeSelectorTerms"]).and_then(Value::as_array).unwrap_or_default().iter();
+    within(&mut old, "required", |required| {
+        each(required, "nodeSelectorTerms", |term| {
+            let now = terms.next().and_then(|term| term.get("matchExpressions")).and_then(Value::as_array);
+            let mut keys = now.unwrap_or_default().iter().map(|requirement| requirement.str_at(&["key"]));
+            each(term, "matchExpressions", |requirement| {
+                let change = requirement.str_at(&["key"]).zip(keys.next().flatten());
+                if let Some((_, successor)) = GRADUATED.into_iter().find(|pair| Some(*pair) == change) {
+                    requirement.set(&["key"], successor);
+                }
+            });
+        });
+    });
+    new.semantic_eq(&old)
+}
+
 /// Volume sources that trigger a warning, in upstream's order.
 const OLD_SOURCES: [&str; 6] = ["cephfs", "photonPersistentDisk", "scaleIO", "storageos", "glusterfs", "rbd"];
 
 /// Returns warnings for a volume.
 pub(super) fn warnings(_features: &Features, volume: &Value, _old: Option<&Value>) -> Vec<String> {
     let mut out = class_warning(volume);
+    if volume.at(&["metadata", "annotations", MOUNT_OPTIONS]).is_some() {
+        out.push(format!(
+            "metadata.annotations[{MOUNT_OPTIONS}]: deprecated since v1.31; use \"mountOptions\" attribute instead"
+        ));
+    }
     if volume.str_at(&["spec", "persistentVolumeReclaimPolicy"]) == Some("Recycle") {
         out.push(
             "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach \
@@ -309,7 +393,7 @@ pub(super) fn warnings(_features: &Features, volume: &Value, _old: Option<&Value
     for member in OLD_SOURCES.into_iter().filter(|member| spec.at(member).is_set()) {
         out.extend(old_source(member).map(|(shown, what)| format!("{}: {what}", spec.at(shown))));
     }
-    out.extend(fraction(volume.at(&["spec", "capacity", "storage"]), "spec.capacity[storage]"));
+
     out
 }
 

@@ -2,6 +2,7 @@
 
 use apimachinery::{Str, Value, object};
 
+use super::validation::MAX_PROFILE;
 use crate::defaults::{each, part};
 
 const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
@@ -29,7 +30,7 @@ pub(super) fn sync(pod: &mut Value) {
 /// Converts an annotation value to the equivalent field value.
 pub(super) fn profile(text: &str) -> Option<Value> {
     match text.strip_prefix("localhost/") {
-        Some("") => None,
+        Some(name) if name.is_empty() || name.trim() != name || name.len() > MAX_PROFILE => None,
         Some(name) => Some(object! { "type" => "Localhost", "localhostProfile" => Str::from(name) }),
         None => match text {
             "unconfined" => Some(object! { "type" => "Unconfined" }),

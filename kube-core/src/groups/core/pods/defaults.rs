@@ -13,6 +13,7 @@ pub(crate) fn pod(pod: &mut Value) {
     for list in ["containers", "initContainers"] {
         each_written(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
     }
+    super::resources::default_pod_huge_pages(spec);
     super::resources::default_pod_requests(spec);
     pointer(spec, "enableServiceLinks", true);
     if spec.get("hostNetwork").and_then(Value::as_bool) == Some(true) {

@@ -4,7 +4,7 @@ use apimachinery::{Map, Value, meta::FieldError};
 use registry::resource::WriteContext;
 
 use super::{
-    resources::{is_sidecar, qos_class},
+    resources::{amounts_in, is_sidecar, qos_class},
     validation,
 };
 use crate::{
@@ -14,7 +14,17 @@ use crate::{
 };
 
 /// The rules for the resize subresource.
-pub(super) const RESIZE: SubresourceRules = SubresourceRules { name: "resize", update, validate };
+pub(super) const RESIZE: SubresourceRules = SubresourceRules {
+    name: "resize",
+    owns: &[
+        &["spec", "containers", "*", "resources"],
+        &["spec", "containers", "*", "resizePolicy"],
+        &["spec", "initContainers", "*", "resources"],
+        &["spec", "initContainers", "*", "resizePolicy"],
+    ],
+    update,
+    validate,
+};
 
 /// The path of the pod-level resources.
 const POD_LEVEL: [&str; 2] = ["spec", "resources"];
@@ -103,6 +113,9 @@ fn validate(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &m
         return;
     }
     pod_level(&spec, &old_spec, errors);
+    if !is_empty(old.value().at(&["status", "nodeAllocatableResourceClaimStatuses"])) {
+        spec.forbidden("pods with node allocatable resource claims cannot be resized", errors);
+    }
     let found = errors.len();
     same_containers(&spec, &old_spec, errors);
     if errors.len() > found {
@@ -124,11 +137,11 @@ fn node_resizes(pod: &Value) -> bool {
 /// Validates that pod-level requests and limits change only in CPU and memory and are not removed.
 fn pod_level(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (new, old) = (spec.at("resources"), old.at("resources"));
-    if !old.is_set() {
-        return;
-    }
     if !new.is_set() {
-        return new.forbidden("pod-level resources cannot be removed", errors);
+        if old.is_set() {
+            new.forbidden("pod-level resources cannot be removed", errors);
+        }
+        return;
     }
     for (list, what) in [("requests", "pod-level resource requests"), ("limits", "pod-level resource limits")] {
         let (now, before) = (new.at(list), old.at(list));
@@ -137,13 +150,7 @@ fn pod_level(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             now.forbidden(format!("{what} cannot be removed"), errors);
         }
     }
-    let mut rest = new.value().clone();
-    for list in ["requests", "limits"] {
-        for resource in ["cpu", "memory"] {
-            restore(&mut rest, old.value(), &[list, resource]);
-        }
-    }
-    if !rest.semantic_eq(old.value()) {
+    if changes_other_amounts(new.value(), old.value()) || !new.at("claims").same(&old.at("claims")) {
         spec.forbidden("only cpu and memory resources are mutable at pod-level", errors);
     }
 }
@@ -186,7 +193,7 @@ fn nothing_removed(new: &Field<'_>, old: &Field<'_>, sidecars_only: bool, errors
 fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let pairs = |list: &'static str| spec.at(list).items().iter().zip(old.at(list).items());
     for (new, old) in pairs("containers") {
-        if !without_resize(new, old).semantic_eq(old) {
+        if changes_more(new, old) {
             spec.forbidden("only cpu and memory resources are mutable", errors);
         }
     }
@@ -201,7 +208,7 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             }
             continue;
         }
-        if !without_resize(new, old).semantic_eq(old) {
+        if changes_more(new, old) {
             place.forbidden("only cpu and memory resources for init or sidecar containers are mutable", errors);
         }
         if is_changed && !is_sidecar(new) {
@@ -212,20 +219,24 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Returns the new container with the old CPU, memory and resize policy.
-fn without_resize(new: &Value, old: &Value) -> Value {
-    let mut container = new.clone();
-    for list in ["requests", "limits"] {
-        if old.at(&["resources", list]).is_none() {
-            container.remove_at(&["resources", list]);
-            continue;
-        }
-        for resource in ["cpu", "memory"] {
-            restore(&mut container, old, &["resources", list, resource]);
-        }
+/// Returns whether a container changes in more than its CPU, memory and resize policy.
+fn changes_more(new: &Value, old: &Value) -> bool {
+    let mut rest = new.clone();
+    for path in [&["resources", "requests"][..], &["resources", "limits"], &["resizePolicy"]] {
+        restore(&mut rest, old, path);
     }
-    restore(&mut container, old, &["resizePolicy"]);
-    container
+    let [now, before] = [new, old].map(|container| container.get("resources").unwrap_or(&Value::Null));
+    changes_other_amounts(now, before) || !rest.semantic_eq(old)
+}
+
+/// Returns whether requests or limits differ in a resource other than CPU and memory.
+fn changes_other_amounts(new: &Value, old: &Value) -> bool {
+    let others = |resources: &Value, list: &str| {
+        let mut amounts = amounts_in(resources.get(list));
+        amounts.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
+        amounts
+    };
+    ["requests", "limits"].into_iter().any(|list| others(new, list) != others(old, list))
 }
 
 #[cfg(test)]

@@ -134,6 +134,20 @@ pub(super) fn default_pod_requests(spec: &mut Value) {
     }
 }
 
+/// Defaults the pod's limits of huge pages to its containers' sums, if it has resources of its own.
+pub(super) fn default_pod_huge_pages(spec: &mut Value) {
+    let own = |spec: &Value, list| spec.at(&["resources", list]).and_then(Value::as_object).is_some_and(has_some);
+    if !own(spec, "limits") && !own(spec, "requests") {
+        return;
+    }
+    for (name, sum) in container_limits(spec) {
+        let is_given = ["requests", "limits"].into_iter().any(|list| spec.at(&["resources", list, &name]).is_some());
+        if name.starts_with("hugepages-") && !is_given {
+            spec.set(&["resources", "limits", &name], sum.text());
+        }
+    }
+}
+
 /// Returns the QoS class, which determines the pods a node starves first: `BestEffort`, `Burstable` or `Guaranteed`.
 pub(crate) fn qos_class(spec: &Value) -> &'static str {
     let counted = |amounts: Amounts| -> Amounts {

@@ -1,5 +1,7 @@
 //! The strategy of v1 Pods: what creates and updates keep, drop and reset.
 
+use std::collections::{HashMap, VecDeque};
+
 use apimachinery::{
     Str, Value, array,
     meta::{TimeForm, Timestamp},
@@ -10,7 +12,10 @@ use registry::resource::{KindTraits, WriteContext};
 use super::{
     affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
 };
-use crate::{defaults::is_empty, strategy::Rules};
+use crate::{
+    defaults::{each, is_empty},
+    strategy::Rules,
+};
 
 /// The rules for pods.
 pub(crate) const RULES: Rules = Rules {
@@ -66,13 +71,10 @@ fn gated(pod: &Value) -> Option<Value> {
     })
 }
 
-fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
+/// Keeps the two names of the service account in step.
+fn update(_cx: &WriteContext<'_>, new: &mut Value, _old: &Value) {
     if let Some(spec) = new.get_mut("spec") {
         defaults::service_account(spec);
-    }
-    // A gated pod's gates may be removed and its constraints narrowed, so merge the label keys again.
-    if !is_empty(old.at(&["spec", "schedulingGates"])) && new.get("spec") != old.get("spec") {
-        affinity::merge_label_keys(cx.features, new);
     }
 }
 
@@ -82,6 +84,33 @@ fn status_update(_cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     {
         new.set(&["status", "qosClass"], class.clone());
     }
+    keep_observed_generations(new, old);
+}
+
+/// Keeps the observed generations that an update omits, as clients that do not know the field do.
+fn keep_observed_generations(new: &mut Value, old: &Value) {
+    let observed = |holder: &Value| holder.get("observedGeneration").and_then(Value::as_i64).filter(|n| *n != 0);
+    let keep = |holder: &mut Value, before: Option<i64>| {
+        if let (None, Some(generation)) = (observed(holder), before) {
+            holder.set(&["observedGeneration"], generation);
+        }
+    };
+    let (Some(status), Some(old)) = (new.get_mut("status"), old.get("status")) else { return };
+    keep(status, observed(old));
+    let old_conditions = old.get("conditions").and_then(Value::as_array).unwrap_or_default();
+    let new_conditions = status.get("conditions").and_then(Value::as_array).unwrap_or_default();
+    if old_conditions.iter().all(|c| observed(c).is_none()) || new_conditions.iter().all(|c| observed(c).is_some()) {
+        return;
+    }
+    // Conditions of the same type are paired in order.
+    let mut by_type: HashMap<&str, VecDeque<Option<i64>>> = HashMap::new();
+    for condition in old_conditions {
+        by_type.entry(condition.str_at(&["type"]).unwrap_or_default()).or_default().push_back(observed(condition));
+    }
+    each(status, "conditions", |condition| {
+        let before = by_type.get_mut(condition.str_at(&["type"]).unwrap_or_default()).and_then(VecDeque::pop_front);
+        keep(condition, before.flatten());
+    });
 }
 
 /// Returns the deletion grace period in seconds. A pod not running on a node is deleted immediately.

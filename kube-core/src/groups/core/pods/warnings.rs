@@ -119,6 +119,7 @@ fn about(features: &Features, object: &Field<'_>, is_template: bool) -> Vec<Stri
     fractions(&spec.at("overhead"), &mut notes);
     profiles(&spec, &annotations, is_template, &mut notes);
     ports(&spec, &mut notes);
+    port_names(&spec, &mut notes);
     // In a pod, a negative value has already been replaced with 1.
     if is_template && spec.at("terminationGracePeriodSeconds").int_or_zero() < 0 {
         let what = "must be >= 0; negative values are invalid and will be treated as 1";
@@ -143,6 +144,9 @@ pub(crate) fn renamed(label: &str) -> Option<&'static str> {
         "beta.kubernetes.io/instance-type" => {
             r#"deprecated since v1.17; use "node.kubernetes.io/instance-type" instead"#
         }
+        "app.kubernetes.io/created-by" => "deprecated since v1.9",
+        "scheduler.alpha.kubernetes.io/preferAvoidPods" => "deprecated since v1.22; use Taints and Tolerations instead",
+        "node-role.kubernetes.io/master" => r#"use "node-role.kubernetes.io/control-plane" instead"#,
         _ => return None,
     })
 }
@@ -182,6 +186,12 @@ fn node_term(term: &Field<'_>, notes: &mut Notes) {
         if let Some(what) = renamed(key.text()) {
             notes.add(&key, format_args!("{} is {what}", key.text()));
         }
+        // Only a preferred term can get here with such a value.
+        requirement.at("values").each(|value| {
+            for message in names::label_value(value.text()) {
+                notes.add(&value, format_args!("{} is invalid, {message}", value.text()));
+            }
+        });
     });
 }
 
@@ -230,7 +240,7 @@ fn volumes(features: &Features, volumes: &Field<'_>, notes: &mut Notes) {
             }
         }
         let claim = volume.at("ephemeral");
-        fraction(&claim.at("volumeClaimTemplate").at("spec").at("resources").at("requests"), "storage", notes);
+        claim_sizes(&claim.at("volumeClaimTemplate").at("spec"), notes);
     });
     for volume in volumes.items() {
         volume_path_conflicts::in_volume(volume, |text| notes.plain(text));
@@ -260,6 +270,19 @@ fn fractions(amounts: &Field<'_>, notes: &mut Notes) {
     }
 }
 
+/// Returns the warnings about a claim's spec.
+pub(crate) fn of_claim_spec(spec: &Field<'_>) -> Vec<String> {
+    let mut notes = Notes::default();
+    claim_sizes(spec, &mut notes);
+    notes.texts
+}
+
+fn claim_sizes(spec: &Field<'_>, notes: &mut Notes) {
+    for list in ["requests", "limits"] {
+        fraction(&spec.at("resources").at(list), "storage", notes);
+    }
+}
+
 fn fraction(amounts: &Field<'_>, resource: &str, notes: &mut Notes) {
     let amount = amounts.key(resource);
     // Only fractional quantities have one of these suffixes in canonical form.
@@ -286,7 +309,7 @@ fn profiles(spec: &Field<'_>, annotations: &Field<'_>, is_template: bool, notes:
     if annotations.key(SECCOMP_POD).is_set() && !has_own(spec.value(), "seccompProfile") {
         notes.add(&annotations.key(SECCOMP_POD), USE_SECCOMP);
     }
-    let pod_has_armor = has_own(spec.value(), "appArmorProfile");
+    let pod_armor = spec.value().at(&["securityContext", "appArmorProfile"]);
     let mentioned = |prefix| annotations.value().as_object().into_iter().flatten().any(|(k, _)| k.starts_with(prefix));
     let is_annotated = mentioned(SECCOMP_CONTAINER) || (is_template && mentioned(APP_ARMOR));
     each_container(spec, |container, value| {
@@ -297,7 +320,8 @@ fn profiles(spec: &Field<'_>, annotations: &Field<'_>, is_template: bool, notes:
             }
             // Pods get this warning when the annotation is read.
             let key = format!("{APP_ARMOR}{}", name(value));
-            let armored = pod_has_armor || has_own(value, "appArmorProfile");
+            let annotated = super::apparmor::profile(annotations.key(&key).text());
+            let armored = (pod_armor.is_some() && pod_armor == annotated.as_ref()) || has_own(value, "appArmorProfile");
             if is_template && !armored && annotations.key(&key).is_set() {
                 notes.add(&annotations.key(&key), USE_APP_ARMOR);
             }
@@ -371,6 +395,26 @@ fn ports(spec: &Field<'_>, notes: &mut Notes) {
             }
         }
     }
+}
+
+/// Warns of a port name that an earlier container has too.
+fn port_names(spec: &Field<'_>, notes: &mut Notes) {
+    let mut with_ports = super::validation::scope::containers(spec.value()).filter(|c| !list(c, "ports").is_empty());
+    if with_ports.nth(1).is_none() {
+        return;
+    }
+    let mut first: HashMap<String, String> = HashMap::new();
+    each_container(spec, |container, _| {
+        container.at("ports").each_item(|port, value| match first.get(name(value)) {
+            _ if name(value).is_empty() => {}
+            Some(other) => {
+                let shown = quote(name(value));
+                let effect = "services and probes that select ports by name will use";
+                notes.add(&port, format_args!("duplicate port name {shown} with {other}, {effect} {other}"));
+            }
+            None => drop(first.insert(name(value).to_owned(), port.to_string())),
+        });
+    });
 }
 
 fn conflict(host: i64, address: &str, other: &Port<'_>) -> Option<&'static str> {

@@ -14,37 +14,33 @@ const LISTS: [&str; 2] = ["addresses", "notReadyAddresses"];
 
 /// Validates new endpoints.
 pub(super) fn create(_cx: &WriteContext<'_>, endpoints: &Field<'_>, errors: &mut Errors) {
-    subsets(&endpoints.at("subsets"), &HashSet::new(), errors);
+    subsets(&endpoints.at("subsets"), errors);
 }
 
 /// Validates an update. Unchanged subsets were already accepted and are skipped.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (now, before) = (new.at("subsets"), old.at("subsets"));
     if !now.same(&before) {
-        let known = LISTS.iter().flat_map(|list| {
-            let lists = before.items().iter().filter_map(|subset| subset.get(list)?.as_array());
-            lists.flatten().filter_map(|address| address.str_at(&["ip"])).collect::<Vec<_>>()
-        });
-        subsets(&now, &known.collect::<HashSet<_>>(), errors);
+        subsets(&now, errors);
     }
 }
 
-fn subsets(subsets: &Field<'_>, known: &HashSet<&str>, errors: &mut Errors) {
+fn subsets(subsets: &Field<'_>, errors: &mut Errors) {
     subsets.each(|subset| {
         if LISTS.iter().all(|list| subset.at(list).is_empty()) {
             subset.required("must specify `addresses` or `notReadyAddresses`", errors);
         }
         for list in LISTS {
-            subset.at(list).each(|entry| address(&entry, known, errors));
+            subset.at(list).each(|entry| address(&entry, errors));
         }
         let ports = subset.at("ports");
         ports.each(|entry| port(&entry, ports.len() > 1, errors));
     });
 }
 
-fn address(address: &Field<'_>, known: &HashSet<&str>, errors: &mut Errors) {
+fn address(address: &Field<'_>, errors: &mut Errors) {
     let ip = address.at("ip");
-    ip.address_or_old(known, errors);
+    ip.address_or_old(&HashSet::new(), errors);
     address.at("hostname").check_some(names::dns1123_label, errors);
     let node = address.at("nodeName");
     if node.is_set() {

@@ -24,8 +24,6 @@ const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ran
 const NOT_FOR_EXTERNAL: &str = "may not be set for ExternalName services";
 const ONLY_BALANCED: &str = "may only be used when `type` is 'LoadBalancer'";
 const UNCHANGED: &str = "may not change once set";
-/// The port that kubelets listen on.
-const KUBELET_PORT: i64 = 10250;
 /// Maximum session affinity timeout, in seconds.
 const MAX_AFFINITY_SECONDS: i64 = 86400;
 
@@ -82,7 +80,7 @@ fn whole(service: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     spec.at("type").required_one_of(&["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"], errors);
     node_ports(&spec.at("ports"), view, errors);
     repeated_ports(&spec.at("ports"), errors);
-    source_ranges(service, view, &before("loadBalancerSourceRanges"), errors);
+    source_ranges(service, view, old.map(Field::value), errors);
     let allocate = spec.at("allocateLoadBalancerNodePorts");
     if allocate.is_set() && !view.is_balanced() {
         allocate.forbidden(ONLY_BALANCED, errors);
@@ -112,14 +110,6 @@ fn topology(service: &Field<'_>, errors: &mut Errors) {
 
 fn by_type(spec: &Field<'_>, service: Service<'_>, errors: &mut Errors) {
     let ips = spec.at("clusterIPs");
-    if service.is_balanced() {
-        spec.at("ports").each(|port| {
-            if port.at("port").int() == Some(KUBELET_PORT) {
-                let detail = format!("may not expose port {KUBELET_PORT} externally since it is used by kubelet");
-                port.invalid_as(KUBELET_PORT, detail, errors);
-            }
-        });
-    }
     match service.kind() {
         kind @ ("LoadBalancer" | "NodePort") if service.is_headless() => {
             ips.index(0).invalid(format!("may not be set to 'None' for {kind} services"), errors);
@@ -308,10 +298,11 @@ fn repeated_ports(ports: &Field<'_>, errors: &mut Errors) {
     });
 }
 
-fn source_ranges(service: &Field<'_>, view: Service<'_>, old: &[String], errors: &mut Errors) {
+fn source_ranges(service: &Field<'_>, view: Service<'_>, old: Option<&Value>, errors: &mut Errors) {
     let spec = service.at("spec");
     let ranges = spec.at("loadBalancerSourceRanges");
-    let old: HashSet<&str> = old.iter().map(String::as_str).collect();
+    let before = old.and_then(|old| old.at(&["spec", "loadBalancerSourceRanges"])).and_then(Value::as_array);
+    let known: HashSet<&str> = before.unwrap_or_default().iter().filter_map(Value::as_str).map(str::trim).collect();
     if !ranges.is_empty() {
         // Upstream's path uses the Go field name.
         let shown = spec.at("LoadBalancerSourceRanges");
@@ -319,7 +310,7 @@ fn source_ranges(service: &Field<'_>, view: Service<'_>, old: &[String], errors:
         if !view.is_balanced() {
             shown.forbidden(ONLY_BALANCED, errors);
         }
-        shown.each(|range| range.network_or_old(&old, errors));
+        shown.each(|range| range.with(&range.text().trim().into()).network_or_old(&known, errors));
         return;
     }
     let metadata = service.at("metadata");
@@ -331,8 +322,11 @@ fn source_ranges(service: &Field<'_>, view: Service<'_>, old: &[String], errors:
     if !view.is_balanced() {
         annotation.forbidden(ONLY_BALANCED, errors);
     }
+    if old.and_then(|old| old.at(&["metadata", "annotations", SOURCE_RANGES])) == Some(annotation.value()) {
+        return;
+    }
     for range in annotation.text().trim().split(',').filter(|_| !annotation.text().trim().is_empty()) {
-        annotation.with(&Value::from(range)).network_or_old(&HashSet::new(), errors);
+        annotation.with(&Value::from(range.trim())).network_or_old(&HashSet::new(), errors);
     }
 }
 
@@ -474,27 +468,4 @@ fn balancer_status(status: &Field<'_>, old: &Field<'_>, service: &Value, errors:
             }
         }
     });
-}
-
-#[cfg(test)]
-mod tests {
-    use apimachinery::{array, object};
-
-    use super::*;
-
-    #[test]
-    fn the_port_of_kubelets_stays_inside() {
-        let check = |kind: &str, expect: &[&str]| {
-            let ports = array![object! { "port" => KUBELET_PORT }];
-            let service = object! { "spec" => object! { "type" => kind, "ports" => ports } };
-            let (root, mut errors) = (Field::root(&service), Errors::default());
-            by_type(&root.at("spec"), Service(&service), &mut errors);
-            let texts: Vec<String> = errors.into_vec().iter().map(ToString::to_string).collect();
-            assert_eq!(texts, expect, "{kind}");
-        };
-        check("NodePort", &[]);
-        let refused =
-            "spec.ports[0]: Invalid value: 10250: may not expose port 10250 externally since it is used by kubelet";
-        check("LoadBalancer", &[refused]);
-    }
 }

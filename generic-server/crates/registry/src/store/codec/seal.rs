@@ -8,7 +8,7 @@ use crc32fast::Hasher;
 
 /// Increment this when the built-in types, their defaults or their conversions change within a release, or the way that
 /// custom resources are pruned and defaulted.
-const EDITION: u8 = 1;
+const EDITION: u8 = 2;
 
 /// The length of a seal, in bytes.
 pub(super) const LEN: usize = u32::BITS as usize;

@@ -99,16 +99,20 @@ pub(super) fn match_fields(pod: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
     let metadata = pod.at("metadata");
     let annotations = metadata.at("annotations");
     if !annotations.is_empty() {
-        let spec = pod.at("spec");
-        seccomp_matches(&spec, annotations.value(), errors);
-        if scope.os() != Some("windows") {
-            app_armor_matches(&spec, annotations.value(), errors);
-        }
+        match_profiles(&pod.at("spec"), annotations.value(), scope, errors);
+    }
+}
+
+/// Checks that the seccomp and AppArmor annotations of a pod or template agree with its fields.
+pub(super) fn match_profiles(spec: &Field<'_>, annotations: &Value, scope: &Scope<'_>, errors: &mut Errors) {
+    seccomp_matches(spec, annotations, errors);
+    if scope.os() != Some("windows") {
+        app_armor_matches(spec, annotations, errors);
     }
 }
 
 /// Validates that seccomp annotations and fields agree. Templates get only this comparison.
-pub(super) fn seccomp_matches(spec: &Field<'_>, annotations: &Value, errors: &mut Errors) {
+fn seccomp_matches(spec: &Field<'_>, annotations: &Value, errors: &mut Errors) {
     let compare = |key: &str, holder: &Field<'_>, errors: &mut Errors| {
         let Some(annotation) = annotations.get(key).and_then(Value::as_str) else { return };
         let context = holder.at("securityContext");

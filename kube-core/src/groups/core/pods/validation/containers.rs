@@ -25,7 +25,7 @@ pub(super) fn regular(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Er
         }
         probes::lifecycle(&container.at("lifecycle"), scope, errors);
         probes::all(&container, scope, errors);
-        restart_policy(&container, errors);
+        restart_policy(&container, scope, errors);
     });
     let mut ports = Seen::default();
     containers.each_item(|container, value| {
@@ -38,7 +38,7 @@ pub(super) fn init(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut Error
     let mut names_seen: Seen<&str> = list(scope.spec, "containers").iter().map(name).collect();
     containers.each_item(|container, value| {
         common(&container, scope, errors);
-        init_restart_policy(&container, errors);
+        init_restart_policy(&container, scope, errors);
         if names_seen.contains(name(value)) {
             container.at("name").duplicate_text(errors);
         } else if !name(value).is_empty() {
@@ -230,19 +230,19 @@ fn init_resize_policy(container: &Field<'_>, value: &Value, scope: &Scope<'_>, e
     }
 }
 
-fn init_restart_policy(container: &Field<'_>, errors: &mut Errors) {
+fn init_restart_policy(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let policy = container.at("restartPolicy");
     if policy.is_set() {
         let is_sidecar = policy.text() == "Always";
-        match (errors.has("ContainerRestartRules"), is_sidecar) {
-            (true, true) if !errors.has("RestartAllContainersOnContainerExits") => {
+        match (has_restart_rules(scope, errors), is_sidecar) {
+            (true, true) if !may_restart_all(scope, errors) => {
                 let rules = container.at("restartPolicyRules");
                 if !rules.is_empty() {
                     let detail = "restartPolicyRules are not allowed for init containers with restart policy Always";
                     rules.forbidden(detail, errors);
                 }
             }
-            (true, _) => restart_rules(container, errors),
+            (true, _) => restart_rules(container, scope, errors),
             (false, true) => {}
             (false, false) => policy.not_supported(&["Always"], errors),
         }
@@ -259,15 +259,15 @@ const MAX_RULES: usize = 20;
 const MAX_CODES: usize = 255;
 
 /// Validates a regular container's restart policy.
-fn restart_policy(container: &Field<'_>, errors: &mut Errors) {
-    if errors.has("ContainerRestartRules") {
-        restart_rules(container, errors);
+fn restart_policy(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    if has_restart_rules(scope, errors) {
+        restart_rules(container, scope, errors);
     } else {
         container.at("restartPolicy").forbid("may not be set for non-init containers", errors);
     }
 }
 
-fn restart_rules(container: &Field<'_>, errors: &mut Errors) {
+fn restart_rules(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let (policy, rules) = (container.at("restartPolicy"), container.at("restartPolicyRules"));
     if policy.is_set() {
         policy.one_of(&["Always", "Never", "OnFailure"], errors);
@@ -277,7 +277,7 @@ fn restart_rules(container: &Field<'_>, errors: &mut Errors) {
     if rules.len() > MAX_RULES {
         errors.push(FieldError::too_many(rules, rules.len(), MAX_RULES));
     }
-    let restarts_all = errors.has("RestartAllContainersOnContainerExits");
+    let restarts_all = may_restart_all(scope, errors);
     let actions = if restarts_all { &["Restart", "RestartAllContainers"][..] } else { &["Restart"] };
     rules.each(|rule| {
         rule.at("action").one_of(actions, errors);
@@ -291,4 +291,22 @@ fn restart_rules(container: &Field<'_>, errors: &mut Errors) {
             errors.push(FieldError::too_many(values, values.len(), MAX_CODES));
         }
     });
+}
+
+/// Returns whether containers may have restart policies and rules: the gate is on, or the old spec has them.
+pub(super) fn has_restart_rules(scope: &Scope<'_>, errors: &Errors) -> bool {
+    let of_init =
+        |c: &Value| !matches!(text(c, "restartPolicy"), "" | "Always") || !list(c, "restartPolicyRules").is_empty();
+    let used = |old: &Value| {
+        list(old, "initContainers").iter().any(of_init)
+            || list(old, "containers").iter().any(|c| !text(c, "restartPolicy").is_empty())
+    };
+    errors.has("ContainerRestartRules") || scope.tolerates(used)
+}
+
+/// Returns whether a rule may restart all containers: the gate is on, or the old spec relies on it.
+pub(super) fn may_restart_all(scope: &Scope<'_>, errors: &Errors) -> bool {
+    let of_sidecar = |c: &Value| text(c, "restartPolicy") == "Always" && !list(c, "restartPolicyRules").is_empty();
+    let used = |old: &Value| super::status::all_restart(old) || list(old, "initContainers").iter().any(of_sidecar);
+    errors.has("RestartAllContainersOnContainerExits") || scope.tolerates(used)
 }

@@ -39,33 +39,41 @@ pub(crate) use self::{
     claim_template::{attributes_class, spec as claim_spec, template_metadata},
     resources::class_overhead,
     scheduling::{node_selector, tolerations},
+    security::MAX_PROFILE,
     update::ephemeral_containers,
 };
 use crate::validation::{Errors, Field};
 
 /// Validates a pod template. `old` is the template before an update.
 pub(crate) fn validate_template(template: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
+    validate_template_metadata(template, old, errors);
     let (metadata, spec) = (template.at("metadata"), template.at("spec"));
+    let annotations = metadata.at("annotations");
+    let mut scope = Scope::new(spec.value(), old.map(spec::of), None);
+    spec::spec(&spec, &mut scope, errors);
+    if !annotations.is_empty() {
+        annotations::match_profiles(&spec, annotations.value(), &scope, errors);
+    }
+    if !spec.at("ephemeralContainers").is_empty() {
+        spec.at("ephemeralContainers").forbidden("ephemeral containers not allowed in pod template", errors);
+    }
+}
+
+/// Validates the labels and annotations of a pod template.
+pub(crate) fn validate_template_metadata(template: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
+    let metadata = template.at("metadata");
     let (labels, annotations) = (metadata.at("labels"), metadata.at("annotations"));
-    // Upstream reports these directly under the template's path.
+    // Upstream's paths leave out `metadata`.
     let (label_place, annotation_place) = (template.at("labels"), template.at("annotations"));
     if let Some(map) = labels.value().as_object() {
         errors.extend(validate_labels(map, label_place.path()));
     }
     let annotations = annotation_place.with(annotations.value());
-    if let Some(map) = annotations.value().as_object() {
-        errors.extend(validation::validate_annotations(map, annotations.path()));
-    }
-    let mut scope = Scope::new(spec.value(), old.map(spec::of), None);
+    let Some(map) = annotations.value().as_object() else { return };
+    errors.extend(validation::validate_annotations(map, annotations.path()));
+    let scope = Scope::new(spec::of(template.value()), old.map(spec::of), None);
     let old_annotations = old.and_then(|old| old.at(&["metadata", "annotations"]));
     annotations::known(&annotations, old_annotations, &scope, errors);
-    spec::spec(&spec, &mut scope, errors);
-    if !annotations.is_empty() {
-        annotations::seccomp_matches(&spec, annotations.value(), errors);
-    }
-    if !spec.at("ephemeralContainers").is_empty() {
-        spec.at("ephemeralContainers").forbidden("ephemeral containers not allowed in pod template", errors);
-    }
 }
 
 /// Validates a new pod.

@@ -101,7 +101,7 @@ fn seccomp(profile: &Field<'_>, errors: &mut Errors) {
 }
 
 /// The maximum path length on Linux.
-const MAX_PROFILE: usize = 4095;
+pub(crate) const MAX_PROFILE: usize = 4095;
 
 fn app_armor(profile: &Field<'_>, errors: &mut Errors) {
     if !profile.is_set() {
@@ -132,6 +132,9 @@ fn app_armor(profile: &Field<'_>, errors: &mut Errors) {
 
 /// The maximum length of a sysctl name.
 const MAX_SYSCTL: usize = 253;
+/// The `kernel.` parameters that belong to the IPC namespace.
+const IPC: &[&str] =
+    &["sem", "shm", "shmall", "shmmax", "shmmni", "shm_rmid_forced", "msg", "msgmax", "msgmnb", "msgmni"];
 
 fn sysctls(parameters: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
@@ -173,10 +176,8 @@ fn is_sysctl(name: &str) -> bool {
 /// Returns the namespace that a sysctl belongs to, if the spec shares it with the host.
 fn shared_by(parameter: &str, spec: &Value) -> Option<&'static str> {
     let dotted = dotted(parameter);
-    let ipc = dotted.starts_with("kernel.shm")
-        || dotted.starts_with("kernel.msg")
-        || dotted.starts_with("fs.mqueue.")
-        || dotted == "kernel.sem";
+    let ipc =
+        dotted.starts_with("fs.mqueue.") || dotted.strip_prefix("kernel.").is_some_and(|name| IPC.contains(&name));
     if is_true(spec, "hostNetwork") && dotted.starts_with("net.") {
         Some("hostNetwork")
     } else if is_true(spec, "hostIPC") && ipc {

@@ -87,7 +87,7 @@ fn claims(claims: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
     claims.each_item(|claim, value| {
         if scope.is_mirror() {
-            return errors.push(FieldError::forbidden("", "static pods do not support resource claims"));
+            return errors.push(FieldError::forbidden("[]", "static pods do not support resource claims"));
         }
         let name = claim.at("name");
         let text = super::scope::name(value);

@@ -11,10 +11,11 @@ use apimachinery::{
 };
 
 use super::{
+    containers::{has_restart_rules, may_restart_all},
     internal, network,
     scope::{Scope, has, list, name, text},
 };
-use crate::validation::{Errors, Field, Seen};
+use crate::validation::{Errors, Field, Seen, is_native};
 
 /// The container status lists and their corresponding spec lists.
 const STATUSES: [(&str, &str); 3] = [
@@ -36,10 +37,11 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
         class.invalid_text("field is immutable", errors);
     }
     for (member, containers) in STATUSES {
-        transitions(&status.at(member), list(old_status, member), old_spec, containers, errors);
+        transitions(&status.at(member), list(old_status, member), old_spec, containers, scope, errors);
     }
     claim_statuses(&status.at("resourceClaimStatuses"), scope, errors);
     extended_claim(&status.at("extendedResourceClaimStatus"), scope, errors);
+    node_allocatable_claims(&status, scope, errors);
     addresses(&status.at("podIPs"), list(old_status, "podIPs"), "PodIP", errors);
     host_addresses(&status, old_status, errors);
     for (member, _) in STATUSES {
@@ -86,12 +88,11 @@ fn ended(status: &Value) -> Option<&Value> {
 }
 
 /// Validates that permanently terminated containers stay terminated.
-fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, errors: &mut Errors) {
+fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, scope: &Scope<'_>, errors: &mut Errors) {
     if !old.iter().any(|status| ended(status).is_some()) {
         return;
     }
-    let (has_rules, restarts_all) =
-        (errors.has("ContainerRestartRules"), errors.has("RestartAllContainersOnContainerExits"));
+    let (has_rules, restarts_all) = (has_restart_rules(scope, errors), may_restart_all(scope, errors));
     if containers != "ephemeralContainers" && has_rules && restarts_all && all_restart(spec) {
         return;
     }
@@ -107,7 +108,9 @@ fn transitions(new: &Field<'_>, old: &[Value], spec: &Value, containers: &str, e
         }
         let code = terminated.get("exitCode").and_then(Value::as_i64).unwrap_or_default();
         // Without container restart rules, the pod's restart policy applies.
-        let container = if has_rules { by_name.get(name(before)).copied() } else { Some(&Value::Null) };
+        // Without rules, only a sidecar has a policy of its own.
+        let own = by_name.get(name(before)).copied();
+        let container = if has_rules { own } else { own.or(Some(&Value::Null)) };
         if containers == "ephemeralContainers" || !container.is_some_and(|c| restarts(c, spec, code, restarts_all)) {
             let status = new.index(i);
             status.at("state").forbidden("may not be transitioned to non-terminated state", errors);
@@ -121,7 +124,7 @@ fn by_name(containers: &[Value]) -> HashMap<&str, &Value> {
 }
 
 /// Returns whether any container's exit can restart all containers.
-fn all_restart(spec: &Value) -> bool {
+pub(super) fn all_restart(spec: &Value) -> bool {
     let restarts = |container: &Value| {
         list(container, "restartPolicyRules").iter().any(|rule| text(rule, "action") == "RestartAllContainers")
     };
@@ -206,6 +209,34 @@ fn extended_claim(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
         }
     });
     status.at("resourceClaimName").check_given(names::dns1123_subdomain, errors);
+}
+
+/// Validates the node's own resources that the pod's claims use.
+fn node_allocatable_claims(status: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let known = LazyCell::new(|| -> HashSet<&str> {
+        let claims = list(scope.spec, "resourceClaims").iter().chain(list(status.value(), "resourceClaimStatuses"));
+        claims.filter_map(|claim| claim.str_at(&["resourceClaimName"])).collect()
+    });
+    status.at("nodeAllocatableResourceClaimStatuses").each(|claim| {
+        let (claim_name, resources) = (claim.at("resourceClaimName"), claim.at("resources"));
+        if claim_name.is_empty() {
+            claim_name.required("must not be empty", errors);
+        }
+        if !known.contains(claim_name.text()) {
+            claim_name.invalid_text("no mapping found in pod reference", errors);
+        }
+        for field in [claim.at("containers"), resources].iter().filter(|field| field.is_empty()) {
+            field.required("must not be empty", errors);
+        }
+        resources.each_key(|resource, amount| {
+            if !is_native(resource) {
+                amount.invalid_as(resource, "must be a node allocatable resource name", errors);
+            }
+            if amount.quantity().sign() < 0 {
+                amount.invalid_as(amount.quantity_text(), "must be non-negative", errors);
+            }
+        });
+    });
 }
 
 /// Validates that there is at most one address per family. Existing malformed addresses are tolerated.

@@ -125,15 +125,12 @@ fn tolerated(member: &str, before: usize, scope: &Scope<'_>, errors: &mut Errors
         "projected" if scope.tolerates(projected::has_odd_token_path) => errors.retain(before, |e| {
             !(e.field.ends_with(".projected.path") && e.kind == apimachinery::meta::FieldErrorKind::Invalid)
         }),
-        "image" if scope.tolerates(has_unnamed_image) => {
+        // A template may leave the reference to whoever makes its pods.
+        "image" if !scope.is_pod() => {
             errors.retain(before, |e| !e.field.ends_with(".image.reference"));
         }
         _ => {}
     }
-}
-
-fn has_unnamed_image(spec: &Value) -> bool {
-    list(spec, "volumes").iter().any(|v| v.get("image").is_some_and(|image| text(image, "reference").is_empty()))
 }
 
 /// Validates the name of the claim generated for the volume.
