@@ -16,7 +16,7 @@ use registry::resource::WriteContext;
 use crate::{
     groups::core::pods::{
         template::{is_selected, lasting_template, runs_on, template},
-        validation::claim_spec,
+        validation::{claim_spec, validate_template_metadata},
     },
     validation::{Errors, Field, Go, Member, shown},
 };
@@ -34,19 +34,25 @@ const SET_STRATEGY: &[Member] =
 
 /// Validates a deployment.
 pub(super) fn deployment(_cx: &Cx<'_>, deployment: &Field<'_>, errors: &mut Errors) {
-    deployment_spec(&deployment.at("spec"), None, errors);
+    deployment_spec(deployment, None, errors);
 }
 
 pub(super) fn deployment_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    deployment_spec(&new.at("spec"), Some(&old.at("spec")), errors);
+    deployment_spec(new, Some(&old.at("spec")), errors);
     keeps_selector(new, old, errors);
 }
 
-fn deployment_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
+fn deployment_spec(deployment: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
+    let spec = &deployment.at("spec");
     spec.at("replicas").non_negative(errors);
     replicated(spec, old, errors);
     deployment_strategy(&spec.at("strategy"), errors);
-    spec.none_negative(&["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"], errors);
+    spec.none_negative(&["minReadySeconds", "revisionHistoryLimit"], errors);
+    let rollback = deployment.value().str_at(&super::workloads::ROLLBACK_TO).and_then(|text| text.parse::<i64>().ok());
+    if let Some(revision) = rollback.filter(|revision| *revision < 0) {
+        errors.push(FieldError::invalid("spec.rollback.version", revision, "must be greater than or equal to 0"));
+    }
+    spec.at("progressDeadlineSeconds").non_negative(errors);
     let deadline = spec.at("progressDeadlineSeconds");
     if deadline.int().is_some_and(|seconds| seconds <= spec.at("minReadySeconds").int_or_zero()) {
         deadline.invalid("must be greater than minReadySeconds", errors);
@@ -315,6 +321,9 @@ fn stateful_set_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Err
     let pods = spec.at("template");
     if selector.selects_everything() || is_selected(&pods, &selector, errors) {
         claiming_template(spec, old, errors);
+        // Upstream checks these again, also where it tolerates the old template.
+        let old_pods = old.and_then(|old| old.value().get("template"));
+        validate_template_metadata(&pods, old_pods, errors);
     } else {
         selector.invalid_selector("", errors);
     }

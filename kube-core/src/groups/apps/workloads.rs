@@ -13,7 +13,7 @@ use crate::{
         pods::{image_volumes, template::warnings},
     },
     strategy::{FeatureRules, Rules},
-    validation::not_an_int64,
+    validation::{Field, not_an_int64},
 };
 
 const WORKLOAD: Rules = Rules::WORKLOAD;
@@ -59,7 +59,10 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .validate(validation::daemon_set)
     .validate_update(validation::daemon_set_update)
     .validate_status(validation::daemon_set_status)
-    .warn(pods::warnings::controller);
+    .warn(|features, set, old| match old {
+        Some(old) if template_generation(old) == template_generation(set) => Vec::new(),
+        _ => pods::warnings::controller(features, set, None),
+    });
 
 /// The rules for stateful sets.
 pub(super) const STATEFUL_SETS: Rules = WORKLOAD
@@ -87,6 +90,11 @@ pub(super) const CONTROLLER_REVISIONS: Rules =
 
 fn stateful_set_warnings(features: &Features, set: &Value, old: Option<&Value>) -> Vec<String> {
     let mut warnings = pods::warnings::controller(features, set, old);
+    Field::root(set).at("spec").at("volumeClaimTemplates").each(|claim| {
+        // Upstream's path has no `spec` on a create, and the Go field's name on an update.
+        let place = if old.is_some() { claim.at("Spec") } else { claim };
+        warnings.extend(pods::warnings::of_claim_spec(&place.with(claim.at("spec").value())));
+    });
     if set.at(&["spec", "revisionHistoryLimit"]).and_then(Value::as_i64).is_some_and(|limit| limit < 0) {
         let text =
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; a value >= 0 is recommended";
@@ -96,7 +104,7 @@ fn stateful_set_warnings(features: &Features, set: &Value, old: Option<&Value>) 
 }
 
 /// The annotation for a field that exists only in an older version.
-const ROLLBACK_TO: [&str; 3] = ["metadata", "annotations", "deprecated.deployment.rollback.to"];
+pub(super) const ROLLBACK_TO: [&str; 3] = ["metadata", "annotations", "deprecated.deployment.rollback.to"];
 
 fn deployment(deployment: &mut Value) {
     match deployment.str_at(&ROLLBACK_TO).map(str::parse::<i64>) {

@@ -9,10 +9,7 @@ use registry::{
 use super::{status, validation};
 use crate::{
     defaults::{each, is_empty, pointer, text, within},
-    groups::core::{
-        pods,
-        pods::template::{named_after, warnings},
-    },
+    groups::core::{pods, pods::template::named_after},
     strategy::{FeatureRules, Rules},
 };
 
@@ -28,7 +25,7 @@ pub(super) const JOBS: Rules = Rules {
 .revalidate(validation::job_again)
 .validate_update(validation::job_update)
 .validate_status(status::job)
-.warn(job_warnings);
+.warn(|features, job, old| spec_warnings(features, job, old, &["spec"]));
 
 /// The rules for cron jobs.
 pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
@@ -37,11 +34,10 @@ pub(super) const CRON_JOBS: Rules = Rules::WORKLOAD
     .validate(validation::cron_job)
     .validate_update(validation::cron_job_update)
     .warn(|features, job, old| {
-        let mut warnings = named_after(job, old);
+        let mut warnings = spec_warnings(features, job, old, &["spec", "jobTemplate", "spec"]);
         if job.str_at(&["spec", "schedule"]).is_some_and(|schedule| schedule.contains("TZ")) {
             warnings.push(ZONE_IN_SCHEDULE.to_owned());
         }
-        warnings.extend(pods::warnings::within(features, job, old, &["spec", "jobTemplate", "spec", "template"]));
         warnings
     });
 
@@ -76,20 +72,27 @@ const REPLACEMENT: FeatureRules = FeatureRules {
 const ORPHANED: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to \
                         remove them or set propagationPolicy=Orphan to suppress this warning";
 
-const ZONE_IN_SCHEDULE: &str = "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone field instead, see \
-    https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/#time-zones for more details";
+const ZONE_IN_SCHEDULE: &str = "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see \
+    https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details";
 
 const MANY_INDEXES: &str = "In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes \
     might not be able to track completedIndexes when a big number of indexes fail";
 
-fn job_warnings(features: &Features, job: &Value, old: Option<&Value>) -> Vec<String> {
-    let mut all = Vec::new();
-    let count = |member: &str| job.at(&["spec", member]).and_then(Value::as_i64).unwrap_or(0);
-    let indexed = job.str_at(&["spec", "completionMode"]) == Some("Indexed");
-    if old.is_none() && indexed && count("completions") > 100_000 && count("parallelism") > 10_000 {
-        all.push(MANY_INDEXES.to_owned());
+/// Returns the warnings about a new or changed Job or CronJob, whose job spec is at `path`.
+fn spec_warnings(features: &Features, job: &Value, old: Option<&Value>, path: &[&str]) -> Vec<String> {
+    let mut all = named_after(job, old);
+    if old.is_some_and(|old| old.at(&["metadata", "generation"]) == job.at(&["metadata", "generation"])) {
+        return all;
     }
-    all.extend(warnings(features, job, old));
+    let spec = job.at(path).unwrap_or(&Value::Null);
+    let count = |member: &str| spec.get(member).and_then(Value::as_i64).unwrap_or(0);
+    if spec.str_at(&["completionMode"]) == Some("Indexed")
+        && count("completions") > 100_000
+        && count("parallelism") > 10_000
+    {
+        all.push(format!("{}: {MANY_INDEXES}", path.join(".")));
+    }
+    all.extend(pods::warnings::within(features, job, old, &[path, &["template"]].concat()));
     all
 }
 

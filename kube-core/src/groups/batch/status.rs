@@ -160,7 +160,7 @@ fn finish(update: &Update<'_>, errors: &mut Errors) {
     let some = !uncounted.at("failed").is_empty() || !uncounted.at("succeeded").is_empty();
     if (update.changes_finish() || update.changes("uncountedTerminatedPods")) && some {
         let shown = shown(uncounted.value(), UNCOUNTED);
-        uncounted.invalid_as(shown, "uncountedTerminatedPods needs to be empty for finished job", errors);
+        uncounted.invalid_as(shown, "must be empty for finished job", errors);
     }
 }
 

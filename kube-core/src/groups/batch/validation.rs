@@ -36,7 +36,11 @@ pub(super) fn job(_cx: &Cx<'_>, job: &Field<'_>, errors: &mut Errors) {
 
 fn whole_job(job: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = job.at("spec");
-    generated_selector(job, old.is_none(), errors);
+    // Jobs from before 1.27 lack the prefixed labels.
+    let had = |old: &Field<'_>, key| old.value().at(&["spec", "template", "metadata", "labels", key]).is_some();
+    let prefixed = old
+        .is_none_or(|old| had(old, "batch.kubernetes.io/job-name") && had(old, "batch.kubernetes.io/controller-uid"));
+    generated_selector(job, prefixed, errors);
     job_spec(&spec, old.map(|old| old.at("spec")).as_ref(), errors);
     let completions = spec.at("completions").int_or_zero();
     if is_indexed(&spec) && completions > 0 {
@@ -71,8 +75,6 @@ fn generated_selector(job: &Field<'_>, prefixed: bool, errors: &mut Errors) {
     ];
     for (key, value) in &all[..if prefixed { 4 } else { 2 }] {
         has_label(&labels, key, value.text(), errors);
-    }
-    for (key, value) in all {
         expected.set(&[key], value.text());
     }
     if selects(selector.value(), &expected) == Some(false) {
@@ -348,7 +350,8 @@ fn may_be_rescheduled(old: &Field<'_>) -> bool {
     let (spec, status) = (old.at("spec"), old.at("status"));
     let suspended = super::status::is_true(&status, "Suspended");
     spec.at("suspend").is_true()
-        && (!status.at("startTime").is_set() || (suspended && status.at("active").int_or_zero() == 0))
+        && (!status.at("startTime").is_set() || suspended)
+        && status.at("active").int_or_zero() == 0
 }
 
 /// Validates a cron job.

@@ -29,14 +29,14 @@ pub(super) fn slice(_cx: &WriteContext<'_>, slice: &Field<'_>, errors: &mut Erro
 fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let kind = slice.at("addressType");
     kind.required_one_of(&["FQDN", "IPv4", "IPv6"], errors);
+    let all = slice.at("ports");
+    if is_short(&all, MAX_PORTS, errors) {
+        ports(&all, errors);
+    }
     let endpoints = slice.at("endpoints");
     let is_old = old.is_some_and(|old| endpoints.same(&old.at("endpoints")));
     if !is_old && is_short(&endpoints, MAX_ENDPOINTS, errors) {
         endpoints.each(|entry| endpoint(&entry, kind.text(), errors));
-    }
-    let all = slice.at("ports");
-    if is_short(&all, MAX_PORTS, errors) {
-        ports(&all, errors);
     }
 }
 

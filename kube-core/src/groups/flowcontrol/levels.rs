@@ -34,6 +34,11 @@ const SPEC: &[Member] = &[
 /// Validates a priority level.
 pub(super) fn level(cx: &WriteContext<'_>, level: &Field<'_>, errors: &mut Errors) {
     let (metadata, spec) = (level.at("metadata"), level.at("spec"));
+    const KEEP_ZERO: &str = "flowcontrol.k8s.io/v1beta3-preserve-zero-concurrency-shares";
+    let annotations = metadata.at("annotations");
+    if annotations.key(KEEP_ZERO).is_set() {
+        annotations.forbidden(format!("annotation '{KEEP_ZERO}' is forbidden"), errors);
+    }
     let name = metadata.at("name").text();
     let kind = spec.at("type");
     if (name == "exempt") != (kind.text() == "Exempt") {

@@ -4,7 +4,7 @@ use apimachinery::Value;
 
 use super::{levels, validation};
 use crate::{
-    defaults::{number, part, pointer, within},
+    defaults::{number, pointer, within},
     strategy::Rules,
 };
 
@@ -23,11 +23,10 @@ pub(super) const PRIORITY_LEVELS: Rules =
 
 fn priority_level(level: &mut Value) {
     within(level, "spec", |spec| {
-        if spec.str_at(&["type"]) == Some("Exempt") {
-            let exempt = part(spec, "exempt");
+        within(spec, "exempt", |exempt| {
             pointer(exempt, "nominalConcurrencyShares", 0);
             pointer(exempt, "lendablePercent", 0);
-        }
+        });
         within(spec, "limited", |limited| {
             pointer(limited, "nominalConcurrencyShares", 30);
             pointer(limited, "lendablePercent", 0);

@@ -45,10 +45,9 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
             ip.address_or_old(&old_ips, errors);
         }
         if !host.is_empty() {
+            host.check(names::dns1123_subdomain, errors);
             if parse_sloppy(host.text()).is_some() {
                 host.invalid("must be a DNS name, not an IP address", errors);
-            } else {
-                host.check(names::dns1123_subdomain, errors);
             }
         }
     });
@@ -57,7 +56,7 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, e
 /// Returns warnings for an ingress.
 pub(super) fn warnings(_features: &Features, ingress: &Value, old: Option<&Value>) -> Vec<String> {
     let is_there = |object: &Value| object.at(&["metadata", "annotations", CLASS]).is_some();
-    if old.is_none() && is_there(ingress) {
+    if old.is_none() && is_there(ingress) && ingress.at(&["spec", "ingressClassName"]).is_none() {
         return vec![format!("annotation \"{CLASS}\" is deprecated, please use 'spec.ingressClassName' instead")];
     }
     Vec::new()

@@ -49,11 +49,12 @@ fn networks(policy: &Value) -> Vec<String> {
 fn policy_spec(spec: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     let old_networks = old.map(networks).unwrap_or_default();
     let old_networks: HashSet<&str> = old_networks.iter().map(String::as_str).collect();
-    spec.at("podSelector").label_selector(errors);
+    let old_selector = old.and_then(|old| old.at(&["spec", "podSelector"])).map(Field::root);
+    spec.at("podSelector").label_selector_as_before(old_selector.as_ref(), errors);
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
         spec.at(direction).each(|rule| {
             rule.at("ports").each(|port| policy_port(&port, errors));
-            rule.at(peers).each(|peer| policy_peer(&peer, &old_networks, errors));
+            rule.at(peers).each(|peer| policy_peer(&peer, &old_networks, old_selector.as_ref(), errors));
         });
     }
     let types = spec.at("policyTypes");
@@ -92,13 +93,13 @@ fn policy_port(entry: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-fn policy_peer(peer: &Field<'_>, old_networks: &HashSet<&str>, errors: &mut Errors) {
+fn policy_peer(peer: &Field<'_>, old_networks: &HashSet<&str>, old_selector: Option<&Field<'_>>, errors: &mut Errors) {
     let mut peers = 0;
     for member in ["podSelector", "namespaceSelector"] {
         let selector = peer.at(member);
         if selector.is_set() {
             peers += 1;
-            selector.label_selector(errors);
+            selector.label_selector_as_before(old_selector, errors);
         }
     }
     let block = peer.at("ipBlock");
@@ -118,18 +119,10 @@ fn ip_block(block: &Field<'_>, old_networks: &HashSet<&str>, errors: &mut Errors
     if !cidr.is_given(errors) {
         return;
     }
-    let before = errors.len();
     cidr.network_or_old(old_networks, errors);
-    if errors.len() > before {
-        return;
-    }
     let Some(network) = Cidr::parse_sloppy(cidr.text()) else { return };
     block.at("except").each(|except| {
-        let before = errors.len();
         except.network_or_old(old_networks, errors);
-        if errors.len() > before {
-            return;
-        }
         let Some(part) = Cidr::parse_sloppy(except.text()) else { return };
         if !network.contains(part.ip) || part.prefix <= network.prefix {
             except.invalid("must be a strict subset of `cidr`", errors);
@@ -199,19 +192,17 @@ pub(super) fn range(_cx: &WriteContext<'_>, range: &Field<'_>, errors: &mut Erro
         texts.iter().map(|text| Cidr::parse_sloppy(text).map(|cidr| family(cidr.ip))).collect();
     match texts.len() {
         0 => return cidrs.required("at least one CIDR required", errors),
-        1 => {}
-        2 => {
-            if families[0].is_some() && families[0] == families[1] {
-                let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-                return cidrs.invalid(detail, errors);
-            }
-        }
+        1 | 2 => {}
         _ => {
             let shown = BadValue::verbatim(format!(r#"{{"CIDRs":{}}}"#, BadValue::from(cidrs.value())));
             return cidrs.invalid_as(shown, "may only hold up to 2 values", errors);
         }
     }
     cidrs.each(|cidr| cidr.check(|text| ip::cidr(text, CANONICAL), errors));
+    if matches!(families[..], [Some(first), Some(second)] if first == second) {
+        let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
+        cidrs.invalid(detail, errors);
+    }
 }
 
 /// Validates a ServiceCIDR update, which may only add a second family.

@@ -18,7 +18,8 @@ const RULES: Rules = Rules::PLAIN
     .any_finalizers()
     .validate(validation::class)
     .revalidate(|cx, new, _, errors| validation::class(cx, new, errors))
-    .validate_update(validation::class_update);
+    .validate_update(validation::class_update)
+    .warn(|_, class, _| validation::warnings(class));
 
 /// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {

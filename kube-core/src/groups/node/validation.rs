@@ -1,11 +1,17 @@
 //! Validates node.k8s.io/v1 RuntimeClasses.
 
-use apimachinery::meta::{FieldError, names};
+use apimachinery::{
+    Value,
+    meta::{FieldError, names},
+};
 use registry::resource::WriteContext;
 
 use crate::{
-    groups::core::pods::validation::{class_overhead, tolerations as check_tolerations},
-    validation::{Errors, Field, Go, Member, repeated, shown},
+    groups::core::pods::{
+        validation::{class_overhead, tolerations as check_tolerations},
+        warnings::renamed,
+    },
+    validation::{Errors, Field, Go, Member, Seen, shown},
 };
 
 const TOLERATION: &[Member] = &[
@@ -24,13 +30,24 @@ pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Erro
     scheduling.at("nodeSelector").labels(errors);
     let tolerations = scheduling.at("tolerations");
     check_tolerations(&tolerations, false, errors);
-    for i in repeated(tolerations.items()) {
-        errors.push(FieldError::duplicate(tolerations.index(i), shown(&tolerations.items()[i], TOLERATION)));
-    }
+    let mut seen = Seen::default();
+    tolerations.each_item(|toleration, value| {
+        if !seen
+            .insert(["key", "operator", "value", "effect"].map(|member| value.str_at(&[member]).unwrap_or_default()))
+        {
+            errors.push(FieldError::duplicate(toleration, shown(value, TOLERATION)));
+        }
+    });
 }
 
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     new.at("handler").immutable(&old.at("handler"), errors);
+}
+
+/// Warns of deprecated node labels.
+pub(super) fn warnings(class: &Value) -> Vec<String> {
+    let labels = Field::root(class).at("scheduling").at("nodeSelector").keys().filter_map(renamed).collect::<Vec<_>>();
+    labels.into_iter().map(|what| format!("scheduling.nodeSelector: {what}")).collect()
 }
 
 #[cfg(test)]

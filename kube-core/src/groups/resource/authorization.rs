@@ -65,7 +65,9 @@ impl Grants {
         }
         if self.is_granular {
             errors.extend(self.binding(write, new, old).await);
-            errors.extend(self.reports(write, new, old).await);
+            if new.at(&["status", "allocation"]).is_some() {
+                errors.extend(self.reports(write, new, old).await);
+            }
         }
         errors
     }
@@ -103,7 +105,7 @@ impl Grants {
              verb=\"{verb}\" permission: {}",
             refusal.message
         );
-        Some(FieldError::forbidden("status", detail))
+        Some(FieldError::forbidden("status.allocation", detail))
     }
 
     /// Requires permission to act for a driver, from the devices' node or from any node, when its device statuses

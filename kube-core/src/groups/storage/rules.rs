@@ -36,6 +36,19 @@ fn class_warnings(_features: &Features, class: &Value, _old: Option<&Value>) -> 
     out
 }
 
+/// Warns of deprecated node labels in a capacity's topology.
+fn capacity_warnings(_features: &Features, capacity: &Value, _old: Option<&Value>) -> Vec<String> {
+    let (capacity, mut out) = (Field::root(capacity), Vec::new());
+    let topology = capacity.at("nodeTopology");
+    topology.at("matchExpressions").each(|requirement| {
+        let key = requirement.at("key");
+        out.extend(renamed(key.text()).map(|what| format!("{key}: {} is {what}", key.text())));
+    });
+    let labels = topology.at("matchLabels");
+    out.extend(labels.keys().filter_map(|key| Some(format!("{labels}.{key}: {}", renamed(key)?))));
+    out
+}
+
 /// Rules for CSI drivers.
 pub(super) const CSI_DRIVERS: Rules = Rules::PLAIN
     .conditional()
@@ -91,7 +104,8 @@ pub(super) const CAPACITIES: Rules = Rules::PLAIN
     .conditional()
     .validate(validation::capacity)
     .revalidate(validation::capacity_again)
-    .validate_update(validation::capacity_update);
+    .validate_update(validation::capacity_update)
+    .warn(capacity_warnings);
 
 /// Rules for volume attributes classes.
 pub(super) const ATTRIBUTES_CLASSES: Rules =

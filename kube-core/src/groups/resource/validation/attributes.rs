@@ -41,6 +41,12 @@ pub(super) fn count(attributes: &Field<'_>) -> usize {
     attributes.value().as_object().into_iter().flatten().map(|(_, attribute)| values(attribute)).sum()
 }
 
+/// Returns whether a device has an attribute that is a list.
+pub(super) fn has_lists(device: &Value) -> bool {
+    let mut attributes = device.get("attributes").and_then(Value::as_object).into_iter().flatten();
+    attributes.any(|(_, attribute)| FORMS[4..].iter().any(|form| attribute.get(form).is_some()))
+}
+
 /// Validates an attribute, which must have one value of one type.
 pub(super) fn attribute(attribute: &Field<'_>, errors: &mut Errors) {
     text(&attribute.at("string"), errors);

@@ -2,23 +2,16 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{
-    Value,
-    meta::{Quantity, field_error::FieldError},
-};
+use apimachinery::meta::{Quantity, field_error::FieldError};
 
 use super::attributes::entries;
 use crate::validation::{Errors, Field};
 
 const MAX_VALUES: usize = 10;
 
-/// Validates a device's capacity, unless it is unchanged.
-pub(super) fn capacity(device: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
+/// Validates a device's capacity.
+pub(super) fn capacity(device: &Field<'_>, errors: &mut Errors) {
     let capacity = device.at("capacity");
-    let before = old.map(|old| old.get("capacity").unwrap_or(&Value::Null));
-    if before.is_some_and(|before| before.semantic_eq(capacity.value())) {
-        return;
-    }
     let shared = device.at("allowMultipleAllocations").is_true();
     let rule = |amount: &Field<'_>, errors: &mut Errors| {
         let policy = amount.at("requestPolicy");

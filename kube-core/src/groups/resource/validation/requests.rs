@@ -123,6 +123,8 @@ fn constraint(constraint: &Field<'_>, requests: &Requests<'_>, errors: &mut Erro
         names::fully_qualified(&same, errors);
     } else if distinct.is_set() {
         names::fully_qualified(&distinct, errors);
+    } else if !errors.has("DRAConsumableCapacity") {
+        same.required("", errors);
     } else {
         let detail =
             "exactly one of \"matchAttribute\" or \"distinctAttribute\" is required, but multiple fields are set";

@@ -11,7 +11,7 @@ use registry::resource::WriteContext;
 use super::{attributes, capacity, named, names, taints};
 use crate::{
     groups::core::pods::validation::{internal::shown, node_selector},
-    validation::{Errors, Field},
+    validation::{Errors, Field, is_native},
 };
 
 const MAX_DEVICES: usize = 128;
@@ -66,7 +66,7 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
         spec.invalid_as("", "only one of `sharedCounters` or `devices` is allowed", errors);
     }
     let has = |member: &str| devices.items().iter().any(|d| !Field::root(d).at(member).is_empty());
-    let elaborate = has("taints") || has("consumesCounters");
+    let elaborate = has("taints") || has("consumesCounters") || devices.items().iter().any(attributes::has_lists);
     let most = if elaborate { MAX_ELABORATE_DEVICES } else { MAX_DEVICES };
     let by_device = spec.at("perDeviceNodeSelection").is_true();
     let before = old.map(|old| by_name(old.value())).unwrap_or_default();
@@ -158,12 +158,31 @@ fn device(device: &Field<'_>, old: Option<&Value>, by_device: bool, errors: &mut
         device.invalid_as(values as i64, detail, errors);
     }
     attributes::entries(&attributes, attributes::attribute, errors);
-    capacity::capacity(device, old, errors);
+    capacity::capacity(device, errors);
     taints::taints(&device.at("taints"), old, errors);
     let consumption = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "counterSet", errors);
     named(&device.at("consumesCounters"), MAX_CONSUMPTIONS, "counterSet", consumption, errors);
     device_nodes(device, by_device, errors);
     taints::binding_conditions(device, errors);
+    node_allocatable_mappings(device, errors);
+}
+
+/// Validates how a device maps to the node's own resources. The multiplier is defaulted, so a mapping is never empty.
+fn node_allocatable_mappings(device: &Field<'_>, errors: &mut Errors) {
+    device.at("nodeAllocatableResourceMappings").each_key(|resource, mapping| {
+        if !is_native(resource) {
+            mapping.invalid_as(resource, "must be a node allocatable resource name", errors);
+        }
+        let (multiplier, key) = (mapping.at("allocationMultiplier"), mapping.at("capacityKey"));
+        if multiplier.is_set() && multiplier.quantity().sign() <= 0 {
+            multiplier.invalid_as(multiplier.quantity_text(), "must be positive", errors);
+        }
+        if key.is_set() && key.is_empty() {
+            key.invalid("capacityKey must not be an empty string", errors);
+        } else if key.is_set() && !device.at("capacity").key(key.text()).is_set() {
+            key.not_found(errors);
+        }
+    });
 }
 
 fn device_nodes(device: &Field<'_>, by_device: bool, errors: &mut Errors) {

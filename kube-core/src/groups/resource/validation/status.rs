@@ -89,7 +89,6 @@ fn results(devices: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {
         names::pool(&result.at("pool"), errors);
         names::label(&result.at("device"), errors);
         taints::binding_conditions(&result, errors);
-        result.at("tolerations").each(|toleration| taints::toleration(&toleration, errors));
         let share = result.at("shareID");
         if share.is_set() {
             names::share(&share, errors);
