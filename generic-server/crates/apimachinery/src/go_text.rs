@@ -4,6 +4,12 @@ use std::fmt::Write;
 
 use crate::Value;
 
+/// Returns the length that counts toward a limit in bytes. U+FFFD counts as the one byte that it replaces in a string
+/// that is not UTF-8, which upstream keeps: a client may have cut its text at the limit, in the middle of a character.
+pub fn counted_len(text: &str) -> usize {
+    if text.is_ascii() { text.len() } else { text.len() - 2 * text.matches(char::REPLACEMENT_CHARACTER).count() }
+}
+
 /// Quotes a string like Go's `%q`: double quotes, with Go's escapes for control and unprintable characters.
 pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, fmt};
 
+use crate::json;
+
 /// A part of a text that is ignored, or read otherwise than it was probably meant. It never quotes a value.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Warning {
@@ -54,20 +56,17 @@ pub fn replaced_in_json(bytes: &[u8]) -> Option<Warning> {
     if let Err(error) = std::str::from_utf8(bytes) {
         return Some(invalid(&bytes[..error.valid_up_to()], "UTF-8"));
     }
-    let escaped = |at: usize| {
-        let digits = bytes.get(at..at + 6)?.strip_prefix(b"\\u").filter(|digits| matches!(digits[0], b'd' | b'D'))?;
-        u16::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
-    };
-    let mut next = 0;
-    for at in memchr::memchr_iter(b'\\', bytes) {
-        next = match escaped(at) {
-            _ if at < next => continue,
-            Some(0xd800..0xdc00) if matches!(escaped(at + 6), Some(0xdc00..0xe000)) => at + 12,
-            Some(0xd800..0xe000) => return Some(invalid(&bytes[..at], "Unicode (an unpaired surrogate)")),
-            _ => at + 2,
-        };
-    }
-    None
+    json::verbatim::unpaired_surrogate(bytes).map(|at| invalid(&bytes[..at], "Unicode (an unpaired surrogate)"))
+}
+
+/// The warning for a binary document in which [`noting_replacement`] has noted one.
+pub const REPLACED: &str = "text that is not valid UTF-8 is replaced with U+FFFD";
+
+/// Runs a decoder of protobuf, CBOR or JSON. Also returns whether it replaced bytes that are not UTF-8 with U+FFFD.
+pub fn noting_replacement<T>(decode: impl FnOnce() -> T) -> (T, bool) {
+    let before = json::mended_strings();
+    let decoded = decode();
+    (decoded, json::mended_strings() != before)
 }
 
 /// Builds the warning for malformed text that follows `before`.

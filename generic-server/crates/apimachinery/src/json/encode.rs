@@ -84,6 +84,9 @@ fn write_pretty(out: &mut Vec<u8>, value: &Value, level: usize) {
             new_line(out, level);
             out.push(b']');
         }
+        Value::Object(members) if let Some(source) = members.source().filter(|source| source.sent().is_some()) => {
+            super::verbatim::indent(out, source.text(), level);
+        }
         Value::Object(members) if !members.is_empty() => {
             for (i, (name, value)) in members.iter().enumerate() {
                 out.push(if i == 0 { b'{' } else { b',' });

@@ -1,6 +1,6 @@
 //! Lexes JSON strings, numbers and literals, with Go's error messages for unexpected bytes.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, cell::Cell};
 
 use super::{JsonError, error::Context, simd::plain_end};
 use crate::{Str, Value};
@@ -213,6 +213,16 @@ impl<'a> Lexer<'a> {
     }
 }
 
+thread_local! {
+    static MENDED: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Returns the number of strings in which this thread has replaced bytes.
+pub(crate) fn mended_strings() -> u64 {
+    MENDED.get()
+}
+
+/// Replaces each byte that is not UTF-8 with U+FFFD.
 #[cold]
 pub(crate) fn mend_utf8(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
@@ -220,5 +230,6 @@ pub(crate) fn mend_utf8(bytes: &[u8]) -> String {
         out.push_str(chunk.valid());
         out.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
     }
+    MENDED.set(MENDED.get() + u64::from(out.len() != bytes.len()));
     out
 }

@@ -11,12 +11,13 @@ pub mod scan;
 mod serde_impl;
 pub(crate) mod simd;
 mod strict;
+pub(crate) mod verbatim;
 
 pub(crate) use decode::unquote;
 pub use decode::{decode, decode_shallow, decode_strict, strict_findings};
 pub use depth::{DEEP_STACK, MAX_DEPTH, allow_upstream_depth, depth, is_deeper_than, max_depth};
 pub use encode::{encode, encode_into, encode_pretty, encode_pretty_into, encode_text, is_longer_than, write_string};
 pub use error::JsonError;
-pub(crate) use lexer::mend_utf8;
+pub(crate) use lexer::{mend_utf8, mended_strings};
 pub use order::{Part, encode_document, encode_document_pretty, encode_part_into};
 pub use strict::{Container, Fields, Finding, Typed};

@@ -40,6 +40,12 @@ impl Timestamp {
     /// The zero time of Go, 0001-01-01T00:00:00Z, which the API writes as `null`.
     pub const ZERO: Timestamp = Timestamp { seconds: -62_135_596_800, nanos: 0 };
 
+    /// The first time that RFC 3339 can express, the start of the year 0.
+    pub const MIN: Timestamp = Timestamp { seconds: -62_167_219_200, nanos: 0 };
+
+    /// The last time that RFC 3339 can express, the end of the year 9999.
+    pub const MAX: Timestamp = Timestamp { seconds: 253_402_300_799, nanos: 999_999_999 };
+
     /// Creates a timestamp from Unix seconds and subsecond nanoseconds (below 1e9).
     pub fn new(seconds: i64, nanos: u32) -> Self {
         Self { seconds, nanos: nanos.min(999_999_999) }
@@ -101,22 +107,22 @@ impl Timestamp {
     }
 
     /// Formats the time in the given form.
+    ///
+    /// Differs: a time beyond [`Timestamp::MIN`] or [`Timestamp::MAX`] is written as that limit. Upstream writes a year
+    /// that no client can parse.
     pub fn text(self, form: TimeForm) -> String {
-        let days = self.seconds.div_euclid(86_400);
-        let of_day = self.seconds.rem_euclid(86_400);
+        let time = self.clamp(Self::MIN, Self::MAX);
+        let days = time.seconds.div_euclid(86_400);
+        let of_day = time.seconds.rem_euclid(86_400);
         let (year, month, day) = civil(days);
         let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-        if !(0..=9999).contains(&year) {
-            let fraction = if form == TimeForm::Micros { format!(".{:06}", self.nanos / 1000) } else { String::new() };
-            return format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z");
-        }
         // Formatted by hand because every object has several timestamps.
         let mut text = *b"0000-00-00T00:00:00.000000Z";
         put_digits(&mut text[..4], year);
         for (at, number) in [(5, month), (8, day), (11, hour), (14, minute), (17, second)] {
             put_digits(&mut text[at..at + 2], number);
         }
-        put_digits(&mut text[20..26], i64::from(self.nanos / 1000));
+        put_digits(&mut text[20..26], i64::from(time.nanos / 1000));
         let zone = if form == TimeForm::Micros { 26 } else { 19 };
         text[zone] = b'Z';
         String::from_utf8(text[..=zone].to_vec()).expect("digits are ASCII")
@@ -365,6 +371,8 @@ mod tests {
             ("0001-01-01T00:00:00Z", "0001-01-01T00:00:00Z"),
             ("1969-12-31T23:59:59,5Z", "1969-12-31T23:59:59Z"),
             ("9999-12-31T23:59:59Z", "9999-12-31T23:59:59Z"),
+            ("9999-12-31T23:59:59-08:00", "9999-12-31T23:59:59Z"),
+            ("0000-01-01T00:00:00+01:00", "0000-01-01T00:00:00Z"),
         ] {
             let time = Timestamp::parse(text, TimeForm::Seconds).expect(text);
             assert_eq!(time.to_string(), want, "{text}");

@@ -1,6 +1,7 @@
 //! The schema engine. Built-in types and the structural schemas of CRDs use the same [`Schema`].
 
 pub mod builtin;
+mod clamp;
 mod custom;
 mod decode;
 mod default;
@@ -9,6 +10,7 @@ mod lazy;
 pub mod openapi;
 pub mod pattern;
 mod prune;
+pub mod raw;
 mod stored;
 mod strict;
 mod strict_json;
@@ -17,6 +19,7 @@ mod types;
 mod validate;
 
 pub(crate) use builtin::named_go_type;
+pub use clamp::clamp;
 pub use custom::{read_applied, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
 pub use decode::{DecodeError, decode, decode_text, omit_empty, packed_base64, settle};

@@ -15,6 +15,11 @@ pub(crate) trait Source: Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Returns the object as the JSON encoder writes it.
     fn text(&self) -> &str;
 
+    /// Returns the text that a client sent, if this is a raw extension and not a part of a stored document.
+    fn sent(&self) -> Option<&str> {
+        None
+    }
+
     /// Returns the number of members and list items at all levels.
     fn values(&self) -> usize;
 

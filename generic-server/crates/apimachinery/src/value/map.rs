@@ -99,7 +99,13 @@ impl Map {
     /// Returns whether this is an unmodified part of an object from [`decode_stored`](crate::schema::decode_stored),
     /// and so has all its defaults.
     pub fn is_stored(&self) -> bool {
-        self.source().is_some()
+        self.source().is_some_and(|source| source.sent().is_none())
+    }
+
+    /// Returns the text that an unmodified [raw extension](crate::schema::raw) was sent as. Two maps that both have one
+    /// are equal only if their texts are.
+    pub fn sent_text(&self) -> Option<&str> {
+        self.source()?.sent()
     }
 
     /// Returns the member's index, or its insertion point.
@@ -243,7 +249,11 @@ impl Default for Map {
 
 impl PartialEq for Map {
     fn eq(&self, other: &Map) -> bool {
-        self.shares(other) || self.entries() == other.entries()
+        self.shares(other)
+            || match self.sent_text().and_then(|text| Some((text, other.sent_text()?))) {
+                Some((text, other)) => text == other,
+                None => self.entries() == other.entries(),
+            }
     }
 }
 

@@ -195,6 +195,7 @@ impl Value {
 
     fn inner_eq(&self, other: &Value) -> bool {
         match (self, other) {
+            (Value::Object(a), Value::Object(b)) if a.sent_text().is_some() && b.sent_text().is_some() => a == b,
             (Value::Object(a), Value::Object(b)) => {
                 a.shares(b)
                     || (a.iter().all(|(k, v)| b.get(k).map_or_else(|| is_blank(v), |w| v.inner_eq(w)))

@@ -32,7 +32,7 @@ pub(super) fn of_number(head: Head) -> Result<String, CborError> {
         }
         None => (scalar::integer(head).map_err(of_time)?, 0),
     };
-    if !(FIRST..=LAST).contains(&seconds) {
+    if !(Timestamp::MIN.seconds()..=Timestamp::MAX.seconds()).contains(&seconds) {
         return Err(CborError::Other(
             "cbor: decoded time cannot be represented in RFC3339 format with sub-second precision: Time.MarshalText: \
              year outside of range [0,9999]"
@@ -41,10 +41,6 @@ pub(super) fn of_number(head: Head) -> Result<String, CborError> {
     }
     Ok(shown(Timestamp::new(seconds, nanos as u32), "Z"))
 }
-
-/// The range of the years 0 to 9999, in seconds.
-const FIRST: i64 = -62_167_219_200;
-const LAST: i64 = 253_402_300_799;
 
 /// Rewrites an error to name a time as the target type.
 fn of_time(error: CborError) -> CborError {

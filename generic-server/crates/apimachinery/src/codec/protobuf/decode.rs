@@ -10,17 +10,21 @@ use super::{
     names::wrong_wire,
     plan::{Fields, Holds, Kind, MAX_MEMBERS, Many, Member, Plan, Target, plan_of},
     scalar::{double, text},
+    secret,
     wire::{BYTES, Reader},
 };
 use crate::{
-    Map, Str, Value,
+    Map, Str, Value, json,
     schema::TypeId,
     stacks::{self, Lent},
     value::Size,
 };
 
-/// The maximum message nesting depth; protobuf's usual limit.
-const MAX_DEPTH: usize = 100;
+/// Returns the maximum message nesting depth: on a server's stacks, that of the deepest CRD that is accepted as JSON,
+/// in a list. Otherwise it is protobuf's usual limit.
+fn max_depth() -> usize {
+    if json::max_depth() > json::MAX_DEPTH { json::MAX_DEPTH + 16 } else { 100 }
+}
 
 /// The maximum number of messages and their members, enough for the largest object. An empty message takes two bytes in
 /// a list, but its zero values take far more memory.
@@ -39,11 +43,14 @@ pub fn decode_as(id: TypeId, bytes: &[u8]) -> Result<Value, ProtoError> {
 
 /// Decodes a bare message of the given type. Messages carry no apiVersion or kind.
 pub fn decode_raw(id: TypeId, raw: &[u8]) -> Result<Value, ProtoError> {
-    Ok(Decoder::new().message(plan_of(id)?, raw, 0)?)
+    let plan = plan_of(id)?;
+    let rewritten = (plan.message == "Secret").then(|| secret::with_binary_data(raw)).flatten();
+    Ok(Decoder::new().message(plan, rewritten.as_deref().unwrap_or(raw), 0)?)
 }
 
 pub(super) struct Decoder {
     parts: usize,
+    max_depth: usize,
     /// The values and entries of all unfinished messages, lists and maps, innermost last.
     stacks: Lent,
     /// Map entries not contiguous with the map's first ones, with the map's index on the value stack.
@@ -76,7 +83,7 @@ impl Found {
 
 impl Decoder {
     fn new() -> Self {
-        Decoder { parts: 0, stacks: stacks::borrow(), scattered: Vec::new() }
+        Decoder { parts: 0, max_depth: max_depth(), stacks: stacks::borrow(), scattered: Vec::new() }
     }
 
     pub(super) fn enveloped(&mut self, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
@@ -129,7 +136,7 @@ impl Decoder {
         if self.parts > MAX_PARTS {
             return Err(Box::new(ProtoError::TooMany));
         }
-        if depth >= MAX_DEPTH {
+        if depth >= self.max_depth {
             return Err(Box::new(ProtoError::Depth));
         }
         let scattered = self.scattered.len();
@@ -389,7 +396,13 @@ impl Decoder {
             Kind::Int32 | Kind::Int | Kind::Double | Kind::IntOrString => Value::Int(0),
             Kind::Quantity => Value::from("0"),
             Kind::Duration => Value::from("0s"),
-            Kind::Bytes | Kind::Time | Kind::MicroTime | Kind::Raw | Kind::Strings | Kind::SchemaOr(_) => Value::Null,
+            Kind::Bytes
+            | Kind::Time
+            | Kind::MicroTime
+            | Kind::Raw
+            | Kind::Extension
+            | Kind::Strings
+            | Kind::SchemaOr(_) => Value::Null,
             Kind::Empty => Value::object(),
             Kind::Message(target) => match target.plan() {
                 Some(inner) => self.message(inner, &[], depth)?,

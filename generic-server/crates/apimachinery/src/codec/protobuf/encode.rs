@@ -200,7 +200,8 @@ const KEY_3: u32 = key(3, BYTES);
 /// Appends the content of a message whose JSON form is not an object of its fields.
 fn special(kind: Kind, member: &Member, value: &Value, out: &mut Vec<u8>) -> Result<(), ProtoError> {
     match (kind, value) {
-        (Kind::Time | Kind::MicroTime, Value::Null) | (Kind::Empty, _) | (Kind::Raw | Kind::Strings, Value::Null) => {}
+        (Kind::Time | Kind::MicroTime | Kind::Raw | Kind::Extension | Kind::Strings, Value::Null)
+        | (Kind::Empty, _) => {}
         (Kind::Time, Value::String(text)) => put_time(out, text, TimeForm::Seconds)?,
         (Kind::MicroTime, Value::String(text)) => put_time(out, text, TimeForm::Micros)?,
         (Kind::Duration, Value::Null) => put_int(out, key(1, VARINT), 0),
@@ -211,7 +212,10 @@ fn special(kind: Kind, member: &Member, value: &Value, out: &mut Vec<u8>) -> Res
         (Kind::Quantity, Value::Null) => put_bytes(out, KEY_1, b"0"),
         (Kind::Quantity, value) => put_bytes(out, KEY_1, Quantity::from_value(value)?.text().as_bytes()),
         (Kind::IntOrString, value) => put_int_or_string(out, value).ok_or_else(|| mismatch(&member.name, value))?,
-        (Kind::Raw, value) => put_bytes(out, KEY_1, &json::encode(value)),
+        (Kind::Raw | Kind::Extension, value) => match value.as_object().and_then(Map::sent_text) {
+            Some(text) => put_bytes(out, KEY_1, text.as_bytes()),
+            None => put_bytes(out, KEY_1, &json::encode(value)),
+        },
         (Kind::Strings, Value::Array(items)) => {
             for item in items.iter() {
                 let text = item.as_str().ok_or_else(|| mismatch(&member.name, item))?;

@@ -14,6 +14,7 @@ mod list;
 mod names;
 mod plan;
 mod scalar;
+mod secret;
 mod special;
 #[cfg(test)]
 mod tests;

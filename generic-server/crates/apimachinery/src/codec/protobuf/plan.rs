@@ -132,6 +132,8 @@ pub(super) enum Kind {
     IntOrString,
     /// A message that holds JSON text as its field 1.
     Raw,
+    /// Like [`Kind::Raw`], but the text is kept as it was sent.
+    Extension,
     /// A message that holds a list of strings as its field 1.
     Strings,
     /// A message without fields.
@@ -391,6 +393,7 @@ fn one(schema: &Schema, type_name: &str, message: &str) -> Option<Kind> {
         Shape::Any | Shape::Map(_) | Shape::Ref(_) => {
             match builtin::message(&full_name(type_name, message)?)?.fields.as_slice() {
                 [] => Kind::Empty,
+                _ if type_name.ends_with("RawExtension") => Kind::Extension,
                 _ => Kind::Raw,
             }
         }

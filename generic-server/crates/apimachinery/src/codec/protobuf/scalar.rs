@@ -42,10 +42,9 @@ pub(super) fn time(bytes: &[u8], form: TimeForm) -> Result<Value, Fault> {
             (_, wire) => reader.skip(wire)?,
         }
     }
-    if !(-62_167_219_200..=253_402_300_799).contains(&seconds) {
-        return Err(Box::new(ProtoError::Value("Time.MarshalJSON: year outside of range [0,9999]".into())));
-    }
-    let seconds = seconds + i64::from(nanos.div_euclid(1_000_000_000));
+    // Upstream ignores the nanoseconds of a Time.
+    let nanos = if form == TimeForm::Seconds { 0 } else { nanos };
+    let seconds = seconds.saturating_add(i64::from(nanos.div_euclid(1_000_000_000)));
     let time = Timestamp::new(seconds, nanos.rem_euclid(1_000_000_000).unsigned_abs());
     Ok(if time == Timestamp::ZERO { Value::Null } else { Value::from(time.text(form)) })
 }

@@ -25,14 +25,14 @@ impl Decoder {
             Kind::Duration => duration(old, bytes),
             Kind::Quantity => quantity(old, bytes),
             Kind::IntOrString => int_or_string(old, bytes),
-            Kind::Raw => self.raw(old, bytes, depth),
+            Kind::Raw | Kind::Extension => self.raw(kind, old, bytes, depth),
             Kind::Strings => strings(old, bytes),
             Kind::SchemaOr(form) => self.schema_or(form, old, bytes, depth),
             _ => Ok(Value::object()),
         }
     }
 
-    fn raw(&mut self, old: Value, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
+    fn raw(&mut self, kind: Kind, old: Value, bytes: &[u8], depth: usize) -> Result<Value, Fault> {
         let mut raw: Option<&[u8]> = None;
         let mut reader = Reader::new(bytes, "RawExtension");
         while let Some((number, wire)) = reader.key()? {
@@ -46,7 +46,10 @@ impl Decoder {
             None => Ok(old),
             Some([]) => Ok(Value::Null),
             Some(inner) if inner.starts_with(MAGIC) => self.enveloped(inner, depth),
-            Some(text) => Ok(json::decode(text).map_err(ProtoError::from)?),
+            Some(text) => Ok(match json::decode(text).map_err(ProtoError::from)? {
+                Value::Object(members) if kind == Kind::Extension => json::verbatim::keep(members, text).into(),
+                value => value,
+            }),
         }
     }
 

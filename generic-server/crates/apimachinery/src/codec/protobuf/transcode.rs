@@ -228,7 +228,7 @@ impl<'a> Input<'a> {
             (Kind::IntOrString, b'0'..=b'9') => {
                 nest(out, key, |out| put_int_or_string(out, &Value::Int(self.natural()?)))
             }
-            (Kind::Raw, b'{') => {
+            (Kind::Raw | Kind::Extension, b'{') => {
                 let text = self.skip()?;
                 put_head(out, key, 1 + wire::varint_len(text.len()) + text.len());
                 put_bytes(out, KEY_1, text);

@@ -34,7 +34,7 @@ impl Amount {
     }
 
     /// Returns the power of ten just above the number, which must be nonzero.
-    fn magnitude(self) -> i64 {
+    pub(super) fn magnitude(self) -> i64 {
         i64::from(self.scale) + i64::from(self.mantissa.unsigned_abs().ilog10()) + 1
     }
 

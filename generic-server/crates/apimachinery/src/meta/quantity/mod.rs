@@ -96,6 +96,13 @@ impl Quantity {
         self.amount.mantissa == 0
     }
 
+    /// Returns the limit that this quantity is beyond, if any. Go clients expand the exponent when they parse or compare
+    /// a quantity, which for the largest ones takes hours.
+    pub(crate) fn exceeded_limit(&self) -> Option<&'static str> {
+        let limit = if self.sign() < 0 { "-1e9999" } else { "1e9999" };
+        (!self.is_zero() && self.amount.magnitude() > 10_000).then_some(limit)
+    }
+
     /// Returns the sign: -1, 0 or 1.
     pub fn sign(&self) -> i32 {
         self.amount.mantissa.signum() as i32

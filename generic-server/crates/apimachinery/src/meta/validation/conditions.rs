@@ -52,7 +52,7 @@ fn validate_condition(condition: &Value, path: &Path<'_>, errors: &mut Vec<Field
             errors.push(FieldError::too_long(path.field("reason"), 1024));
         }
     }
-    if text("message").len() > 32 * 1024 {
+    if crate::go_text::counted_len(text("message")) > 32 * 1024 {
         errors.push(FieldError::too_long(path.field("message"), 32 * 1024));
     }
 }

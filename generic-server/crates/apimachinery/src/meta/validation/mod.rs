@@ -146,7 +146,7 @@ pub fn validate_annotations(annotations: &Map, path: &Path<'_>) -> Vec<FieldErro
     let mut errors = Vec::new();
     let mut size = 0;
     for (key, value) in annotations {
-        size += key.len() + value.as_str().map_or(0, str::len);
+        size += key.len() + value.as_str().map_or(0, crate::go_text::counted_len);
         if is_full(&errors) {
             break;
         }

@@ -366,6 +366,9 @@ fn double(integer: i64) -> Value {
 
 fn quantity(value: Value) -> Result<Value, DecodeError> {
     let quantity = Quantity::from_value(&value).map_err(|e| DecodeError(e.to_string()))?;
+    if let Some(limit) = quantity.exceeded_limit() {
+        return Err(DecodeError(format!("quantity is out of range: beyond {limit}")));
+    }
     let text = quantity.text();
     Ok(if value.as_str() == Some(&text) { value } else { text.into() })
 }

@@ -1,0 +1,154 @@
+//! The `RawExtension` fields of built-in kinds, which keep the text that they were sent as. Controllers compare the
+//! data of a ControllerRevision byte for byte, and drivers' parameters may hold numbers that a double does not.
+
+use crate::{
+    Value,
+    json::{
+        self, JsonError,
+        scan::{self, Step},
+        verbatim,
+    },
+};
+
+/// The step of a path that stands for each item of a list.
+const EACH: &str = "[]";
+
+/// A field, which has the same path in every version.
+struct RawField {
+    group: &'static str,
+    kind: &'static str,
+    path: &'static [&'static str],
+    is_mutable: bool,
+}
+
+const FIELDS: [RawField; 6] = {
+    const fn of_devices(kind: &'static str, path: &'static [&'static str], is_mutable: bool) -> RawField {
+        RawField { group: "resource.k8s.io", kind, path, is_mutable }
+    }
+    [
+        RawField { group: "apps", kind: "ControllerRevision", path: &["data"], is_mutable: false },
+        of_devices("DeviceClass", &["spec", "config", EACH, "opaque", "parameters"], true),
+        of_devices("ResourceClaim", &["spec", "devices", "config", EACH, "opaque", "parameters"], false),
+        of_devices(
+            "ResourceClaim",
+            &["status", "allocation", "devices", "config", EACH, "opaque", "parameters"],
+            false,
+        ),
+        of_devices("ResourceClaim", &["status", "devices", EACH, "data"], true),
+        of_devices(
+            "ResourceClaimTemplate",
+            &["spec", "spec", "devices", "config", EACH, "opaque", "parameters"],
+            false,
+        ),
+    ]
+};
+
+fn fields_of(api_version: &str, kind: &str) -> impl Iterator<Item = &'static RawField> + use<> {
+    let is_match = |field: &RawField| {
+        field.kind == kind && api_version.split_once('/').is_some_and(|(group, _)| group == field.group)
+    };
+    let all: &'static [RawField] = &FIELDS;
+    let start = all.iter().position(is_match).unwrap_or(all.len());
+    all[start..start + all[start..].iter().take_while(|field| is_match(field)).count()].iter()
+}
+
+fn fields_in(object: &Value) -> impl Iterator<Item = &'static RawField> + use<> {
+    fields_of(object.str_at(&["apiVersion"]).unwrap_or_default(), object.str_at(&["kind"]).unwrap_or_default())
+}
+
+/// Returns whether a kind has such fields.
+pub fn is_in(api_version: &str, kind: &str) -> bool {
+    fields_of(api_version, kind).next().is_some()
+}
+
+/// Decodes an object like [`json::decode`], and keeps the text of these fields.
+pub fn decode(text: &[u8]) -> Result<Value, JsonError> {
+    let mut object = json::decode(text)?;
+    keep_text(&mut object, text);
+    Ok(object)
+}
+
+/// Makes these fields of an object remember their text in the JSON that it was decoded from.
+pub fn keep_text(object: &mut Value, text: &[u8]) {
+    for field in fields_in(object) {
+        keep_at(object, field.path, text);
+    }
+}
+
+/// `text` starts with the value, and goes on to the end of the document.
+fn keep_at(value: &mut Value, path: &[&str], text: &[u8]) -> Option<()> {
+    match path.split_first() {
+        None => *value = verbatim::keep_from(value.as_object()?, text, scan::skip_value(text, 0)?)?.into(),
+        Some((&EACH, below)) => {
+            let mut rest = text;
+            for item in value.as_array_mut()? {
+                rest = rest.trim_ascii_start().get(1..)?.trim_ascii_start(); // after the bracket or a comma
+                keep_at(item, below, rest);
+                rest = rest.get(scan::skip_value(rest, 0)?..)?;
+            }
+        }
+        Some((name, below)) => {
+            let start = scan::at(text, &[Step::Member(name)])?.as_ptr().addr() - text.as_ptr().addr();
+            keep_at(value.get_mut(name)?, below, &text[start..])?;
+        }
+    }
+    Some(())
+}
+
+/// Gives these fields of an update their stored text where it leaves their value unchanged. Only a mutable field that is
+/// sent as text can change its notation.
+///
+/// Differs: upstream refuses another notation of an immutable field, even one that its own patches have produced.
+pub fn carry_over(new: &mut Value, old: &Value) {
+    for field in fields_in(old) {
+        carry_at(new, old, field.path, field);
+    }
+}
+
+fn carry_at(new: &mut Value, old: &Value, path: &[&str], field: &RawField) -> Option<()> {
+    match path.split_first() {
+        None => {
+            let (sent, stored) = (new.as_object()?, old.as_object()?);
+            if !(field.is_mutable && sent.sent_text().is_some()) && sent.iter().eq(stored.iter()) {
+                *new = old.clone();
+            }
+        }
+        Some((&EACH, below)) => {
+            for (new, old) in new.as_array_mut()?.iter_mut().zip(old.as_array()?) {
+                carry_at(new, old, below, field);
+            }
+        }
+        Some((name, below)) => carry_at(new.get_mut(name)?, old.get(name)?, below, field)?,
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::schema::{Schema, Shape, builtin};
+
+    fn find(schema: &Schema, path: &str, found: &mut BTreeSet<String>) {
+        match (&schema.shape, &schema.resolve().shape) {
+            (Shape::Ref(id), _) if builtin::type_name(*id) == "RawExtension" => _ = found.insert(path.to_owned()),
+            (Shape::Ref(id), _) if builtin::type_name(*id) == "JSONSchemaProps" => {}
+            (_, Shape::Object(object)) => {
+                object.fields.iter().for_each(|field| find(&field.schema, &format!("{path}.{}", field.name), found));
+            }
+            (_, Shape::List(items) | Shape::Map(items)) => find(items, &format!("{path}.{EACH}"), found),
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn the_table_matches_the_types() {
+        for kind in builtin::kinds().iter().filter(|kind| !kind.kind.ends_with("List") && kind.kind != "WatchEvent") {
+            let mut found = BTreeSet::new();
+            find(builtin::schema(kind.id), "", &mut found);
+            let listed = fields_of(&format!("{}/{}", kind.group, kind.version), kind.kind);
+            assert_eq!(found, listed.map(|field| format!(".{}", field.path.join("."))).collect(), "{}", kind.kind);
+        }
+    }
+}
