@@ -1,14 +1,18 @@
 //! DELETE of a collection: deletes its current objects one by one.
 
-use apimachinery::meta::{field_error::FieldError, status::Status};
+use apimachinery::{
+    meta::{field_error::FieldError, status::Status},
+    object,
+};
 use futures_util::{StreamExt, stream};
+use http::StatusCode;
 use registry::{
     Write,
     options::{IGNORE_READ_ERROR, WriteOptions, refuse},
 };
 
 use super::{Target, delete_options::read_options, list::read_page, list_options::ListOptions, transform::View};
-use crate::response::Response;
+use crate::response::{Response, document};
 
 /// Serves the request, returning the list of deleted objects.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
@@ -59,5 +63,11 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let (results, of_items): (Vec<_>, Vec<_>) = results.into_iter().unzip();
     warnings.extend(of_items.into_iter().flatten());
     results.into_iter().collect::<Result<Vec<()>, Status>>()?;
-    view.list(target.registry.lister(), page.objects, &page.meta).await
+    let accepted = view.accepted().whole();
+    // The objects are deleted, even if one of them cannot be encoded.
+    view.list(target.registry.lister(), page.objects, &page.meta).await.or_else(|_| {
+        let status =
+            object! { "kind" => "Status", "apiVersion" => "v1", "metadata" => object! {}, "status" => "Success" };
+        Ok(document(StatusCode::OK, &status, accepted))
+    })
 }

@@ -4,13 +4,14 @@ mod list_body;
 mod messages;
 mod posted;
 
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 use apimachinery::{
     Map, Value,
     codec::{Media, cbor, json, protobuf, scan},
     meta::{field_error::FieldError, status::Status, time},
     object,
+    schema::raw,
 };
 use audit::{Layer, Recorder};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -223,9 +224,17 @@ impl View {
         if self.is_raw() {
             return Ok(self.recorded(self.respond(code, self.whole(bytes.clone())), &bytes));
         }
-        let Some(object) = object else { return self.one(code, &bytes) };
-        let shown = self.encode_changed(lister, &object, &bytes, true)?;
-        Ok(self.recorded(self.respond(code, self.whole(shown)), &bytes))
+        let shown = match object {
+            Some(object) => self.encode_changed(lister, &object, &bytes, true),
+            None if matches!(self.accepted.form, Form::MetadataList { .. }) => return self.one(code, &bytes),
+            None => self.encode_one(&bytes, true),
+        };
+        let response = match shown {
+            Ok(shown) => self.respond(code, self.whole(shown)),
+            // The write has happened, so it must not look like a failure. Clients go by the content type.
+            Err(_) => response::bytes(code, Media::Json.name(), Body::line(bytes.clone())),
+        };
+        Ok(self.recorded(response, &bytes))
     }
 
     fn one(&self, code: StatusCode, bytes: &Bytes) -> Result<Response, Status> {
@@ -257,11 +266,13 @@ impl View {
 
     /// Re-encodes a document in the requested encoding.
     fn encode_json(&self, json: &Bytes) -> Result<Bytes, Status> {
-        let transcoded = (self.media() == Media::Protobuf).then(|| protobuf::transcode(json)).flatten();
-        Ok(match transcoded {
-            Some(transcoded) => transcoded.into(),
-            None => encode(&decode(json)?, self.accepted).into(),
-        })
+        if self.media() != Media::Protobuf {
+            return Ok(encode(&decode(json)?, self.accepted).into());
+        }
+        match protobuf::transcode(json) {
+            Some(transcoded) => Ok(transcoded.into()),
+            None => protobuf::encode(&decode(json)?).map(Bytes::from).map_err(|error| unservable(json, error)),
+        }
     }
 
     fn encode_table(&self, value: &Value, columns: bool) -> Bytes {
@@ -484,7 +495,17 @@ fn meta_version(beta: bool) -> &'static str {
 
 /// Decodes an object's JSON.
 fn decode(bytes: &Bytes) -> Result<Value, Status> {
-    json::decode(bytes).map_err(|error| Status::internal_error(format!("a stored object: {error}")))
+    raw::decode(bytes).map_err(|error| unservable(bytes, error))
+}
+
+/// Builds the error for an object that cannot be encoded. It names the object, which may be failing a whole list.
+fn unservable(json: &[u8], why: impl Display) -> Status {
+    let text = |name: &str| scan::text(json, &["metadata", name]).unwrap_or_default();
+    let place = match text("namespace") {
+        namespace if namespace.is_empty() => String::new(),
+        namespace => format!(" in namespace {namespace:?}"),
+    };
+    Status::internal_error(format!("the stored object {:?}{place} cannot be encoded: {why}", text("name")))
 }
 
 /// Builds a PartialObjectMetadata from an object's bytes without parsing the rest.

@@ -90,7 +90,8 @@ pub(super) fn held_by(candidate: &Candidate, current: Option<Lease>) -> Value {
     let (identity, now) = (candidate.identity.as_str(), Timestamp::now().text(TimeForm::Micros));
     if lease.str_at(&["spec", "holderIdentity"]) != Some(identity) {
         let before = lease.at(&["spec", "leaseTransitions"]).and_then(Value::as_i64);
-        lease.set(&["spec", "leaseTransitions"], before.map_or(0, |count| count.saturating_add(1)));
+        lease
+            .set(&["spec", "leaseTransitions"], before.map_or(0, |count| count.saturating_add(1).min(i32::MAX.into())));
         lease.set(&["spec", "acquireTime"], now.as_str());
         lease.set(&["spec", "holderIdentity"], identity);
     }

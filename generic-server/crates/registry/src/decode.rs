@@ -50,16 +50,24 @@ pub fn decode_with_warnings(
 ) -> Result<(Value, Vec<String>), Status> {
     let Expected { gvk: kind, row } = *expected;
     if media == Media::Cbor {
-        return expected.decode_cbor(bytes, validation);
+        let (decoded, is_replaced) = text::noting_replacement(|| expected.decode_cbor(bytes, validation));
+        warnings.extend(is_replaced.then(|| text::REPLACED.to_owned()));
+        return decoded;
     }
-    let (value, mut problems, cut) = expected.parse(bytes, media, validation, warnings)?;
-    if media == Media::Json {
-        warnings.extend(text::replaced_in_json(bytes).map(|warning| warning.to_string()));
+    let (parsed, is_replaced) = text::noting_replacement(|| expected.parse(bytes, media, validation, warnings));
+    let (value, mut problems, cut) = parsed?;
+    match media {
+        Media::Json => warnings.extend(text::replaced_in_json(bytes).map(|warning| warning.to_string())),
+        Media::Protobuf if is_replaced => warnings.push(text::REPLACED.to_owned()),
+        _ => {}
     }
     let value = expected.check_kind(value, bytes, media, validation)?;
     let text = matches!(media, Media::Json).then_some(&**bytes);
-    let value =
+    let mut value =
         conform_text(row, kind, value, text, &mut problems).map_err(|e| refusal(e, |e| expected.unhandled(e)))?;
+    if let Some(text) = text {
+        schema::raw::keep_text(&mut value, text);
+    }
     if cut && json::depth(&value) >= json::max_depth() {
         let too_deep = json::decode(bytes).err().map_or_else(String::new, |e| e.to_string());
         return Err(expected.unhandled(too_deep));

@@ -1,6 +1,6 @@
 //! Converts `autoscaling/v1` to and from v2. The CPU target has a field; everything else is preserved in annotations.
 
-use apimachinery::{Map, Str, Value, object};
+use apimachinery::{Map, Str, Value, object, schema, schema::builtin};
 use registry::resource::Conversion;
 
 use super::{
@@ -8,6 +8,9 @@ use super::{
     metrics::{Side, flatten, nest},
 };
 use crate::conversion::renamed;
+
+const BEHAVIOR_TYPE: &str = "HorizontalPodAutoscalerBehavior";
+const CONDITION_TYPE: &str = "HorizontalPodAutoscalerCondition";
 
 /// The conversion of v1.
 pub(super) struct V1;
@@ -98,11 +101,39 @@ fn status_to_v1(object: &mut Value) {
     }
 }
 
+/// Decodes a value as a type of v2. Annotations are free text, and one that does not fit is ignored, as upstream does.
+fn typed(name: &str, value: Value) -> Option<Value> {
+    let id = builtin::by_name(&format!("io.k8s.api.autoscaling.v2.{name}"))?;
+    schema::decode(builtin::schema(id), value).ok().map(|(value, _)| value)
+}
+
+/// Decodes the list in an annotation, whose items `convert` turns into the type `name`.
+fn list_in(object: &Value, annotation: &str, name: &str, convert: impl Fn(&Value) -> Value) -> Option<Vec<Value>> {
+    let item = |item: &Value| matches!(item, Value::Object(_) | Value::Null).then(|| typed(name, convert(item)))?;
+    annotations::parse(object, annotation)?.as_array()?.iter().map(item).collect()
+}
+
+/// Drops what earlier releases took from annotations although it does not fit its type. Returns whether there was any.
+pub(super) fn drop_mistyped(object: &mut Value) -> bool {
+    let mut found = false;
+    for (path, name) in [
+        (["spec", "metrics"], "MetricSpec"),
+        (["spec", "behavior"], BEHAVIOR_TYPE),
+        (["status", "currentMetrics"], "MetricStatus"),
+        (["status", "conditions"], CONDITION_TYPE),
+    ] {
+        let Some(value) = object.at(&path) else { continue };
+        let parts = value.as_array().unwrap_or(std::slice::from_ref(value));
+        if parts.iter().any(|part| typed(name, part.clone()).is_none()) {
+            found |= object.remove_at(&path).is_some();
+        }
+    }
+    found
+}
+
 fn spec_to_v2(object: &mut Value) {
     let percent = object.remove_at(&["spec", "targetCPUUtilizationPercentage"]).filter(|p| !p.is_null());
-    let mut metrics: Vec<Value> = annotations::parse(object, METRICS)
-        .and_then(|v| Some(v.as_array()?.iter().map(|m| nest(m, Side::Spec)).collect()))
-        .unwrap_or_default();
+    let mut metrics = list_in(object, METRICS, "MetricSpec", |metric| nest(metric, Side::Spec)).unwrap_or_default();
     metrics.extend(percent.map(|percent| {
         let target = object! { "type" => "Utilization", "averageUtilization" => percent };
         object! { "type" => "Resource", "resource" => object! { "name" => "cpu", "target" => target } }
@@ -110,7 +141,7 @@ fn spec_to_v2(object: &mut Value) {
     if !metrics.is_empty() {
         object.set(&["spec", "metrics"], metrics);
     }
-    let behavior = annotations::parse(object, BEHAVIOR).and_then(|b| behavior_from_go(&b));
+    let behavior = annotations::parse(object, BEHAVIOR).and_then(|b| typed(BEHAVIOR_TYPE, behavior_from_go(&b)?));
     if let Some(behavior) = behavior {
         object.set(&["spec", "behavior"], behavior);
     }
@@ -118,8 +149,7 @@ fn spec_to_v2(object: &mut Value) {
 
 fn status_to_v2(object: &mut Value) {
     let percent = object.remove_at(&["status", "currentCPUUtilizationPercentage"]).filter(|p| !p.is_null());
-    let current = annotations::parse(object, CURRENT_METRICS)
-        .and_then(|v| Some(v.as_array()?.iter().map(|m| nest(m, Side::Status)).collect::<Vec<_>>()))
+    let current = list_in(object, CURRENT_METRICS, "MetricStatus", |metric| nest(metric, Side::Status))
         .filter(|current| !current.is_empty())
         .or_else(|| {
             let current = object! { "averageUtilization" => percent? };
@@ -127,7 +157,7 @@ fn status_to_v2(object: &mut Value) {
                 object! { "type" => "Resource", "resource" => object! { "name" => "cpu", "current" => current } },
             ])
         });
-    let conditions = annotations::parse(object, CONDITIONS).filter(|c| c.as_array().is_some_and(|c| !c.is_empty()));
+    let conditions = list_in(object, CONDITIONS, CONDITION_TYPE, Value::clone).filter(|c| !c.is_empty());
     // The list is written even if empty.
     object.set(&["status", "currentMetrics"], current);
     if let Some(conditions) = conditions {

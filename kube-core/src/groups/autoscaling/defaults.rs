@@ -2,19 +2,29 @@
 
 use apimachinery::{Value, array, object};
 
-use super::{annotations, conversion::drop_annotations, validation};
+use super::{
+    annotations,
+    conversion::{drop_annotations, drop_mistyped},
+    validation,
+};
 use crate::{
     defaults::{is_empty, part, pointer, within},
     strategy::Rules,
 };
 
 /// The rules for autoscalers.
-pub(super) const RULES: Rules = Rules::STATUS
+pub(super) const RULES: Rules = Rules { on_read: |autoscaler, _| on_read(autoscaler), ..Rules::STATUS }
     .hidden_annotations(&annotations::ALL)
     .defaults(defaults)
     .validate(validation::autoscaler)
     .validate_update(validation::autoscaler_update)
     .validate_status(validation::autoscaler_status);
+
+fn on_read(autoscaler: &mut Value) {
+    if drop_mistyped(autoscaler) {
+        defaults(autoscaler);
+    }
+}
 
 fn defaults(autoscaler: &mut Value) {
     drop_annotations(autoscaler);

@@ -1,7 +1,7 @@
 //! Validates events.k8s.io/v1 and v1 Events. The core API has always been lenient; events.k8s.io is strict.
 
 use apimachinery::{
-    Value,
+    Value, go_text,
     meta::{
         BadValue,
         accessor::Meta,
@@ -99,7 +99,7 @@ fn reported(cx: &Cx<'_>, event: &Field<'_>, errors: &mut Errors) {
         if required {
             text.is_given(errors);
         }
-        if text.text().len() > max {
+        if go_text::counted_len(text.text()) > max {
             text.invalid_as("", format!("can have at most {max} characters"), errors);
         }
     }

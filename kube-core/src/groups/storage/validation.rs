@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use apimachinery::{
     Value,
+    go_text::counted_len,
     meta::{FieldError, names},
 };
 use registry::resource::WriteContext;
@@ -102,7 +103,7 @@ fn parameters(parameters: &Field<'_>, needed: bool, errors: &mut Errors) {
         if key.is_empty() {
             parameters.invalid_as(key, "field can not be empty.", errors);
         }
-        bytes += key.len() + value.text().len();
+        bytes += counted_len(key) + counted_len(value.text());
     });
     if bytes > MAX_PARAMETER_BYTES {
         errors.push(FieldError::too_long(parameters, MAX_PARAMETER_BYTES));
@@ -263,13 +264,13 @@ pub(super) fn attachment(_cx: &WriteContext<'_>, attachment: &Field<'_>, errors:
 fn attachment_state(status: &Field<'_>, errors: &mut Errors) {
     let metadata = status.at("attachmentMetadata");
     let mut bytes = 0;
-    metadata.each_key(|key, value| bytes += key.len() + value.text().len());
+    metadata.each_key(|key, value| bytes += counted_len(key) + counted_len(value.text()));
     if bytes > MAX_ATTACHMENT_BYTES {
         errors.push(FieldError::too_long(metadata, MAX_ATTACHMENT_BYTES));
     }
     for member in ["attachError", "detachError"] {
         let error = status.at(member);
-        if error.at("message").text().len() > MAX_ERROR_BYTES {
+        if counted_len(error.at("message").text()) > MAX_ERROR_BYTES {
             // Upstream reports the metadata limit here.
             errors.push(FieldError::too_long(error.at("message"), MAX_ATTACHMENT_BYTES));
         }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use apimachinery::{
     Str, Value,
-    codec::{json, protobuf, scan},
+    codec::{json, protobuf, scan, text},
     meta::GroupVersion,
     schema,
     schema::LazySchema,
@@ -178,6 +178,7 @@ impl StoredForm {
     /// read.
     pub(super) fn decode_lazily(&self, served: &[u8]) -> Result<Value, json::JsonError> {
         match self.normalizer.built_in_type() {
+            _ if schema::raw::is_in(&self.api_version, &self.kind) => schema::raw::decode(served),
             Some(schema) if self.seal.is_some() => schema::decode_stored(schema, served),
             _ => json::decode(served),
         }
@@ -343,8 +344,12 @@ impl Custom {
 }
 
 impl Decode for StoredForm {
-    fn decode(&self, _key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
-        self.read(value, revision)
+    fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
+        let (decoded, is_replaced) = text::noting_replacement(|| self.read(value, revision));
+        if is_replaced {
+            tracing::warn!(key, "stored object has text that is not valid UTF-8, serving it with U+FFFD");
+        }
+        decoded
     }
 }
 

@@ -47,6 +47,22 @@ fn asked_grace(options: &DeleteOptions) -> Option<i64> {
     options.grace_period_seconds.map(|seconds| if seconds < 0 { 1 } else { seconds })
 }
 
+/// Returns when a deletion with this grace period is due, and the period to record.
+///
+/// A shorter period counts from the first request. If it has already passed, the deletion is due now, and stays graceful
+/// with a period of one second.
+fn due(object: &Value, grace: i64, now: Timestamp) -> (Timestamp, i64) {
+    let began = running_grace(object).and_then(|before| {
+        let end = Timestamp::parse(metadata::text(object, "deletionTimestamp"), TimeForm::Seconds).ok()?;
+        // A clamped time does not tell when the period began.
+        (end < Timestamp::MAX.truncated()).then(|| end.plus_seconds(-before))
+    });
+    match began.unwrap_or(now).plus_seconds(grace) {
+        due if due < now => (now, grace.min(1)),
+        due => (due, grace),
+    }
+}
+
 impl Registry {
     /// Deletes the object `name`.
     pub async fn delete(&self, write: &mut Write<'_>, name: &str, options: &DeleteOptions) -> Result<Deleted, Status> {
@@ -336,18 +352,14 @@ impl Registry {
             return;
         }
         let generation = metadata::generation(object);
-        // A shorter period counts from the time of the first request.
-        let began = before.and_then(|before| {
-            let end = Timestamp::parse(metadata::text(object, "deletionTimestamp"), TimeForm::Seconds).ok()?;
-            Some(end.plus_seconds(-before))
-        });
-        let at = Str::from(began.unwrap_or(now).plus_seconds(grace).text(TimeForm::Seconds));
+        let (due, grace) = due(object, grace, now);
+        let at = Str::from(due.text(TimeForm::Seconds));
         let counted = !metadata::is_deleting(object);
         let metadata = metadata::metadata_mut(object);
         metadata.insert("deletionTimestamp", at);
         metadata.insert("deletionGracePeriodSeconds", grace);
         if generation > 0 && counted {
-            metadata.insert("generation", generation + 1);
+            metadata.insert("generation", generation.saturating_add(1));
         }
         (self.row.strategy.traits().mark_deletion)(object);
     }

@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::codec::{cbor, json, protobuf};
+use apimachinery::{
+    codec::{cbor, json, protobuf},
+    schema::raw,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use storage::{Error, Expect, Layer, Revision, Store, limits::MAX_VALUE};
@@ -28,9 +31,15 @@ impl Form {
 
     fn encode(self, text: &[u8]) -> Result<Bytes, Error> {
         let failed = |why: String| Error::Unavailable(format!("an object cannot be written as {self:?}: {why}"));
-        let object = json::decode(text).map_err(|error| failed(error.to_string()))?;
+        let object = raw::decode(text).map_err(|error| failed(error.to_string()))?;
         match self {
-            Form::Protobuf => protobuf::encode(&object).map(Bytes::from).map_err(|error| failed(error.to_string())),
+            Form::Protobuf => {
+                // What protobuf cannot hold stays JSON, so that an object that does not fit its type can still be
+                // marked for deletion.
+                let is_readable =
+                    |bytes: &Vec<u8>| !json::is_deeper_than(&object, 64) || protobuf::decode(bytes).is_ok();
+                Ok(protobuf::encode(&object).ok().filter(is_readable).unwrap_or_else(|| text.to_vec()).into())
+            }
             Form::Cbor => Ok(cbor::encode_plain(&object).into()),
         }
     }

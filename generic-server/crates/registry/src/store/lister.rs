@@ -16,11 +16,11 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    codec::json,
     meta::{
         gvk::{GroupKind, GroupResource},
         status::Status,
     },
+    schema::raw,
 };
 use storage::{
     Error as StoreError, KeyValue, Range, RangeResult, Store,
@@ -320,7 +320,7 @@ impl Lister {
 
     /// Parses served bytes.
     pub fn decode(&self, bytes: &[u8]) -> Result<Value, Status> {
-        json::decode(bytes).map_err(|e| Status::internal_error(format!("stored {}: {e}", self.row.kind)))
+        raw::decode(bytes).map_err(|e| Status::internal_error(format!("stored {}: {e}", self.row.kind)))
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) fn fill_system_fields(object: &mut Value) {
 
 /// Copies members from the stored object into an update: some always, others only if the client omitted them.
 pub(super) fn carry_over(new: &mut Value, old: &Value) {
+    apimachinery::schema::raw::carry_over(new, old);
     let metadata = metadata_mut(new);
     metadata.remove("selfLink");
     for key in ["uid", "deletionGracePeriodSeconds"] {

@@ -12,7 +12,7 @@ use registry::{Lister, VersionForm};
 use storage::cache::{FormId, Object};
 
 use super::{
-    super::{View, decode},
+    super::{View, decode, unservable},
     items::Item,
 };
 use crate::negotiate::Form;
@@ -118,7 +118,7 @@ impl Writer {
         };
         match protobuf::transcode_message(&json, &mut take) {
             Some(taken) => Ok(taken),
-            None => Ok(take(&protobuf::message_of(&decode(&json)?).map_err(Status::internal_error)?)),
+            None => Ok(take(&protobuf::message_of(&decode(&json)?).map_err(|error| unservable(&json, error))?)),
         }
     }
 

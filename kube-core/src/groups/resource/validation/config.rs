@@ -1,6 +1,6 @@
 //! Validates opaque configuration and data of drivers.
 
-use apimachinery::{Value, codec::json, meta::field_error::FieldError};
+use apimachinery::{Map, Value, codec::json, meta::field_error::FieldError};
 
 use super::names;
 use crate::validation::{Errors, Field};
@@ -23,8 +23,13 @@ pub(super) fn opaque(config: &Field<'_>, stored: bool, errors: &mut Errors) {
 pub(super) fn document(document: &Field<'_>, stored: bool, most: usize, errors: &mut Errors) {
     match document.value() {
         Value::Null => document.required("", errors),
-        value if !stored && json::encode(value).len() > most => errors.push(FieldError::too_long(document, most)),
+        value if !stored && len(value) > most => errors.push(FieldError::too_long(document, most)),
         Value::Object(_) => {}
         _ => document.invalid_as("<value omitted>", "must be a valid JSON object", errors),
     }
+}
+
+/// Returns the length of a value as it was sent.
+fn len(value: &Value) -> usize {
+    value.as_object().and_then(Map::sent_text).map_or_else(|| json::encode(value).len(), str::len)
 }

@@ -2,10 +2,13 @@
 
 use apimachinery::{
     Map, Value, object,
-    schema::{Schema, Shape, read_metadata},
+    schema::{Schema, Shape, builtin, clamp, read_metadata},
 };
 
-/// Removes the members that do not fit ObjectMeta from the metadata of a resource and of those embedded in it.
+const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+
+/// Removes the members that do not fit ObjectMeta from the metadata of a resource and of those embedded in it. Times
+/// that are out of range are clamped instead.
 pub(super) fn drop_malformed(schema: &Schema, resource: &mut Value) {
     walk(schema, true, resource);
 }
@@ -33,6 +36,9 @@ fn walk(schema: &Schema, is_resource: bool, value: &mut Value) {
 
 fn drop_from(resource: &mut Map) {
     resource.retain(|name, value| !matches!(name, "apiVersion" | "kind") || value.as_str().is_some());
+    if let Some((id, metadata)) = builtin::by_name(OBJECT_META).zip(resource.get_mut("metadata")) {
+        clamp(builtin::schema(id), metadata);
+    }
     if let Some(Value::Object(metadata)) = resource.get_mut("metadata") {
         metadata.retain(|name, value| {
             let mut alone = Map::new();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    codec::{cbor, json, protobuf},
+    codec::{cbor, protobuf},
     meta::GvkRef,
     schema,
     schema::{LazySchema, Schema, Shape, TypeId, builtin, builtin::Scheme},
@@ -76,7 +76,7 @@ impl Normalizer {
         let (mut object, version, fits) = self.decode(stored)?;
         // An object that does not fit its type stays readable, so that it can be repaired or deleted.
         if !fits {
-            object = conform(version, object).map_or_else(|| self.decode(stored).map(|(object, ..)| object), Ok)?;
+            object = conform(version, object).map_or_else(|| self.clamped(stored), Ok)?;
         }
         if let Some(conversion) = &version.conversion {
             schema::apply_defaults(&version.schema, &mut object);
@@ -87,6 +87,13 @@ impl Normalizer {
         }
         self.default(&mut object);
         Ok(object)
+    }
+
+    /// Decodes a value that does not fit its type. It does afterwards, if values that are out of range were the reason.
+    fn clamped(&self, stored: &[u8]) -> Result<Value, DecodeError> {
+        let (mut object, version, _) = self.decode(stored)?;
+        schema::clamp(&version.schema, &mut object);
+        Ok(conform(version, object.clone()).unwrap_or(object))
     }
 
     /// Decodes a value and upgrades it to a version that has a row. Also returns that version, and whether the object
@@ -151,7 +158,7 @@ fn conform(version: &Version, object: Value) -> Option<Value> {
 pub(super) fn read_untyped(stored: &[u8]) -> Result<Value, DecodeError> {
     match stored.starts_with(cbor::SELF_DESCRIBED) {
         true => cbor::decode(stored).map_err(|e| DecodeError(e.to_string())),
-        false => json::decode(stored).map_err(|e| DecodeError(e.to_string())),
+        false => schema::raw::decode(stored).map_err(|e| DecodeError(e.to_string())),
     }
 }
 
