@@ -1,10 +1,12 @@
 //! DELETE of a collection: deletes its current objects one by one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use apimachinery::{
     meta::{field_error::FieldError, status::Status},
     object,
 };
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future, stream};
 use http::StatusCode;
 use registry::{
     Write,
@@ -34,7 +36,10 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
     let write_options = WriteOptions { dry_run: options.dry_run, ..WriteOptions::default() };
     let target_ref = &*target;
     let (options_ref, write_options_ref) = (&options, &write_options);
+    // After a failure, deletions in progress finish and no others begin.
+    let failed = &AtomicBool::new(false);
     let results: Vec<(Result<(), Status>, Vec<String>)> = stream::iter(page.objects.clone())
+        .take_while(move |_| future::ready(!failed.load(Ordering::Relaxed)))
         .map(|object| async move {
             let mut warnings = Vec::new();
             let mut write = Write {
@@ -55,6 +60,7 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
                 Err(status) if status.is_not_found() => Ok(()), // concurrently deleted
                 Err(status) => Err(status),
             };
+            failed.fetch_or(result.is_err(), Ordering::Relaxed);
             (result, warnings)
         })
         .buffer_unordered(target.registry.settings().delete_collection_workers)

@@ -233,6 +233,12 @@ impl Registry {
             let now = Str::from(Timestamp::now().text(TimeForm::Seconds));
             metadata::metadata_mut(&mut marked).insert("deletionTimestamp", now);
             (strategy.traits().mark_deletion)(&mut marked);
+            if self.row.group.is_empty() && self.row.plural == "namespaces" {
+                // Only for a namespace, the legacy option asks for the foreground.
+                let legacy = (options.orphan_dependents == Some(false)).then_some(Propagation::Foreground);
+                let propagation = options.propagation.or(legacy);
+                self.set_finalizers(&mut marked, &DeleteOptions { propagation, ..options.clone() });
+            }
         } else {
             self.set_finalizers(&mut marked, options);
         }
